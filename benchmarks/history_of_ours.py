@@ -46,12 +46,17 @@ def fill() -> dict[str, Any]:
     import numpy as np
 
     took: dict[str, float] = {}
-    for one in SETS:
+    for data_set in SETS:
         began = time.process_time()
-        broker = Broker.objects.create(name=one.name, management_url="http://127.0.0.1:9")
-        slots.assign(broker, Kind.QUEUE.value, [ObjectName("v", one.queue(n)) for n in range(one.queues)], one.start_ms)
-        numbers = np.arange(one.queues, dtype=np.uint32)
-        times, values = one.times_ms(), values_of(one)
+        broker = Broker.objects.create(name=data_set.name, management_url="http://127.0.0.1:9")
+        slots.assign(
+            broker,
+            Kind.QUEUE.value,
+            [ObjectName("v", data_set.queue(n)) for n in range(data_set.queues)],
+            data_set.start_ms,
+        )
+        numbers = np.arange(data_set.queues, dtype=np.uint32)
+        times, values = data_set.times_ms(), values_of(data_set)
         for first in range(0, len(times), 500):
             with transaction.atomic():
                 Snapshot.objects.bulk_create(
@@ -59,16 +64,16 @@ def fill() -> dict[str, Any]:
                         broker=broker,
                         at_ms=int(times[at]),
                         stored_ms=int(times[at]),
-                        cadence_ms=one.step_ms,
+                        cadence_ms=data_set.step_ms,
                         payload=encode(Frame(int(times[at]), {Kind.QUEUE: Table(numbers, {"ready": values[:, at]})})),
                     )
                     for at in range(first, min(first + 500, len(times)))
                 )
-        if one.span_ms > 2 * 3_600_000:
+        if data_set.span_ms > 2 * 3_600_000:
             keep_in_long_windows(broker.pk)
         while upkeep.keep(broker.pk, seconds=3600):
             pass
-        took[one.name] = time.process_time() - began
+        took[data_set.name] = time.process_time() - began
     return {"cpu_s": took, **size()}
 
 
@@ -96,7 +101,7 @@ def size() -> dict[str, Any]:
     from brokers.series.levels import Level, window_of
     from brokers.series.models import Snapshot, Span
 
-    found: dict[str, Any] = {}
+    sizes: dict[str, Any] = {}
     for broker in Broker.objects.all():
         rows = Snapshot.objects.filter(broker=broker).aggregate(n=Count("id"), size=Sum(Length("payload")))
         before = {"snapshots": rows["n"], "snapshot_bytes": rows["size"] or 0}
@@ -106,11 +111,11 @@ def size() -> dict[str, Any]:
             compact.compact(broker.pk, log, start_ms)
         spans = Span.objects.filter(broker=broker)
         levels = spans.values("level").annotate(size=Sum("stored_bytes"), known=Sum("known"), samples=Sum("samples"))
-        found[broker.name] = {
+        sizes[broker.name] = {
             **before,
-            "levels": {Level(one["level"]).name: [one["size"], one["known"], one["samples"]] for one in levels},
+            "levels": {Level(row["level"]).name: [row["size"], row["known"], row["samples"]] for row in levels},
         }
-    return {"sizes": found}
+    return {"sizes": sizes}
 
 
 def read() -> dict[str, Any]:
@@ -129,32 +134,34 @@ def read() -> dict[str, Any]:
         took.sort()
         return {"best": took[0], "median": took[len(took) // 2], "points": count(result)}
 
-    by_name = {one.name: one for one in SETS}
+    by_name = {data_set.name: data_set for data_set in SETS}
     ids = dict(Broker.objects.values_list("name", "id"))
 
     def of(name: str) -> tuple[Set, int]:
         return by_name[name], ids[name]
 
-    found = {}
-    one, broker = of("day")
-    found["day"] = timed(
-        lambda: lag.read(broker, Kind.QUEUE, [7], ["ready"], one.start_ms, one.end_ms, step_ms=one.step_ms),
+    timings = {}
+    day, broker = of("day")
+    timings["day"] = timed(
+        lambda: lag.read(broker, Kind.QUEUE, [7], ["ready"], day.start_ms, day.end_ms, step_ms=day.step_ms),
         lambda series: len(series.times_ms),
     )
     month, month_id = of("month")
-    found["month"] = timed(
+    timings["month"] = timed(
         lambda: lag.read(month_id, Kind.QUEUE, [7], ["ready"], month.start_ms, month.end_ms, step_ms=3_600_000),
         lambda series: len(series.times_ms),
     )
     hour, hour_id = of("hour")
-    found["hour"] = timed(lambda: lag.top(hour_id, Kind.QUEUE, "ready", 20, hour.start_ms, hour.end_ms, by="mean"), len)
+    timings["hour"] = timed(
+        lambda: lag.top(hour_id, Kind.QUEUE, "ready", 20, hour.start_ms, hour.end_ms, by="mean"), len
+    )
     week, week_id = of("week")
     every = list(range(week.queues))
-    found["week"] = timed(
+    timings["week"] = timed(
         lambda: lag.read(week_id, Kind.QUEUE, every, ["ready"], week.start_ms, week.end_ms, step_ms=1_200_000),
         lambda series: len(series.times_ms),
     )
-    return found
+    return timings
 
 
 if __name__ == "__main__":

@@ -68,42 +68,42 @@ def main() -> int:
     parser.add_argument("--objects", type=int, nargs="*", default=list(OBJECTS))
     parser.add_argument("--one", type=int, help=argparse.SUPPRESS)
     parser.add_argument("--save", action="store_true", help="write benchmarks/results/latest.json")
-    asked = parser.parse_args()
-    if asked.one:
-        print(json.dumps(asdict(_measure(asked.one, asked.hours))))
+    options = parser.parse_args()
+    if options.one:
+        print(json.dumps(asdict(_measure(options.one, options.hours))))
         return 0
-    measured = [_apart(objects, asked.hours) for objects in asked.objects]
-    results = results_of(measured, asked.hours)
+    measured = [_apart(objects, options.hours) for objects in options.objects]
+    results = results_of(measured, options.hours)
     print(table(results))
-    if asked.save:
+    if options.save:
         save(results)
     return 0
 
 
 def results_of(measured: list[Measured], hours: float) -> list[Result]:
     """Return the rows of the table."""
-    found: list[Result] = []
-    for one in measured:
-        what = f"{one.objects:,} objects, {hours:g} h"
+    results: list[Result] = []
+    for run in measured:
+        what = f"{run.objects:,} objects, {hours:g} h"
         tick_s = TICK_MS / 1000
-        found += [
-            Result(f"{what}: CPU a tick, with upkeep", one.tick_s, "s", "the tick", tick_s),
-            Result(f"{what}: slowest snapshot", one.slowest_append_s, "s", "the tick", tick_s),
-            Result(f"{what}: slowest upkeep", one.slowest_upkeep_s, "s", "ten minutes", 600.0),
-            Result(f"{what}: peak memory", one.peak_mb, "MB", "the limit", MEMORY_LIMIT_MB),
-            Result(f"{what}: disk used", one.used_bytes / 1e6, "MB", "as predicted", one.predicted_bytes / 1e6),
-            Result(f"{what}: database file", one.file_bytes / 1e6, "MB", "used", one.used_bytes / 1e6),
-            Result(f"{what}: bytes a sample", one.bytes_a_sample, "B", "a float64", 8.0),
+        results += [
+            Result(f"{what}: CPU a tick, with upkeep", run.tick_s, "s", "the tick", tick_s),
+            Result(f"{what}: slowest snapshot", run.slowest_append_s, "s", "the tick", tick_s),
+            Result(f"{what}: slowest upkeep", run.slowest_upkeep_s, "s", "ten minutes", 600.0),
+            Result(f"{what}: peak memory", run.peak_mb, "MB", "the limit", MEMORY_LIMIT_MB),
+            Result(f"{what}: disk used", run.used_bytes / 1e6, "MB", "as predicted", run.predicted_bytes / 1e6),
+            Result(f"{what}: database file", run.file_bytes / 1e6, "MB", "used", run.used_bytes / 1e6),
+            Result(f"{what}: bytes a sample", run.bytes_a_sample, "B", "a float64", 8.0),
         ]
     least = measured[0]
-    found += [
+    results += [
         Result(
-            f"CPU an object and tick at {one.objects:,}", one.microseconds, "µs", f"at {least.objects:,}",
+            f"CPU an object and tick at {run.objects:,}", run.microseconds, "µs", f"at {least.objects:,}",
             least.microseconds,
         )
-        for one in measured[1:]
+        for run in measured[1:]
     ]  # fmt: skip
-    return found
+    return results
 
 
 def _apart(objects: int, hours: float) -> Measured:
@@ -138,8 +138,10 @@ def _measure(objects: int, hours: float) -> Measured:
         if tick + 1 == int(ticks * PREDICT_AFTER_SHARE):
             predicted = day.predicted_bytes(hours)
         if (tick + 1) % max(1, ticks // 12) == 0:
-            told = f"{objects:,} objects: {(tick + 1) * TICK_MS / 3_600_000:.1f} h, {day.says()}, {peak_mb():.0f} MB"
-            print(told, file=sys.stderr, flush=True)
+            progress = (
+                f"{objects:,} objects: {(tick + 1) * TICK_MS / 3_600_000:.1f} h, {day.says()}, {peak_mb():.0f} MB"
+            )
+            print(progress, file=sys.stderr, flush=True)
     day.close()
     return Measured(
         objects=objects,

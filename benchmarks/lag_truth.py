@@ -35,36 +35,36 @@ def main() -> int:
     parser.add_argument("--versions", nargs="*", default=None)
     parser.add_argument("--record", type=Path, help="write what was polled, and the truth, to this file as JSON")
     parser.add_argument("--replay", type=Path, help="compute the lag anew from such a file")
-    asked = parser.parse_args()
-    if not asked.replay:
+    options = parser.parse_args()
+    if not options.replay:
         choose_source()
     with working_folder("warren-lag-") as folder:
-        return _run(folder, asked)
+        return _run(folder, options)
 
 
-def _run(folder: Path, asked: argparse.Namespace) -> int:
+def _run(folder: Path, options: argparse.Namespace) -> int:
     set_up(folder, "ERROR")
     from tests.support import lag_judge
 
-    if asked.replay:
-        return _print(asked, [lag_judge.replay(one) for one in lag_judge.load(asked.replay)])
-    return _run_on_brokers(folder, asked)
+    if options.replay:
+        return _print(options, [lag_judge.replay(record) for record in lag_judge.load(options.replay)])
+    return _run_on_brokers(folder, options)
 
 
-def _run_on_brokers(folder: Path, asked: argparse.Namespace) -> int:
+def _run_on_brokers(folder: Path, options: argparse.Namespace) -> int:
     from django.core.management import call_command
 
     from brokers.registry import services
     from tests.support import lag_judge, lag_run
 
     call_command("migrate", verbosity=0, interactive=False)
-    seconds = SHORT_S if asked.short else LONG_S
-    found = {version: broker_of(version) for version in (asked.versions or versions())}
-    vhosts = {version: broker.make_vhost("lag") for version, broker in found.items()}
+    seconds = SHORT_S if options.short else LONG_S
+    brokers = {version: broker_of(version) for version in (options.versions or versions())}
+    vhosts = {version: broker.make_vhost("lag") for version, broker in brokers.items()}
     loads = {}
     try:
         rows = {}
-        for version, broker in found.items():
+        for version, broker in brokers.items():
             rows[version] = services.add(
                 services.BrokerInput(
                     name=f"RabbitMQ {version}",
@@ -74,7 +74,7 @@ def _run_on_brokers(folder: Path, asked: argparse.Namespace) -> int:
                     prometheus_urls=(),
                 )
             )
-            queues = scripts("classic", short=asked.short) + scripts("quorum", short=asked.short)
+            queues = scripts("classic", short=options.short) + scripts("quorum", short=options.short)
             loads[version] = AgedLoad(broker, vhosts[version], queues, seconds, folder)
         for row in rows.values():
             lag_run.tick(row.id)
@@ -94,29 +94,29 @@ def _run_on_brokers(folder: Path, asked: argparse.Namespace) -> int:
     finally:
         for load in loads.values():
             load.end()
-        for version, broker in found.items():
+        for version, broker in brokers.items():
             broker.delete_vhost(vhosts[version])
-    if asked.record:
-        lag_judge.save(records, asked.record)
-    return _print(asked, records) or int(len(records) < len(rows))
+    if options.record:
+        lag_judge.save(records, options.record)
+    return _print(options, records) or int(len(records) < len(rows))
 
 
-def _print(asked: argparse.Namespace, records: list[Any]) -> int:
+def _print(options: argparse.Namespace, records: list[Any]) -> int:
     from tests.support import lag_judge
 
     print(f"{'queue':24} moments  within  a beat   worst   of allowed  (beat)  unknown  at least  about  of the others")
     bad = 0
-    for found in records:
-        for one in lag_judge.judge(found):
-            bad += one.moments - one.about - one.sure_within_a_beat
+    for record in records:
+        for row in lag_judge.judge(record):
+            bad += row.moments - row.about - row.sure_within_a_beat
             print(
-                f"{found.version:5}{one.queue:19} {one.moments:6}  {one.within / max(1, one.moments):6.1%}  "
-                f"{one.within_a_beat / max(1, one.moments):6.1%}  {one.worst_s:6.1f} s  {one.worst_share:6.2f}   "
-                f"{one.worst_beat:6.2f}   {one.unknown:7}  {one.at_least:8}  {one.about:5}"
-                f"  {one.sure_within / max(1, one.moments - one.about):13.1%}"
+                f"{record.version:5}{row.queue:19} {row.moments:6}  {row.within / max(1, row.moments):6.1%}  "
+                f"{row.within_a_beat / max(1, row.moments):6.1%}  {row.worst_s:6.1f} s  {row.worst_share:6.2f}   "
+                f"{row.worst_beat:6.2f}   {row.unknown:7}  {row.at_least:8}  {row.about:5}"
+                f"  {row.sure_within / max(1, row.moments - row.about):13.1%}"
             )
-            if asked.show and asked.show in f"{found.version} {one.queue}":
-                print("\n".join("    " + line for line in one.lines))
+            if options.show and options.show in f"{record.version} {row.queue}":
+                print("\n".join("    " + line for line in row.lines))
     return int(bool(bad))
 
 

@@ -53,7 +53,7 @@ def run(queues: int, hours: float) -> list[Result]:
     for level in Level:
         rows = list(Span.objects.filter(level=int(level)).values_list("stored_bytes", "known"))
         if rows:
-            each = sum(stored for stored, _ in rows) / sum(known for _, known in rows)
+            each = sum(stored for stored, _ in rows) / sum(values for _, values in rows)
             results.append(Result(f"bytes a value, {level.name.lower()}", each, "B", against, PROMETHEUS_BYTES))
 
     def timed(read_it: Callable[[], object]) -> float:
@@ -65,11 +65,11 @@ def run(queues: int, hours: float) -> list[Result]:
         once()
         return median_of(once, 5)
 
-    one = timed(lambda: read(broker.id, Kind.QUEUE, [queues // 2], ["ready"], BEGIN_MS, end_ms, step_ms=1))
+    single = timed(lambda: read(broker.id, Kind.QUEUE, [queues // 2], ["ready"], BEGIN_MS, end_ms, step_ms=1))
     ranked = timed(lambda: top(broker.id, Kind.QUEUE, "ready", 20, end_ms - HOUR_MS, end_ms))
     total = timed(lambda: read(broker.id, Kind.QUEUE, range(queues), ["ready"], BEGIN_MS, end_ms))
     results += [
-        Result(f"one queue, {hours:g} h of single polls", one, "ms", f"{against}, 10 min", PROMETHEUS_ONE_MS),
+        Result(f"one queue, {hours:g} h of single polls", single, "ms", f"{against}, 10 min", PROMETHEUS_ONE_MS),
         Result(f"top 20 of {queues:,}, last hour", ranked, "ms", against, PROMETHEUS_TOP_MS),
         Result(f"sum of {queues:,}, {hours:g} h", total, "ms", against, PROMETHEUS_SUM_MS),
     ]

@@ -45,21 +45,21 @@ class Day:
 
     def tend(self) -> None:
         """Compact, roll up and let go what is due, step by step as `upkeep.keep` does."""
-        whole = began = time.process_time()
+        started = began = time.process_time()
         for step in upkeep.steps(self._broker.id):
             step()
             ended = time.process_time()
             self.by_step[getattr(getattr(step, "func", step), "__name__", "step")] += ended - began
             began = ended
-        took = time.process_time() - whole
+        took = time.process_time() - started
         self.upkeep_s += took
         self.slowest_upkeep_s = max(self.slowest_upkeep_s, took)
 
     def predicted_bytes(self, hours: float) -> float:
         """Return what the history is expected to take after so many hours in all."""
-        found = retention.predicted_bytes(self._broker.id, KEPT)
+        predicted = retention.predicted_bytes(self._broker.id, KEPT)
         shares = {level: min(1.0, hours * 3_600_000 / KEPT.lasts_ms(level)) for level in Level}
-        return sum(size * shares[level] for level, size in found.by_level.items())
+        return sum(size * shares[level] for level, size in predicted.by_level.items())
 
     def used_bytes(self) -> float:
         """Return what it takes now."""
@@ -68,8 +68,8 @@ class Day:
     def bytes_a_sample(self) -> float:
         """Return the bytes of a single poll's value in its block, index and row included."""
         rows = Span.objects.filter(broker_id=self._broker.id, level=int(Level.RAW))
-        found = rows.aggregate(stored=Sum("stored_bytes"), known=Sum("known"))
-        return float(found["stored"] or 0) / max(1, found["known"] or 0)
+        sums = rows.aggregate(stored=Sum("stored_bytes"), known=Sum("known"))
+        return float(sums["stored"] or 0) / max(1, sums["known"] or 0)
 
     def says(self) -> str:
         """Tell how it goes."""

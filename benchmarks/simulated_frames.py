@@ -86,12 +86,12 @@ class Simulated:
             column[gone] = 0
 
     def _table(self) -> Table:
-        there = np.flatnonzero(self._there)
-        columns = {name: column[there] for name, column in self._figures.items()}
+        present = np.flatnonzero(self._there)
+        columns = {name: column[present] for name, column in self._figures.items()}
         if self._tick % SLOW_EVERY == 1:
             columns["message_bytes"] = (columns["ready"] + columns["unacked"]) * 512
             columns["memory"] = 15_000 + columns["ready"] * 24
-        return Table(there.astype(np.uint32), columns)
+        return Table(present.astype(np.uint32), columns)
 
     def _whole(self) -> Table:
         sums = {name: np.array([column[self._there].sum()]) for name, column in self._figures.items()}

@@ -80,7 +80,7 @@ class Queues:
 def frames(queues: Queues, begin_ms: int, end_ms: int, cadence_ms: int = 5_000) -> Iterator[Frame]:
     """Yield snapshots of all queues, and of their sums as the one vhost and the broker."""
     slots = np.arange(queues.count, dtype=np.uint32)
-    one = np.zeros(1, dtype=np.uint32)
+    only_slot = np.zeros(1, dtype=np.uint32)
     for number, at_ms in enumerate(range(begin_ms, end_ms, cadence_ms)):
         columns = queues.tick(cadence_ms / 1000)
         names = ("ready", "unacked", "consumers", "published", "delivered", "acknowledged", "redelivered")
@@ -91,7 +91,7 @@ def frames(queues: Queues, begin_ms: int, end_ms: int, cadence_ms: int = 5_000) 
         jitter = int(queues.count and (number * 7919) % 61)
         tables = {
             Kind.QUEUE: Table(slots, columns),
-            Kind.VHOST: Table(one, total),
-            Kind.BROKER: Table(one, total),
+            Kind.VHOST: Table(only_slot, total),
+            Kind.BROKER: Table(only_slot, total),
         }
         yield Frame(at_ms + jitter, tables)

@@ -37,18 +37,18 @@ def present(tick: int) -> NDArray[np.bool_]:
 def values(tick: int) -> dict[str, NDArray[np.float64]]:
     """Return each metric for all objects, NaN where an object or a figure is not there."""
     slots = np.arange(OBJECTS, dtype=np.float64)
-    found = {
+    columns = {
         "ready": (slots * 7919 + tick * 31) % 1000 * (slots % 3),
         "consumers": slots % 4,
         "published": (tick % 1000) * (slots % 5),  # restarts now and then
         "memory": slots * 100 + tick if tick % SPARSE_EVERY == 0 else np.full(OBJECTS, np.nan),
     }
-    there = present(tick)
-    return {name: np.where(there, column, np.nan) for name, column in found.items()}
+    is_present = present(tick)
+    return {name: np.where(is_present, column, np.nan) for name, column in columns.items()}
 
 
 def frame(tick: int) -> Frame:
     """Return the snapshot of a tick."""
-    there = np.flatnonzero(present(tick)).astype(np.uint32)
-    columns = {name: column[there] for name, column in values(tick).items()}
-    return Frame(at_ms(tick), {Kind.QUEUE: Table(there, columns)})
+    slots = np.flatnonzero(present(tick)).astype(np.uint32)
+    columns = {name: column[slots] for name, column in values(tick).items()}
+    return Frame(at_ms(tick), {Kind.QUEUE: Table(slots, columns)})

@@ -28,16 +28,16 @@ def judge(ledger: Ledger, simulated: int, real: int | None) -> tuple[list[str], 
     counted: dict[str, int] = {}
     ticks = Counter(figures.tick_at(at_ms) for at_ms in _stored(simulated).elements())
     wrong += _presence("simulated", ticks, ledger.committed, ledger.intended)
-    told, counted["simulated"] = _simulated(simulated, sorted(ticks))
-    wrong += told
-    told, counted["rolled up"] = rolled(simulated, sorted(ticks))
-    wrong += told
+    faults, counted["simulated"] = _simulated(simulated, sorted(ticks))
+    wrong += faults
+    faults, counted["rolled up"] = rolled(simulated, sorted(ticks))
+    wrong += faults
     counted["polled"] = 0
     if real is not None:
         stored = _stored(real)
         wrong += _presence("polled", stored, ledger.polls_committed, set(ledger.polls_intended))
-        told, counted["polled"] = _polled(ledger, real, sorted(stored))
-        wrong += told
+        faults, counted["polled"] = _polled(ledger, real, sorted(stored))
+        wrong += faults
     return wrong, counted
 
 
@@ -47,28 +47,28 @@ def _whole_file() -> list[str]:
         return []
     with connection.cursor() as cursor:
         cursor.execute("PRAGMA integrity_check")
-        said = [row[0] for row in cursor.fetchall()]
+        verdicts = [row[0] for row in cursor.fetchall()]
         cursor.execute("PRAGMA foreign_key_check")
-        said += [f"an orphan: {row}" for row in cursor.fetchall()]
-    return [f"SQLite: {line}" for line in said[:MOST_TOLD] if line != "ok"]
+        verdicts += [f"an orphan: {row}" for row in cursor.fetchall()]
+    return [f"SQLite: {line}" for line in verdicts[:MOST_TOLD] if line != "ok"]
 
 
 def _stored(broker_id: int) -> Counter[int]:
     """Return how often each moment is stored, in snapshots and blocks: as the rows say, not as readers take it."""
-    found = Counter(Snapshot.objects.filter(broker_id=broker_id).values_list("at_ms", flat=True))
+    times = Counter(Snapshot.objects.filter(broker_id=broker_id).values_list("at_ms", flat=True))
     for span in spans_between(broker_id, -_EVER_MS, _EVER_MS, (Level.RAW,)):
-        found.update(span.ticks.times_ms.tolist())
-    return found
+        times.update(span.ticks.times_ms.tolist())
+    return times
 
 
-def _presence(name: str, there: Counter[int], committed: set[int], intended: set[int]) -> list[str]:
-    lost = sorted(committed - set(there))
-    twice = sorted(at for at, times in there.items() if times > 1)
-    strange = sorted(set(there) - intended)
+def _presence(name: str, stored: Counter[int], committed: set[int], intended: set[int]) -> list[str]:
+    lost = sorted(committed - set(stored))
+    twice = sorted(at for at, times in stored.items() if times > 1)
+    strange = sorted(set(stored) - intended)
     return [
-        f"{name}: {len(found)} {what}, the first {found[:MOST_TOLD]}"
-        for what, found in (("lost", lost), ("there twice", twice), ("never written", strange))
-        if found
+        f"{name}: {len(moments)} {what}, the first {moments[:MOST_TOLD]}"
+        for what, moments in (("lost", lost), ("there twice", twice), ("never written", strange))
+        if moments
     ]
 
 
@@ -84,45 +84,45 @@ def _simulated(broker_id: int, ticks: list[int]) -> tuple[list[str], int]:
     slots = list(range(figures.OBJECTS))
     for begin, end in _stretches(figures.at_ms(0), figures.at_ms(ticks[-1] + 1) if ticks else 0):
         here = [tick for tick in ticks if begin <= figures.at_ms(tick) <= end]
-        found = read_each(
+        series = read_each(
             broker_id, Kind.QUEUE, slots, list(figures.METRICS), begin, end, step_ms=figures.TICK_MS
         )  # fmt: skip
         expected = [figures.values(tick) for tick in here]
         samples += int(sum(figures.present(tick).sum() for tick in here))
-        wrong += _compared(found, [figures.at_ms(tick) for tick in here], expected)
+        wrong += _compared(series, [figures.at_ms(tick) for tick in here], expected)
     return wrong[:MOST_TOLD], samples
 
 
-def _compared(found: Many, times_ms: list[int], expected: list[dict[str, np.ndarray]]) -> list[str]:
+def _compared(series: Many, times_ms: list[int], expected: list[dict[str, np.ndarray]]) -> list[str]:
     """Compare what was read with what it must be, moment by moment; a moment more must be a gap."""
     wrong: list[str] = []
-    place = {at_ms: index for index, at_ms in enumerate(found.times_ms.tolist())}
+    place = {at_ms: index for index, at_ms in enumerate(series.times_ms.tolist())}
     if missing := [at_ms for at_ms in times_ms if at_ms not in place]:
         return [f"{len(missing)} moments are not read, the first {missing[:MOST_TOLD]}"]
     columns = [place[at_ms] for at_ms in times_ms]
-    others = np.setdiff1d(np.arange(len(found.times_ms)), columns)
-    for name, values in found.values.items():
+    others = np.setdiff1d(np.arange(len(series.times_ms)), columns)
+    for name, values in series.values.items():
         if not np.isnan(values[:, others]).all():
             wrong.append(f"{name} is known at moments at which nothing was stored")
-        wanted = np.array([one[name] for one in expected]).T
+        correct = np.array([columns[name] for columns in expected]).T
         if columns and name in SELDOM:
-            wanted = _held(wanted, values[:, columns])
-        if columns and not np.array_equal(values[:, columns], wanted, equal_nan=True):
+            correct = _held(correct, values[:, columns])
+        if columns and not np.array_equal(values[:, columns], correct, equal_nan=True):
             bad = np.flatnonzero(
-                (np.nan_to_num(values[:, columns], nan=-1) != np.nan_to_num(wanted, nan=-1)).any(axis=0)
+                (np.nan_to_num(values[:, columns], nan=-1) != np.nan_to_num(correct, nan=-1)).any(axis=0)
             )
             wrong.append(f"{name} has other values at {len(bad)} moments, the first {times_ms[bad[0]]}")
     return wrong
 
 
-def _held(wanted: np.ndarray, found: np.ndarray) -> np.ndarray:
+def _held(correct: np.ndarray, actual: np.ndarray) -> np.ndarray:
     """Return what is wanted of a figure that is read seldom, objects × moments: between two readings a reader may hold
     the last of them, or know nothing. Before the first one here it may hold one that is not here."""
-    held = wanted.copy()
-    for moment in range(1, held.shape[1]):
-        held[:, moment] = np.where(np.isnan(wanted[:, moment]), held[:, moment - 1], wanted[:, moment])
-    allowed = np.isnan(wanted) & (np.isnan(held) | np.isnan(found) | (found == held))
-    return np.where(allowed, found, wanted)
+    carried = correct.copy()
+    for moment in range(1, carried.shape[1]):
+        carried[:, moment] = np.where(np.isnan(correct[:, moment]), carried[:, moment - 1], correct[:, moment])
+    allowed = np.isnan(correct) & (np.isnan(carried) | np.isnan(actual) | (actual == carried))
+    return np.where(allowed, actual, correct)
 
 
 def _polled(ledger: Ledger, broker_id: int, times_ms: list[int]) -> tuple[list[str], int]:
@@ -137,10 +137,10 @@ def _polled(ledger: Ledger, broker_id: int, times_ms: list[int]) -> tuple[list[s
             continue
         # Queues of a large broker are many: every so manieth stands for the others.
         slots = slots[:: max(1, len(slots) // 300)]
-        found = read_each(broker_id, kind, slots, names, times_ms[0], times_ms[-1] + 1, step_ms=1)
+        series = read_each(broker_id, kind, slots, names, times_ms[0], times_ms[-1] + 1, step_ms=1)
         expected = [_of_slots(frame, slots, names) for frame in frames]
         samples += len(frames) * len(slots)
-        wrong += [f"polled {kind}: {one}" for one in _compared(found, times_ms, expected)]
+        wrong += [f"polled {kind}: {fault}" for fault in _compared(series, times_ms, expected)]
     return wrong[:MOST_TOLD], samples
 
 
@@ -148,9 +148,9 @@ def _of_slots(
     frame: tuple[np.ndarray, dict[str, np.ndarray]] | None, slots: list[int], names: list[str]
 ) -> dict[str, np.ndarray]:
     """Return a frame's columns for slots, NaN where it has none."""
-    found = {name: np.full(len(slots), np.nan) for name in names}
+    columns = {name: np.full(len(slots), np.nan) for name in names}
     if frame is not None:
-        _, mine, theirs = np.intersect1d(np.array(slots), frame[0], assume_unique=True, return_indices=True)
+        _, ours, theirs = np.intersect1d(np.array(slots), frame[0], assume_unique=True, return_indices=True)
         for name, column in frame[1].items():
-            found[name][mine] = column[theirs]
-    return found
+            columns[name][ours] = column[theirs]
+    return columns

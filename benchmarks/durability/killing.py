@@ -74,8 +74,8 @@ class Killing:
         return self.report
 
     def _progress(self, number: int, times: int) -> None:
-        found = "nothing wrong" if not self.report.wrong else f"{len(self.report.wrong)} wrong"
-        print(f"  {number} of {times} killed, {found}: {self.report.counted}", file=sys.stderr, flush=True)
+        verdict = "nothing wrong" if not self.report.wrong else f"{len(self.report.wrong)} wrong"
+        print(f"  {number} of {times} killed, {verdict}: {self.report.counted}", file=sys.stderr, flush=True)
 
     def _feed(self, ticks: int) -> None:
         def work(pipe: int) -> None:
@@ -170,13 +170,13 @@ class Killing:
             # The last life may have ended before a server whose backend was killed had recovered.
             self._postgres.wait()
         pid, ear = self._fork(work)
-        found = [message for message in ear.hear(600.0) if message[0] in {"judged", "wrong"}]
+        verdicts = [message for message in ear.hear(600.0) if message[0] in {"judged", "wrong"}]
         ear.close()
         os.waitpid(pid, 0)
-        if not found or found[-1][0] != "judged":
-            return [f"what is stored could not be judged: {found}"]
-        self.report.counted = found[-1][2]
-        return list(found[-1][1])
+        if not verdicts or verdicts[-1][0] != "judged":
+            return [f"what is stored could not be judged: {verdicts}"]
+        self.report.counted = verdicts[-1][2]
+        return list(verdicts[-1][1])
 
     @staticmethod
     def _fork(work: Callable[[int], Any]) -> tuple[int, Ear]:

@@ -115,10 +115,10 @@ class Life:
         aimed = self._aim is not None and self._aim[:2] == (self._phase.name, self._phase.count)
         if aimed and self._aim[2]:
             os.kill(os.getpid(), signal.SIGKILL)
-        found = execute(sql, params, many, context)
+        returned = execute(sql, params, many, context)
         if aimed:
             os.kill(os.getpid(), signal.SIGKILL)
-        return found
+        return returned
 
     @contextmanager
     def _in(self, phase: str) -> Iterator[None]:

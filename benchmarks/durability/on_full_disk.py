@@ -78,11 +78,11 @@ def _run(place: Path) -> dict[str, object]:
     (place / "filler").unlink()
     for step in upkeep.steps(broker_id):
         step()
-    told, counted = judge(ledger, broker_id, None)
+    faults, counted = judge(ledger, broker_id, None)
     return {
         "refused": refused,
         "tries": tries,
-        "wrong": wrong + told,
+        "wrong": wrong + faults,
         "spans": Span.objects.count(),
         "snapshots": Snapshot.objects.count(),
         **counted,

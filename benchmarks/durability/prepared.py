@@ -18,9 +18,9 @@ def brokers(real: TestBroker | None) -> tuple[int, int | None]:
     process = context.Process(target=_make, args=(real, writing))
     process.start()
     writing.close()
-    found: tuple[int, int | None] = reading.recv()
+    reply: tuple[int, int | None] = reading.recv()
     process.join()
-    return found
+    return reply
 
 
 def _make(real: TestBroker | None, writing: Connection) -> None:
@@ -31,12 +31,12 @@ def _make(real: TestBroker | None, writing: Connection) -> None:
     simulated = make_broker("simulated")
     names = [slots.ObjectName("/", f"queue-{number}") for number in range(figures.OBJECTS)]
     slots.assign(simulated, "queue", names, figures.START_MS)
-    found = None
+    real_id = None
     if real is not None:
-        found = make_broker(
+        real_id = make_broker(
             "real",
             management_url=real.management,
             username=real.username,
             password=real.password,
         ).id
-    writing.send((simulated.id, found))
+    writing.send((simulated.id, real_id))

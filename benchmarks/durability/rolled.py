@@ -27,9 +27,9 @@ def rolled(broker_id: int, ticks: list[int]) -> tuple[list[str], int]:
         spans = spans_between(broker_id, -_EVER_MS, _EVER_MS, (level,))
         wrong += _overlaps(level, [(span.start_ms, span.end_ms) for span in spans])
         for span in spans:
-            told, count = _span(broker_id, level, span.start_ms, span.end_ms, stored)
+            faults, count = _span(broker_id, level, span.start_ms, span.end_ms, stored)
             cells += count
-            wrong += told
+            wrong += faults
             if len(wrong) >= _MOST_TOLD:
                 return wrong, cells
     return wrong, cells
@@ -63,8 +63,8 @@ def _span(
             for name in _METRICS:
                 expected = _expected(name, sorted(members), stored)
                 for field, values in expected.items():
-                    found = getattr(part.cells[name], field)[:, index]
-                    if not np.allclose(found, values[part.slots], rtol=1e-12, atol=0, equal_nan=True):
+                    actual = getattr(part.cells[name], field)[:, index]
+                    if not np.allclose(actual, values[part.slots], rtol=1e-12, atol=0, equal_nan=True):
                         wrong.append(f"{what}: {field} of {name} differs at {times[index]}")
     return wrong[:_MOST_TOLD], len(times) * len(slots) * len(_METRICS)
 
@@ -73,8 +73,8 @@ def _expected(
     name: str, members: list[int], stored: dict[int, dict[str, NDArray[np.float64]]]
 ) -> dict[str, NDArray[np.float64]]:
     column = np.array([stored[tick][name] for tick in members])
-    known = ~np.isnan(column)
-    place = np.where(known, np.arange(len(members))[:, np.newaxis], -1).max(axis=0)
+    is_known = ~np.isnan(column)
+    place = np.where(is_known, np.arange(len(members))[:, np.newaxis], -1).max(axis=0)
     last = np.where(place >= 0, column[place, np.arange(column.shape[1])], np.nan)
     if name == "ready":
         with np.errstate(all="ignore"):
@@ -83,7 +83,7 @@ def _expected(
                 "low": np.fmin.reduce(column, axis=0),
                 "high": np.fmax.reduce(column, axis=0),
                 "total": np.nansum(column, axis=0),
-                "weight": known.sum(axis=0).astype(np.float64),
+                "weight": is_known.sum(axis=0).astype(np.float64),
             }
     grown = np.zeros(column.shape[1])
     over = np.zeros(column.shape[1])

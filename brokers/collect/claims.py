@@ -81,14 +81,14 @@ def claim(broker_id: int, now_ms: int, poll_type: PollType = PollType.TICK) -> C
     """Claim a broker that is due, and set when it is due next; None where it is not due, paused or claimed already."""
     due_field, claim_field, until_field = _FIELDS[poll_type]
     now_due = Q(**{f"{due_field}__lte": now_ms}) | _too_far(poll_type, now_ms)
-    found = (
+    row = (
         PollState.objects.filter(now_due, broker_id=broker_id, broker__paused=False, **{f"{due_field}__lt": NEVER_MS})
         .values_list(due_field, "cadence_ms", "broker__cadence_s")
         .first()
     )
-    if found is None:
+    if row is None:
         return None
-    due_ms, stretched_ms, asked_s = found
+    due_ms, stretched_ms, asked_s = row
     cadence_ms = max(stretched_ms, asked_s * 1000) if poll_type is PollType.TICK else DEFINITIONS_INTERVAL_MS
     token = secrets.token_hex(8)
     until_ms = now_ms + _SPAN_MS[poll_type]
@@ -149,8 +149,10 @@ def _too_far(poll_type: PollType, now_ms: int) -> Q:
     """
     if poll_type is PollType.DEFINITIONS:
         return Q(definitions_due_ms__gt=now_ms + LONGEST_MS)
-    asked = Q(next_due_ms__gt=now_ms + F("cadence_ms")) & Q(next_due_ms__gt=now_ms + F("broker__cadence_s") * 1000)
-    return asked & (Q(failures=0) | Q(next_due_ms__gt=now_ms + RETRY_LONGEST_MS))
+    beyond_interval = Q(next_due_ms__gt=now_ms + F("cadence_ms")) & Q(
+        next_due_ms__gt=now_ms + F("broker__cadence_s") * 1000
+    )
+    return beyond_interval & (Q(failures=0) | Q(next_due_ms__gt=now_ms + RETRY_LONGEST_MS))
 
 
 def _free(until_field: str, now_ms: int) -> Q:

@@ -72,10 +72,10 @@ def room() -> DiskRoom:
     with _lock:
         if _seen is not None and time.monotonic() - _seen[0] < _LOOKED_FOR_S:
             return _seen[1]
-    found = _look()
+    disk = _look()
     with _lock:
-        _seen = (time.monotonic(), found)
-    return found
+        _seen = (time.monotonic(), disk)
+    return disk
 
 
 def forget() -> None:
@@ -129,11 +129,11 @@ def _look() -> DiskRoom:
         return DiskRoom()
     folder = Path(str(connection.settings_dict["NAME"])).parent
     try:
-        found = os.statvfs(folder)
+        stats = os.statvfs(folder)
     except OSError as error:
         logger.warning("How much room %s has can't be told: %s", folder, error)
         return DiskRoom()
-    free, least = found.f_bavail * found.f_frsize, settings.WARREN_LEAST_ROOM_MB * 2**20
+    free, least = stats.f_bavail * stats.f_frsize, settings.WARREN_LEAST_ROOM_MB * 2**20
     if free >= least:
         return DiskRoom(str(folder), free, 0, least)
     with connection.cursor() as cursor:

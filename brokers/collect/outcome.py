@@ -112,9 +112,9 @@ def _stretched_ms(tick: PollContext) -> int:
 
 def _write_cadences(tick: PollContext) -> None:
     """Tell readers of series how long a figure that is not in every snapshot stands."""
-    told = cadences(tick.plan) if tick.plan else {}
-    if told != tick.broker.read_every_ms:
-        Broker.objects.filter(id=tick.broker.id).update(read_every_ms=told)
+    intervals = cadences(tick.plan) if tick.plan else {}
+    if intervals != tick.broker.read_every_ms:
+        Broker.objects.filter(id=tick.broker.id).update(read_every_ms=intervals)
 
 
 def store_failure(tick: PollContext, failure: Failure) -> PollOutcome:
@@ -166,27 +166,27 @@ def _take_claim(tick: PollContext, **fields: object) -> None:
     It is lost when it ended by itself, and when the broker was edited or paused meanwhile: what was asked of
     yesterday's address is not stored under today's.
     """
-    held = PollState.objects.filter(
+    claimed = PollState.objects.filter(
         broker_id=tick.broker.id,
         broker__paused=False,
         broker__revision=tick.broker.revision,
         claim=tick.token,
         claimed_until_ms__gt=now_ms(),
     )
-    if not held.update(claim="", claimed_until_ms=0, **fields):
+    if not claimed.update(claim="", claimed_until_ms=0, **fields):
         raise LostError
 
 
 def _capabilities(tick: PollContext) -> dict[str, object]:
-    found = tick.found
-    if found is None:
+    check = tick.found
+    if check is None:
         return {}
-    known = tick.known or found.known
-    if known == found.before and not found.looked:
+    current = tick.known or check.known
+    if current == check.before and not check.looked:
         return {}
     return {
-        "capabilities": encode(known),
-        "capabilities_ms": found.looked_ms,
+        "capabilities": encode(current),
+        "capabilities_ms": check.looked_ms,
         "capabilities_revision": tick.broker.revision,
     }
 
@@ -202,8 +202,8 @@ def _doubted(tick: PollContext, kind: str) -> dict[str, object]:
     if tick.found is not None:
         tick.known = doubted(tick.known or tick.found.known, tick.calls)
         return _capabilities(tick)
-    known = decode(tick.broker.poll_state.capabilities)
-    return {"capabilities": encode(doubted(known))} if known is not None else {}
+    cached = decode(tick.broker.poll_state.capabilities)
+    return {"capabilities": encode(doubted(cached))} if cached is not None else {}
 
 
 def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None:

@@ -43,10 +43,10 @@ def poll(broker_id: int, token: str) -> PollOutcome:
         return PollOutcome.LOST
     tick = PollContext(broker, token, began_ms, time.thread_time(), began_ms)
     try:
-        asked = ask(tick)
-        learn(tick, asked)
+        responses = ask(tick)
+        learn(tick, responses)
         tick.go_on()
-        built = snapshot(tick, asked)
+        built = snapshot(tick, responses)
         tick.go_on()
     except LostError:
         return PollOutcome.LOST

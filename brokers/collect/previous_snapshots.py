@@ -50,9 +50,9 @@ def with_list(broker_id: int, answers: Scrape, holds_ms: int) -> Scrape:
 def _load(broker_id: int, snapshot_id: int | None) -> Frame | None:
     if snapshot_id is None:
         return None
-    held = _frames.get(broker_id)
-    if held and held[0] == snapshot_id:
-        return held[1]
+    cached = _frames.get(broker_id)
+    if cached and cached[0] == snapshot_id:
+        return cached[1]
     try:
         return store.load(snapshot_id)
     except CorruptSnapshotError:

@@ -36,7 +36,7 @@ class TickFacts:
     protocols: ByProtocol = field(default_factory=ByProtocol)
 
 
-def add(broker_id: int, frame: Frame, directory: Directory, told: TickFacts | None = None) -> Frame:
+def add(broker_id: int, frame: Frame, directory: Directory, facts: TickFacts | None = None) -> Frame:
     """Return the frame with the columns that are derived at the tick: of queues, their time lag and the state of their
     consumers.
 
@@ -44,13 +44,13 @@ def add(broker_id: int, frame: Frame, directory: Directory, told: TickFacts | No
     left unknown and told in the log: the figures themselves are stored all the same.
     """
     columns: dict[str, Column] = {}
-    told = told or TickFacts()
-    last_ms = told.last.at_ms if told.last is not None else None
+    facts = facts or TickFacts()
+    last_ms = facts.last.at_ms if facts.last is not None else None
     every_ms = BEAT_MS
     try:
-        frame, every_ms = protocol_gaps.before_lag(frame, directory, told.protocols, told.last)
+        frame, every_ms = protocol_gaps.before_lag(frame, directory, facts.protocols, facts.last)
         columns |= time_lag_tracker.lag_of(
-            broker_id, frame, directory, live=told.live, heads=told.heads, last_ms=last_ms, every_ms=every_ms
+            broker_id, frame, directory, live=facts.live, heads=facts.heads, last_ms=last_ms, every_ms=every_ms
         )
         frame = protocol_gaps.after_lag(frame, directory)
     except Exception:

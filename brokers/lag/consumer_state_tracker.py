@@ -60,13 +60,13 @@ def states(broker_id: int, frame: Frame, directory: Directory, every_ms: int = B
             paced = _caught_up(paced, broker_id, frame.at_ms, directory, every_ms) or _rebuilt(
                 broker_id, frame.at_ms, directory, len(frame.table(Kind.QUEUE).slots), every_ms
             )
-        watch.paced, found = take(paced, _tick(frame, directory), every_ms)
-    return found
+        watch.paced, named = take(paced, _tick(frame, directory), every_ms)
+    return named
 
 
 def _tick(frame: Frame, directory: Directory) -> QueueTick:
     table = frame.table(Kind.QUEUE)
-    found = natures(directory, table.slots)
+    roles = natures(directory, table.slots)
     uncounted = table.columns.get(UNCOUNTED)
     if uncounted is not None and not uncounted.any():
         uncounted = None
@@ -74,12 +74,12 @@ def _tick(frame: Frame, directory: Directory) -> QueueTick:
         frame.at_ms,
         table.slots,
         table.columns,
-        found.letters,
-        found.waits,
-        found.streams,
+        roles.letters,
+        roles.waits,
+        roles.streams,
         uncounted,
-        undefined=~found.defined,
-        expires=np.isfinite(found.expires_s),
+        undefined=~roles.defined,
+        expires=np.isfinite(roles.expires_s),
     )
 
 
@@ -134,8 +134,8 @@ def _frames(ids: Sequence[int], metrics: frozenset[str]) -> Iterator[Frame]:
 
 def _consumers_before(broker_id: int, since_ms: int) -> QueueTrends:
     """Return what consumers were read before the ticks that are gone through, where they are not read in each."""
-    told = Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}
-    every_ms = told.get(f"{Kind.QUEUE}.consumers", 0)
+    intervals = Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}
+    every_ms = intervals.get(f"{Kind.QUEUE}.consumers", 0)
     if not every_ms:
         return QueueTrends()
     rows = Snapshot.objects.filter(broker_id=broker_id, at_ms__gte=since_ms - 2 * every_ms, at_ms__lt=since_ms)

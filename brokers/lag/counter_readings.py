@@ -41,25 +41,25 @@ def count(
     last, read_ms = columns[counter], columns[f"{name}_ms"]
     if ignored is not None:
         now = np.where(ignored, np.nan_to_num(last), now)
-    known, anew = ~np.isnan(now), ~np.isnan(born_ms)
+    is_read, anew = ~np.isnan(now), ~np.isnan(born_ms)
     passed = np.where(np.isfinite(read_ms), at_ms - read_ms, np.where(anew, at_ms - born_ms, 0.0))
     with np.errstate(invalid="ignore"):
         grown = np.where(now >= last, now - last, now)
-    grown = np.where(known & ~np.isnan(last), grown, np.where(known & anew, now, 0.0))
+    grown = np.where(is_read & ~np.isnan(last), grown, np.where(is_read & anew, now, 0.0))
     # After a while a pace of the past says nothing of now.
     guess = columns[f"{name}_pace"] * np.minimum(passed, guessed_ms(columns[f"{name}_span"]))
     counted = columns[f"{name}_read"] + grown
-    columns[name] = np.where(known, counted, np.rint(columns[f"{name}_read"] + guess))
-    columns[f"{name}_pace_before"] = np.where(known, columns[f"{name}_pace"], columns[f"{name}_pace_before"])
-    columns[f"{name}_pace"] = np.where(known, grown / np.maximum(passed, 1.0), columns[f"{name}_pace"])
-    columns[f"{name}_read"] = np.where(known, counted, columns[f"{name}_read"])
-    columns[f"{name}_span"] = np.where(known, passed, columns[f"{name}_span"])
-    columns[f"{name}_ms"] = np.where(known, float(at_ms), read_ms)
-    columns[counter] = np.where(known, now, last)
+    columns[name] = np.where(is_read, counted, np.rint(columns[f"{name}_read"] + guess))
+    columns[f"{name}_pace_before"] = np.where(is_read, columns[f"{name}_pace"], columns[f"{name}_pace_before"])
+    columns[f"{name}_pace"] = np.where(is_read, grown / np.maximum(passed, 1.0), columns[f"{name}_pace"])
+    columns[f"{name}_read"] = np.where(is_read, counted, columns[f"{name}_read"])
+    columns[f"{name}_span"] = np.where(is_read, passed, columns[f"{name}_span"])
+    columns[f"{name}_ms"] = np.where(is_read, float(at_ms), read_ms)
+    columns[counter] = np.where(is_read, now, last)
     if ignored is not None:
         # What it tells when it is believed again did not all come since.
         columns[counter] = np.where(ignored, np.nan, columns[counter])
-    return known
+    return is_read
 
 
 def restate(
@@ -69,10 +69,10 @@ def restate(
     if not restated.any():
         return
     since_ms = np.where(restated, since_ms, float(at_ms))
-    for place, (moment, held, gross) in enumerate(recent):
+    for place, (moment, guessed_net, gross) in enumerate(recent):
         share = np.clip((moment - since_ms) / np.maximum(at_ms - since_ms, 1.0), 0.0, 1.0)
         right = restated & (moment > since_ms)
-        recent[place] = (moment, np.where(right, net_then + share * (net - net_then), held), gross)
+        recent[place] = (moment, np.where(right, net_then + share * (net - net_then), guessed_net), gross)
 
 
 def in_last_beat(

@@ -184,7 +184,7 @@ def step(flow: Flow, reading: QueueReading) -> StepFlow:
     first, before_ms = not flow.at_ms, flow.at_ms
     new = _align(flow, reading.slots) & (not first)
     columns = flow.columns
-    told = ~np.isnan(reading.total)
+    has_depth = ~np.isnan(reading.total)
 
     read_ms = columns["in_ms"].copy()
     counted_before, told_before = (columns["in"].copy(), columns["out"].copy()), columns["told"].copy()
@@ -204,15 +204,15 @@ def step(flow: Flow, reading: QueueReading) -> StepFlow:
     net, gross = columns["in"] - columns["out"], columns["in"] + columns["out"]
     restate(flow.recent, restated, read_ms, net_then, net, reading.at_ms)
 
-    fresh = np.isnan(columns["surplus"]) & told
+    fresh = np.isnan(columns["surplus"]) & has_depth
     # Where it was guessed, nobody knows when what flowed did: how far N may have been from both its ends meanwhile.
     swing = np.maximum(gross - gross_then - np.abs(net - net_then), 0.0) / 2.0
     between = (
         np.where(restated, np.minimum(net, net_then) - swing, np.inf),
         np.where(restated, np.maximum(net, net_then) + swing, -np.inf),
     )
-    lowered = _move(flow, reading, net, gross, between, told & ~fresh & came)
-    _follow(columns, reading, flow.at_ms, net, told & ~fresh & ~came, counted_before, told_before)
+    lowered = _move(flow, reading, net, gross, between, has_depth & ~fresh & came)
+    _follow(columns, reading, flow.at_ms, net, has_depth & ~fresh & ~came, counted_before, told_before)
     # What was there when the queue was first seen had entered before; of one that came to be since, all was counted
     # that the counters tell of, save what its depth has beyond.
     born = fresh & new
@@ -233,8 +233,8 @@ def step(flow: Flow, reading: QueueReading) -> StepFlow:
         columns["again_ms"] = np.where(
             reading.redelivered > columns["redelivered"], float(reading.at_ms), columns["again_ms"]
         )
-        known = ~np.isnan(reading.redelivered)
-        columns["redelivered"] = np.where(known, reading.redelivered, columns["redelivered"])
+        is_read = ~np.isnan(reading.redelivered)
+        columns["redelivered"] = np.where(is_read, reading.redelivered, columns["redelivered"])
     flow.at_ms, flow.live = reading.at_ms, reading.live
     flow.recent.append((reading.at_ms, net, gross))
     while len(flow.recent) > 2 and flow.recent[1][0] <= reading.at_ms - reading.latest_ms:
@@ -255,12 +255,12 @@ def _align(flow: Flow, slots: NDArray[np.uint32]) -> NDArray[np.bool_]:
     if np.array_equal(slots, flow.slots):
         return np.zeros(len(slots), dtype=np.bool_)
     place = np.minimum(np.searchsorted(flow.slots, slots), max(0, len(flow.slots) - 1))
-    there = flow.slots[place] == slots if len(flow.slots) else np.zeros(len(slots), dtype=np.bool_)
+    stays = flow.slots[place] == slots if len(flow.slots) else np.zeros(len(slots), dtype=np.bool_)
 
     def taken(values: Floats, fresh: float) -> Floats:
-        found = np.full(len(slots), fresh)
-        found[there] = values[place[there]]
-        return found
+        realigned = np.full(len(slots), fresh)
+        realigned[stays] = values[place[stays]]
+        return realigned
 
     flow.columns = {name: taken(flow.columns[name], fresh) for name, fresh in _FRESH.items()}
     flow.recent = [(moment, taken(net, 0.0), taken(gross, 0.0)) for moment, net, gross in flow.recent]
@@ -319,35 +319,35 @@ def _move(
     better = np.where(
         columns["readings"] == 1, middle, np.clip(surplus, np.ceil(from_), np.maximum(np.floor(to), np.ceil(from_)))
     )
-    wanted = np.where(agrees, better, np.where(moves, nearest, surplus))
+    target = np.where(agrees, better, np.where(moves, nearest, surplus))
     # Where nothing that comes in is counted and what leaves is, what came in is what the depth says beyond that; queues
     # told of themselves half a beat ago, on average.
     fed = _fed(columns, reading, depth_before)
-    wanted = np.where(fed, middle, wanted)
+    target = np.where(fed, middle, target)
     # Nor does anybody wait until nothing else agrees.
     leaks = agrees & ~fed & leaked & (columns["out_pace"] > 0)
     near, half = (least + most) / 2.0, (most - least) / 4.0
-    wanted = np.where(leaks, np.rint(np.clip(surplus, near - half, near + half)), wanted)
+    target = np.where(leaks, np.rint(np.clip(surplus, near - half, near + half)), target)
     # No fewer than none can be in the queue.
-    wanted = np.maximum(wanted, -net)
-    _note_depth(flow, reading, net, np.where(where, wanted, surplus), chance)
+    target = np.maximum(target, -net)
+    _note_depth(flow, reading, net, np.where(where, target, surplus), chance)
     columns["doubt"] = np.where(where, np.where(agrees | moves, 0.0, doubt), columns["doubt"])
     # Between two readings that lie far apart anything may have happened.
     sure = (columns["moved_up"] + columns["moved_down"] <= 1.0) & ~np.isfinite(between[0])
-    doubted = where & ~moves & ~sure & ((wanted < least) | (wanted > most))
+    doubted = where & ~moves & ~sure & ((target < least) | (target > most))
     for name, bound in (("doubt_low", least), ("doubt_high", most)):
         columns[name] = np.where(where, np.where(doubted, bound, np.nan), columns[name])
     columns["readings"] = np.where(where, columns["readings"] + 1.0, columns["readings"])
     # What nothing counts lies anywhere in the beat, whatever was known before; how late counters are comes on top.
     open_low, open_high = (least, most) if reading.live else (near - half, near + half)
-    for name, at, found in (
+    for name, reopened, narrowed in (
         ("low", np.where(fed, open_low, least - chance), np.maximum(low, least - above)),
         ("high", np.where(fed, open_high, most + chance), np.minimum(high, most + below)),
     ):
-        held = np.where(fed | moves, at, np.where(agrees, found, columns[name]))
-        columns[name] = np.where(where, held, columns[name])
+        new_bound = np.where(fed | moves, reopened, np.where(agrees, narrowed, columns[name]))
+        columns[name] = np.where(where, new_bound, columns[name])
 
-    moved = np.where(where, wanted - surplus, 0.0)
+    moved = np.where(where, target - surplus, 0.0)
     columns["surplus"] = surplus + moved
     up, down = np.maximum(moved, 0.0), np.maximum(-moved, 0.0)
     # A move soon after one the other way was the beat, not messages: it takes that one back.
@@ -358,7 +358,7 @@ def _move(
     note_held(columns, reading, flow.at_ms, depth_before, np.where(moves, down - back_down, 0.0))
     # What the surplus rises to be no less than nothing is left of may have been there all along, within the bounds.
     trickles = (columns["moved_up"] > 2.0 + chance) & (columns["moved_down"] < 1.0)
-    came = moves | trickles | ((wanted == -net) & ~(agrees & (wanted <= high)))
+    came = moves | trickles | ((target == -net) & ~(agrees & (target <= high)))
     extra = np.where(came, up - back_up, 0.0) - back_down
     # Where nothing that comes in is counted, how much did is as well known as the surplus.
     extra = np.where(fed | ((columns["in"] == 0) & agrees & (columns["readings"] > 2)), moved, extra)

@@ -67,10 +67,10 @@ class Arrivals:
         if np.array_equal(slots, self.slots):
             return
         place = np.minimum(np.searchsorted(self.slots, slots), max(0, len(self.slots) - 1))
-        there = self.slots[place] == slots if len(self.slots) else np.zeros(len(slots), dtype=np.bool_)
+        stays = self.slots[place] == slots if len(self.slots) else np.zeros(len(slots), dtype=np.bool_)
         counts = np.empty((len(self._counts), len(slots)), dtype=np.uint32)
-        counts[:, there] = self._counts[:, place[there]]
-        counts[:, ~there] = before[~there]
+        counts[:, stays] = self._counts[:, place[stays]]
+        counts[:, ~stays] = before[~stays]
         self._counts, self.slots = counts, slots
 
     def set_back(self, by_ms: int) -> None:
@@ -100,8 +100,8 @@ class Arrivals:
         inside = [place for place in range(len(self.times_ms) - 1) if self.times_ms[place] > since_ms]
         if not inside:
             return
-        held = np.array([_difference(self._counts[self._rows[place], where], counts_then) for place in inside])
-        guessed = np.maximum.accumulate(np.maximum(held, 0.0), axis=0)
+        stored = np.array([_difference(self._counts[self._rows[place], where], counts_then) for place in inside])
+        guessed = np.maximum.accumulate(np.maximum(stored, 0.0), axis=0)
         # Had it gone on until now as it was guessed.
         until = guessed[-1] * (end_ms - since_ms) / (self.times_ms[inside[-1]] - since_ms)
         for place, entered in zip(inside, guessed, strict=True):
@@ -112,11 +112,11 @@ class Arrivals:
     def lower(self, where: NDArray[np.intp], counts: Counts) -> None:
         """Let no moment of the columns `where` hold more than `counts`, which the newest holds."""
         for row in reversed(self._rows[:-1]):
-            held = self._counts[row, where]
-            above = (held - counts).astype(np.int32) > 0
+            stored = self._counts[row, where]
+            above = (stored - counts).astype(np.int32) > 0
             if not above.any():
                 return
-            self._counts[row, where] = np.where(above, counts, held)
+            self._counts[row, where] = np.where(above, counts, stored)
 
     def entered_ms(
         self, counts: Counts, behind: Floats, columns: NDArray[np.intp] | None = None
@@ -148,8 +148,8 @@ class Arrivals:
         from_high = _difference(counts, self._counts[rows[high], columns])
         came = from_low - from_high
         share = np.divide(from_low - behind, came, out=np.ones(len(columns)), where=came > 0)
-        found = times[low] + np.clip(share, 0.0, 1.0) * (times[high] - times[low])
-        return np.where(older, times[0], found), older
+        entry_ms = times[low] + np.clip(share, 0.0, 1.0) * (times[high] - times[low])
+        return np.where(older, times[0], entry_ms), older
 
     def _thin(self, now_ms: int) -> None:
         while len(self.times_ms) > 2 and now_ms - self.times_ms[1] > HORIZON_MS:

@@ -70,7 +70,7 @@ class Interval:
         if slots is self.slots or np.array_equal(slots, self.slots):
             return self.depth, self.changed_ms
         depth, changed_ms = np.full(len(slots), np.nan), np.full(len(slots), -np.inf)
-        there = np.isin(slots, self.slots)
-        place = np.searchsorted(self.slots, slots[there])
-        depth[there], changed_ms[there] = self.depth[place], self.changed_ms[place]
+        stays = np.isin(slots, self.slots)
+        place = np.searchsorted(self.slots, slots[stays])
+        depth[stays], changed_ms[stays] = self.depth[place], self.changed_ms[place]
         return depth, changed_ms

@@ -35,9 +35,9 @@ def take(paced: Paced, tick: QueueTick, every_ms: int = BEAT_MS) -> tuple[Paced,
         tick = _with(tick, paced.since)
     apart_ms = tick.at_ms - paced.memory.at_ms
     if every_ms > BEAT_MS and paced.memory.at_ms and 0 < apart_ms < _EARLY * every_ms:
-        known = ~np.isnan(tick.figures.get("ready", np.full(len(tick.slots), np.nan)))
-        held = paced.memory.over(tick.slots).get("state", np.full(len(tick.slots), np.nan))
-        return Paced(paced.memory, tick, tick.at_ms), np.where(known, held, np.nan)
+        has_depth = ~np.isnan(tick.figures.get("ready", np.full(len(tick.slots), np.nan)))
+        last_states = paced.memory.over(tick.slots).get("state", np.full(len(tick.slots), np.nan))
+        return Paced(paced.memory, tick, tick.at_ms), np.where(has_depth, last_states, np.nan)
     memory, states = step(paced.memory, tick)
     return Paced(memory, None, tick.at_ms), states
 
@@ -45,14 +45,14 @@ def take(paced: Paced, tick: QueueTick, every_ms: int = BEAT_MS) -> tuple[Paced,
 def _with(tick: QueueTick, before: QueueTick) -> QueueTick:
     """Return a tick with what only the one before it told."""
     missing = {name: before.figures[name] for name in METRICS if name in before.figures}
-    there = np.isin(tick.slots, before.slots)
-    place = np.searchsorted(before.slots, tick.slots[there])
+    stays = np.isin(tick.slots, before.slots)
+    place = np.searchsorted(before.slots, tick.slots[stays])
     figures: dict[str, Floats] = dict(_known(tick.figures))
     for name, values in missing.items():
         now = figures.get(name, np.full(len(tick.slots), np.nan))
         if np.isnan(now).any() and name not in {"ready", "unacked"}:
             then = np.full(len(tick.slots), np.nan)
-            then[there] = values[place]
+            then[stays] = values[place]
             figures[name] = np.where(np.isnan(now), then, now)
     return replace(tick, figures=figures)
 

@@ -38,11 +38,11 @@ class _Kept:
 _kept = ByBroker(lambda _: _Kept())
 
 
-def before_lag(frame: Frame, directory: Directory, told: ByProtocol, last: Frame | None) -> tuple[Frame, int]:
+def before_lag(frame: Frame, directory: Directory, by_protocol: ByProtocol, last: Frame | None) -> tuple[Frame, int]:
     """Return a frame in which counters of what leaves are unknown where they leave something out, and how often queues
     tell their depth, in milliseconds.
 
-    `told`: the counts by protocol of this tick; `last`: the newest snapshot in the log.
+    `by_protocol`: the counts by protocol of this tick; `last`: the newest snapshot in the log.
     """
     table = frame.table(Kind.QUEUE)
     kept = _kept[directory.broker_id]
@@ -50,18 +50,18 @@ def before_lag(frame: Frame, directory: Directory, told: ByProtocol, last: Frame
     with kept.lock:
         kept.interval.note(frame.at_ms, table.slots, table.column("ready") + table.column("unacked"))
         every_ms = kept.interval.told_every_ms(BEAT_MS if np.isnan(before) else round(before * 1000))
-        kept.watch.note(frame.at_ms, told)
+        kept.watch.note(frame.at_ms, by_protocol)
         queues = _queues(frame, directory)
         columns = dict(table.columns)
         if "published" in columns and queues.streams.any():
             columns["published"] = _streamed(kept.watch, table, queues.streams, last)
         left = leaving(kept.watch, queues)
         blind = left & ~queues.streams & (kept.watch.moves("entered") is not False)
-    found = np.where(left, float(Uncounted.LEAVING), 0.0) + np.where(blind, float(Uncounted.ENTERING), 0.0)
+    codes = np.where(left, float(Uncounted.LEAVING), 0.0) + np.where(blind, float(Uncounted.ENTERING), 0.0)
     broker = frame.table(Kind.BROKER)
     told_every = {INTERVAL: np.full(len(broker.slots), every_ms / 1000)}
     tables = {**frame.tables, Kind.BROKER: Table(broker.slots, {**broker.columns, **told_every})}
-    return _marked(replace(frame, tables=tables), Table(table.slots, columns), found), every_ms
+    return _marked(replace(frame, tables=tables), Table(table.slots, columns), codes), every_ms
 
 
 def after_lag(frame: Frame, directory: Directory) -> Frame:
@@ -72,31 +72,31 @@ def after_lag(frame: Frame, directory: Directory) -> Frame:
     table = frame.table(Kind.QUEUE)
     entered = time_lag_tracker.entered_of(directory.broker_id, table.slots)
     kept = _kept[directory.broker_id]
-    held = np.nan_to_num(table.column(UNCOUNTED))
+    before = np.nan_to_num(table.column(UNCOUNTED))
     with kept.lock:
-        came = entering(kept.watch, _queues(frame, directory), held >= Uncounted.LEAVING, entered)
-        found = np.where(held >= Uncounted.LEAVING, float(Uncounted.LEAVING), 0.0) + np.where(came, 1.0, 0.0)
-        if found.any():
-            frame = _with_sums(kept, frame, directory, found)
-    return _marked(frame, table, found)
+        came = entering(kept.watch, _queues(frame, directory), before >= Uncounted.LEAVING, entered)
+        codes = np.where(before >= Uncounted.LEAVING, float(Uncounted.LEAVING), 0.0) + np.where(came, 1.0, 0.0)
+        if codes.any():
+            frame = _with_sums(kept, frame, directory, codes)
+    return _marked(frame, table, codes)
 
 
-def _with_sums(kept: _Kept, frame: Frame, directory: Directory, found: Floats) -> Frame:
+def _with_sums(kept: _Kept, frame: Frame, directory: Directory, uncounted: Floats) -> Frame:
     """Return the frame with counters of vhosts and exchanges unknown that leave out what those of queues do."""
-    codes, home = found.astype(np.int64), natures(directory, frame.table(Kind.QUEUE).slots).vhosts
+    codes, home = uncounted.astype(np.int64), natures(directory, frame.table(Kind.QUEUE).slots).vhosts
     lacking = {what: np.unique(home[(codes & what) > 0]).tolist() for what in Uncounted}
     paces = {
         Uncounted.ENTERING: kept.watch.pace("entered"),
         Uncounted.LEAVING: kept.watch.pace("left") + kept.watch.pace("read"),
     }
-    told, publishers = of_vhosts(kept.sums, frame.table(Kind.VHOST), frame.at_ms, lacking, paces)
-    tables = {**frame.tables, Kind.VHOST: told}
+    vhost_table, publishers = of_vhosts(kept.sums, frame.table(Kind.VHOST), frame.at_ms, lacking, paces)
+    tables = {**frame.tables, Kind.VHOST: vhost_table}
     exchanges = frame.table(Kind.EXCHANGE)
     if publishers and "published" in exchanges.columns:
-        known = directory.by_slot.get(Kind.EXCHANGE, {})
+        by_slot = directory.by_slot.get(Kind.EXCHANGE, {})
         vhosts = directory.by_slot.get(Kind.VHOST, {})
         names = {vhosts[slot].name for slot in publishers if slot in vhosts}
-        where = np.array([slot in known and known[slot].vhost in names for slot in exchanges.slots.tolist()])
+        where = np.array([slot in by_slot and by_slot[slot].vhost in names for slot in exchanges.slots.tolist()])
         tables[Kind.EXCHANGE] = of_exchanges(kept.sums, exchanges, frame.at_ms, where)
     return replace(frame, tables=tables)
 
@@ -118,17 +118,17 @@ def _queues(frame: Frame, directory: Directory) -> Queues:
 def _streamed(watch: Watch, table: Table, streams: Flags, last: Frame | None) -> Floats:
     """Return what was published, of streams by how much they grew."""
     before = last.table(Kind.QUEUE) if last is not None else Table(table.slots, {})
-    held = aligned(before, table.slots, "published"), aligned(before, table.slots, "ready")
+    previous = aligned(before, table.slots, "published"), aligned(before, table.slots, "ready")
     published = table.columns["published"]
-    return np.where(streams, appended(watch, table.slots, table.column("ready"), published, held), published)
+    return np.where(streams, appended(watch, table.slots, table.column("ready"), published, previous), published)
 
 
-def _marked(frame: Frame, table: Table, found: Floats) -> Frame:
-    """Return the frame with its counters unknown where `found` (codes of Uncounted) says so, and with these codes."""
-    columns = {**table.columns, UNCOUNTED: found}
-    if found.any():
+def _marked(frame: Frame, table: Table, codes: Floats) -> Frame:
+    """Return the frame with its counters unknown where `codes` (codes of Uncounted) says so, and with these codes."""
+    columns = {**table.columns, UNCOUNTED: codes}
+    if codes.any():
         for what, names in COUNTERS.items():
-            where = (found.astype(np.int64) & what) > 0
+            where = (codes.astype(np.int64) & what) > 0
             for name in names:
                 if name in columns:
                     columns[name] = np.where(where, np.nan, columns[name])

@@ -33,11 +33,11 @@ def note_held(columns: dict[str, Floats], reading: QueueReading, before_ms: int,
     latest_ago = np.minimum(latest_ago, earliest_ago)
     # Counters of the management API are late by as much again.
     slack = 0.0 if reading.live else out * BEAT_MS
-    held = columns["out"] < columns["held_perhaps"]
+    still_held = columns["out"] < columns["held_perhaps"]
     until = columns["out"] - out * earliest_ago - slack + unacked
     perhaps = columns["out"] - out * latest_ago + slack + unacked
     for name, count in (("held_until", until), ("held_perhaps", perhaps)):
-        later = np.where(held, np.maximum(count, columns[name]), count)
+        later = np.where(still_held, np.maximum(count, columns[name]), count)
         columns[name] = np.where(purged, later, columns[name])
-    oldest = np.where(held, np.fmin(columns["held_ms"], columns["head_ms"]), columns["head_ms"])
+    oldest = np.where(still_held, np.fmin(columns["held_ms"], columns["head_ms"]), columns["head_ms"])
     columns["held_ms"] = np.where(purged, oldest, columns["held_ms"])

@@ -72,9 +72,12 @@ class NatureCache:
         expires_s = np.full(len(slots), np.inf)
         if len(self._slots):
             place = np.minimum(np.searchsorted(self._slots, slots), len(self._slots) - 1)
-            there = self._slots[place] == slots
-            codes, vhosts = np.where(there, self._codes[place], codes), np.where(there, self._vhosts[place], vhosts)
-            expires_s = np.where(there, self._expires_s[place], expires_s)
+            is_cached = self._slots[place] == slots
+            codes, vhosts = (
+                np.where(is_cached, self._codes[place], codes),
+                np.where(is_cached, self._vhosts[place], vhosts),
+            )
+            expires_s = np.where(is_cached, self._expires_s[place], expires_s)
         letters, waits, streams, counted, other, defined = (
             (codes & code) > 0 for code in (_LETTERS, _WAITS, _STREAM, _COUNTED, _OTHER, _DEFINED)
         )
@@ -82,32 +85,38 @@ class NatureCache:
 
     def _read(self, directory: Directory) -> None:
         queues = directory.by_slot.get(Kind.QUEUE, {})
-        known: dict[int, tuple[bytes, int, float]] = {}
+        traits: dict[int, tuple[bytes, int, float]] = {}
         for slot, queue in sorted(queues.items()):
-            held = self._known.get(slot)
-            if held is None or held[0] is not queue.detail:
-                held = (queue.detail, *_traits(queue.detail))
-            known[slot] = held
-        self._slots = np.array(list(known), dtype=np.uint32)
-        self._codes = np.array([code for _, code, _ in known.values()], dtype=np.uint8)
-        self._expires_s = np.array([seconds for _, _, seconds in known.values()], dtype=np.float64)
+            cached = self._known.get(slot)
+            if cached is None or cached[0] is not queue.detail:
+                cached = (queue.detail, *_traits(queue.detail))
+            traits[slot] = cached
+        self._slots = np.array(list(traits), dtype=np.uint32)
+        self._codes = np.array([code for _, code, _ in traits.values()], dtype=np.uint8)
+        self._expires_s = np.array([seconds for _, _, seconds in traits.values()], dtype=np.float64)
         vhosts = {name.name: slot for name, slot in directory.by_name.get(Kind.VHOST, {}).items()}
-        self._vhosts = np.array([vhosts.get(queues[slot].vhost, -1) for slot in known], dtype=np.int64)
-        self._known, self._revision, self._directory = known, directory.revision, directory
+        self._vhosts = np.array([vhosts.get(queues[slot].vhost, -1) for slot in traits], dtype=np.int64)
+        self._known, self._revision, self._directory = traits, directory.revision, directory
 
 
 def _traits(detail: bytes) -> tuple[int, float]:
     """Return a queue's flags, and how many seconds messages live in it."""
     try:
-        told = _decoder.decode(detail or b"{}")
+        definition = _decoder.decode(detail or b"{}")
     except msgspec.MsgspecError:  # written by a later version: nothing is known of it
         return 0, math.inf
-    letters = _LETTERS if told.dead_letters_of or told.named_like_dlq else 0
-    consumers = {None: 0, True: _COUNTED, False: _OTHER}[told.consumers_counted]
-    defined = _DEFINED if told.type is not None else 0
-    flags = letters | consumers | defined | (_WAITS if told.waits else 0) | (_STREAM if told.type == "stream" else 0)
-    ttl_ms = in_effect("message-ttl", told.arguments, told.effective_policy, told.type)
-    return flags, ttl_ms / 1000 if isinstance(ttl_ms, int) and told.type != "stream" else math.inf
+    letters = _LETTERS if definition.dead_letters_of or definition.named_like_dlq else 0
+    consumers = {None: 0, True: _COUNTED, False: _OTHER}[definition.consumers_counted]
+    defined = _DEFINED if definition.type is not None else 0
+    flags = (
+        letters
+        | consumers
+        | defined
+        | (_WAITS if definition.waits else 0)
+        | (_STREAM if definition.type == "stream" else 0)
+    )
+    ttl_ms = in_effect("message-ttl", definition.arguments, definition.effective_policy, definition.type)
+    return flags, ttl_ms / 1000 if isinstance(ttl_ms, int) and definition.type != "stream" else math.inf
 
 
 _caches = ByBroker(lambda _: NatureCache())

@@ -104,8 +104,8 @@ class QueueTick:
         """Tell of which queues the counters leave that out."""
         if self.uncounted is None:
             return np.zeros(len(self.slots), dtype=np.bool_)
-        found: Flags = (np.nan_to_num(self.uncounted).astype(np.int64) & what) > 0
-        return found
+        flags: Flags = (np.nan_to_num(self.uncounted).astype(np.int64) & what) > 0
+        return flags
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,13 +133,13 @@ class QueueTrends:
         """Return the columns for other slots: what is new starts as unknown. The arrays are not to be changed."""
         if len(self.slots) == len(slots) and np.array_equal(self.slots, slots):
             return dict(self.columns)
-        found = {name: np.full(len(slots), start) for name, start in _START.items()}
+        columns = {name: np.full(len(slots), start) for name, start in _START.items()}
         if len(self.slots) and len(slots):
             position = np.minimum(np.searchsorted(self.slots, slots), len(self.slots) - 1)
-            there = self.slots[position] == slots
-            for name, values in found.items():
-                values[there] = self.columns[name][position[there]]
-        return found
+            stays = self.slots[position] == slots
+            for name, values in columns.items():
+                values[stays] = self.columns[name][position[stays]]
+        return columns
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,18 +227,18 @@ def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> Now:
     consumers_told = ~np.isnan(figures["consumers"])
     fresh = tick.at_ms - m["consumers_ms"] <= _CONSUMERS_MS
     consumers = np.where(consumers_told | ~fresh, figures["consumers"], m["consumers"])
-    known = ~np.isnan(ready) & ~np.isnan(unacked) & ~np.isnan(consumers)
+    has_figures = ~np.isnan(ready) & ~np.isnan(unacked) & ~np.isnan(consumers)
     held_back = np.nan_to_num(figures["held_back"])
     # A stream's readers have a backlog of their own; it is told seldom, and holds until it is told again.
     lag = np.where(
         np.isnan(figures["stream_lag"]), np.where(np.isnan(m["level"]), 0.0, m["level"]), figures["stream_lag"]
     )
     level = np.where(tick.streams, lag, ready + unacked + held_back)
-    told = ~np.isnan(figures["acknowledged"]) & ~np.isnan(figures["delivered"])
+    has_counters = ~np.isnan(figures["acknowledged"]) & ~np.isnan(figures["delivered"])
     deltas = {name: figures[name] - m[name] for name in COUNTERS}
     # A counter that fell began anew: what was counted since the last tick is unknown.
     fell = np.any([delta < 0 for delta in deltas.values()], axis=0)
-    counted = told & ~np.isnan(m["told_ms"]) & ~fell
+    counted = has_counters & ~np.isnan(m["told_ms"]) & ~fell
     still = (deltas["published"] == 0) & (deltas["delivered"] == 0) & (deltas["acknowledged"] == 0)
     # A depth that grows while nobody is said to have published: the counters are still those of the last tick.
     # So they may be where the last tick was less than a beat ago.
@@ -250,7 +250,7 @@ def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> Now:
     return Now(
         tick=tick,
         span_s=span_s,
-        known=known,
+        known=has_figures,
         ready=ready,
         unacked=unacked,
         held_back=held_back,
@@ -259,15 +259,15 @@ def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> Now:
         level=level,
         grew=level - m["level"],
         counted=counted,
-        restarted=told & (np.isnan(m["told_ms"]) | fell),
+        restarted=has_counters & (np.isnan(m["told_ms"]) | fell),
         counted_s=counted_s,
         in_before=m["in_pace"].copy(),
         entered=deltas["published"],
         delivered=deltas["delivered"],
         acked=deltas["acknowledged"],
         again=np.nan_to_num(deltas["redelivered"]),
-        waiting=known & waits & waited,
-        attended=known & (consumers > 0) & (m["consumers"] > 0),
+        waiting=has_figures & waits & waited,
+        attended=has_figures & (consumers > 0) & (m["consumers"] > 0),
         noise=2 + np.sqrt(moved * (0.0 if np.isnan(span_s) else span_s)),
         blind=tick.leaves_out(Uncounted.LEAVING) & ~tick.streams,
     )
@@ -355,26 +355,28 @@ def _fill(m: dict[str, Floats], now: Now) -> None:
 
 def remember(m: dict[str, Floats], now: Now, named: Floats) -> None:
     """Keep the tick for the next one, with the states that were named."""
-    tick, known = now.tick, now.known
+    tick, has_figures = now.tick, now.known
     m["last_in"] = np.where(now.counted, now.entered / now.counted_s, m["last_in"])
     m["last_out"] = np.where(now.counted, np.where(now.acked > 0, m["rate"], 0), m["last_out"])
     m["streak"] = np.where(now.counted, np.where(now.entered > 0, m["streak"] + 1, 0), m["streak"])
     for name, values in (("ready", now.ready), ("unacked", now.unacked), ("consumers", now.consumers)):
-        m[name] = np.where(known, values, m[name])
+        m[name] = np.where(has_figures, values, m[name])
     m["consumers_ms"] = np.where(now.consumers_told, float(tick.at_ms), m["consumers_ms"])
-    m["level"] = np.where(known, now.level, m["level"])
+    m["level"] = np.where(has_figures, now.level, m["level"])
     unknown = np.full(len(tick.slots), np.nan)
-    told = ~np.isnan(tick.figures.get("acknowledged", unknown)) & ~np.isnan(tick.figures.get("delivered", unknown))
+    has_counters = ~np.isnan(tick.figures.get("acknowledged", unknown)) & ~np.isnan(
+        tick.figures.get("delivered", unknown)
+    )
     # What is no reading of now is none at all.
-    told &= now.counted | now.restarted
+    has_counters &= now.counted | now.restarted
     for name in COUNTERS:
-        m[name] = np.where(told, tick.figures.get(name, unknown), m[name])
-    m["apart_ms"] = np.where(told, tick.at_ms - m["told_ms"], m["apart_ms"])
-    m["told_ms"] = np.where(told, tick.at_ms, m["told_ms"])
+        m[name] = np.where(has_counters, tick.figures.get(name, unknown), m[name])
+    m["apart_ms"] = np.where(has_counters, tick.at_ms - m["told_ms"], m["apart_ms"])
+    m["told_ms"] = np.where(has_counters, tick.at_ms, m["told_ms"])
     m["moved_ms"] = np.where(now.restarted, tick.at_ms, m["moved_ms"])
-    m["told_level"] = np.where(told & known, now.level, m["told_level"])
-    m["seen"] = m["seen"] + known
-    m["state"] = np.where(known, named, m["state"])
+    m["told_level"] = np.where(has_counters & has_figures, now.level, m["told_level"])
+    m["seen"] = m["seen"] + has_figures
+    m["state"] = np.where(has_figures, named, m["state"])
     old = tick.at_ms - m["learned_ms"] > _LEARNED_MS
     for name in ("pause", "rest", "swing"):
         m[f"{name}_before"] = np.where(old, m[f"{name}_second"], m[f"{name}_before"])
@@ -395,6 +397,6 @@ def _note(m: dict[str, Floats], name: str, where: Flags, values: Floats) -> None
     m[name] = np.where(where, np.maximum(first, values), first)
 
 
-def _smooth(held: Floats, value: Floats, where: Flags) -> Floats:
+def _smooth(average: Floats, value: Floats, where: Flags) -> Floats:
     usable = where & ~np.isnan(value)
-    return np.where(usable, np.where(np.isnan(held), value, 0.6 * held + 0.4 * value), held)
+    return np.where(usable, np.where(np.isnan(average), value, 0.6 * average + 0.4 * value), average)

@@ -92,14 +92,14 @@ def _well(m: dict[str, Floats], now: Now) -> Flags:
     expires = now.tick.expires if now.tick.expires is not None else np.zeros(len(now.tick.slots), dtype=np.bool_)
     falls = (at_ms - m["fell_ms"] <= SEEN_MS) & ~expires
     nothing_waits = (now.ready == 0) & (now.unacked <= now.consumers)
-    found: Flags = now.known & (leave | falls | nothing_waits | now.tick.streams)
-    return found
+    well: Flags = now.known & (leave | falls | nothing_waits | now.tick.streams)
+    return well
 
 
 def _alone(now: Now) -> Flags:
     """Tell where messages wait, and nobody was subscribed when consumers were read last."""
-    found: Flags = now.known & (now.consumers == 0) & (now.ready > 0) & ~now.tick.streams
-    return found
+    alone: Flags = now.known & (now.consumers == 0) & (now.ready > 0) & ~now.tick.streams
+    return alone
 
 
 def _without_consumers(m: dict[str, Floats], now: Now) -> Floats:
@@ -129,16 +129,16 @@ def _idle(m: dict[str, Floats], now: Now) -> Flags:
         np.nan_to_num(m["last_out"]) <= 0.75 * np.nan_to_num(m["out_pace"])
     )
     # Two readings within one beat of the broker are one rest more than there was.
-    wanted = np.maximum(2, np.where(habit(m, "rest") > 0, 1.5 * habit(m, "rest") + 1, 0))
-    rests = (m["quiet"] >= wanted) | ((m["quiet"] >= 1) & little & (m["streak"] >= 4) & (habit(m, "rest") < 1))
+    needed = np.maximum(2, np.where(habit(m, "rest") > 0, 1.5 * habit(m, "rest") + 1, 0))
+    rests = (m["quiet"] >= needed) | ((m["quiet"] >= 1) & little & (m["streak"] >= 4) & (habit(m, "rest") < 1))
     # Between two readings of counters, be they read seldom or this one missing, what stood still is taken to do so.
-    held = (m["state"] == ConsumerState.IDLE) & ((m["quiet"] > 0) | (~now.counted & ~uncounted))
+    stays = (m["state"] == ConsumerState.IDLE) & ((m["quiet"] > 0) | (~now.counted & ~uncounted))
     never = np.all([now.tick.figures.get(name, uncounted * np.nan) == 0 for name in COUNTERS[:2]], axis=0)
     first = (np.isnan(now.grew) & (now.consumers == 0)) | never
     # What is held back is for nobody to consume yet.
     later = now.known & (now.ready == 0) & (now.unacked == 0) & (now.held_back > 0)
-    found: Flags = later | (empty & (rests | held | first | (uncounted & (now.consumers == 0))))
-    return found
+    idle: Flags = later | (empty & (rests | stays | first | (uncounted & (now.consumers == 0))))
+    return idle
 
 
 def _behind(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
@@ -156,12 +156,12 @@ def _behind(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
     falls = now.grew < 0
     much = -now.grew > np.maximum(2 * now.noise, 0.5 * np.nan_to_num(m["climb"]))
     ends = (m["downs"] >= 2) | (falls & much) | (m["since_high"] >= 3) | ~(now.waiting | now.tick.streams)
-    held = (before == ConsumerState.FALLING_BEHIND) | (before >= ConsumerState.STARVED)
-    found: Flags = flows & (begins | (held & ~ends & (m["rising"] > 0) & (m["ups"] > 0)))
+    was_behind = (before == ConsumerState.FALLING_BEHIND) | (before >= ConsumerState.STARVED)
+    behind: Flags = flows & (begins | (was_behind & ~ends & (m["rising"] > 0) & (m["ups"] > 0)))
     # Where consumers are not counted the depth alone tells: it has done nothing but grow for so long.
     grows_ms = now.tick.at_ms - np.fmax(m["begun_ms"], m["fell_ms"])
     only = (grows_ms >= GROWS_MS) & (now.tick.at_ms - m["rose_ms"] <= SEEN_MS) & (now.consumers > 0) & (now.ready > 0)
-    return np.where(now.blind, only, found)
+    return np.where(now.blind, only, behind)
 
 
 def _starved(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
@@ -175,8 +175,8 @@ def _starved(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
     begins = (m["full"] >= 1) & (m["rate"] > 0) & short & waits & ((m["full"] >= 2) | (now.grew >= 0))
     limit = 2 * np.where(few, ROUND_TRIP_S, SHORT_S)
     stays = (before == ConsumerState.STARVED) & (m["unfilled"] < 2) & (now.consumers > 0) & ~(calm_s > limit)
-    found: Flags = now.attended & ~now.tick.streams & ~now.blind & (begins | stays)
-    return found
+    starved: Flags = now.attended & ~now.tick.streams & ~now.blind & (begins | stays)
+    return starved
 
 
 def _stalled(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
@@ -194,5 +194,5 @@ def _stalled(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
     short = habit(m, "pause") <= 1
     begins = (m["silent"] >= np.maximum(2, 1.5 * habit(m, "pause"))) | ((m["silent"] >= 1) & short & (stands | never))
     stays = (before == ConsumerState.STALLED) & (m["silent"] > 0)
-    found: Flags = able & now.waiting & (begins | stays)
-    return found
+    stalled: Flags = able & now.waiting & (begins | stays)
+    return stalled

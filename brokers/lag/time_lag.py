@@ -84,8 +84,8 @@ def advance(
         most = np.minimum(np.nan_to_num(reading.total), np.floor(flow.bounds[1]))
         behind = np.where((behind < 0.5) & (most >= 1) & ~is_stream, most, behind)
     # Of a queue that is empty nobody asks when its head came in.
-    asked = ~(behind < 0.5) | is_stream
-    counts, places = wrapped(entered), np.flatnonzero(asked)
+    has_head = ~(behind < 0.5) | is_stream
+    counts, places = wrapped(entered), np.flatnonzero(has_head)
     entry_ms, older = np.full(len(behind), float(reading.at_ms)), np.zeros(len(behind), dtype=np.bool_)
     # Half a message less: the middle of the time in which the head came in.
     entry_ms[places], older[places] = arrivals.entered_ms(counts[places], np.maximum(behind[places], 1.0) - 0.5, places)
@@ -100,12 +100,12 @@ def advance(
     entry_ms = np.where(at_least, np.maximum(columns["since_ms"], float(arrivals.times_ms[0])), entry_ms)
     entry_ms = np.where(emptied, np.maximum(entry_ms, columns["empty_ms"] - reading.every_ms), entry_ms)
     entry_ms = np.where(columns["born"] > 0, np.maximum(entry_ms, columns["since_ms"]), entry_ms)
-    held = (columns["out"] < columns["held_until"]) & (reading.total > 0)
-    perhaps = ~held & (columns["out"] < columns["held_perhaps"]) & (reading.total > 0)
-    entry_ms = np.where(held, np.fmin(entry_ms, columns["held_ms"]), entry_ms)
+    with_consumers = (columns["out"] < columns["held_until"]) & (reading.total > 0)
+    perhaps = ~with_consumers & (columns["out"] < columns["held_perhaps"]) & (reading.total > 0)
+    entry_ms = np.where(with_consumers, np.fmin(entry_ms, columns["held_ms"]), entry_ms)
     columns["head_ms"] = np.where(behind < 0.5, np.nan, entry_ms)
     lag = np.maximum(reading.at_ms - entry_ms, 0.0) / 1000.0
-    about = ~held & _open(ages, reading, counts, entry_ms, late_ms, emptied, asked)
+    about = ~with_consumers & _open(ages, reading, counts, entry_ms, late_ms, emptied, has_head)
     # One reading of the counters confirms nothing.
     about |= (columns["in_span"] == 0) & (lag > reading.every_ms / 1000)
     source = np.where(about, float(LagSource.ABOUT), float(LagSource.COUNTERS))
@@ -142,27 +142,28 @@ def _open(
     entry_ms: Floats,
     late_ms: Floats,
     emptied: NDArray[np.bool_],
-    asked: NDArray[np.bool_],
+    has_head: NDArray[np.bool_],
 ) -> NDArray[np.bool_]:
-    """Tell of which of the queues `asked` of the age may be further off than one tick and 5 %, by what is not known of
-    their depth."""
+    """Tell where the age may be off by more than one tick and 5 %, because the depth is uncertain."""
     columns, at_ms = ages.flow.columns, reading.at_ms
     least, most = ages.flow.bounds
-    found = np.zeros(len(counts), dtype=np.bool_)
+    uncertain = np.zeros(len(counts), dtype=np.bool_)
     # What had no more than came in within a second when it told its depth has none that is much older than that beat.
     into = np.maximum(columns["in_pace"], columns["in_pace_before"])
     flows = (reading.total <= into * 1_000) & (at_ms - entry_ms <= BEAT_MS)
-    where = np.flatnonzero((most - least > 1.0) & ~flows & asked)
+    where = np.flatnonzero((most - least > 1.0) & ~flows & has_head)
     # What was told at some moment of a beat is taken for told in its middle.
     allowed = BEAT_MS + 0.05 * (at_ms - entry_ms[where])
     allowed -= np.where(late_ms[where] > 0, BEAT_MS / 2 if ages.flow.live else SAMPLED_MS, 0.0)
     for bound in (least[where], most[where]):
-        there, older = ages.arrivals.entered_ms(counts[where], np.maximum(bound, 1.0) - 0.5, where)
-        there = np.where(~older, there - late_ms[where], there)
-        there = np.where(emptied[where], np.maximum(there, columns["empty_ms"][where] - reading.every_ms), there)
-        there = np.where(bound < 0.5, float(at_ms), there)
-        found[where] |= np.abs(there - entry_ms[where]) > allowed
-    return found
+        bound_ms, older = ages.arrivals.entered_ms(counts[where], np.maximum(bound, 1.0) - 0.5, where)
+        bound_ms = np.where(~older, bound_ms - late_ms[where], bound_ms)
+        bound_ms = np.where(
+            emptied[where], np.maximum(bound_ms, columns["empty_ms"][where] - reading.every_ms), bound_ms
+        )
+        bound_ms = np.where(bound < 0.5, float(at_ms), bound_ms)
+        uncertain[where] |= np.abs(bound_ms - entry_ms[where]) > allowed
+    return uncertain
 
 
 def take(ages: TimeLags, reading: QueueReading) -> None:
@@ -179,15 +180,15 @@ def seed(ages: TimeLags, lag: Floats, source: Floats) -> None:
     flow, arrivals = ages.flow, ages.arrivals
     if len(arrivals) != 1:
         raise ValueError("seeded after the first reading, and only then")
-    known = ~np.isnan(lag) & (lag > 0) & (flow.depth > 0)
-    age_ms = np.where(known, lag * 1000.0, np.inf)
-    depth = np.where(known, flow.depth, 0.0)
+    has_lag = ~np.isnan(lag) & (lag > 0) & (flow.depth > 0)
+    age_ms = np.where(has_lag, lag * 1000.0, np.inf)
+    depth = np.where(has_lag, flow.depth, 0.0)
     entered = flow.entered
     seeded = Arrivals()
     seeded.realign(flow.slots, wrapped(entered))
     moments = []
     back = BEAT_MS
-    while back < min(HORIZON_MS, float(age_ms[known].max(initial=0.0)) * 1.1 + BEAT_MS):
+    while back < min(HORIZON_MS, float(age_ms[has_lag].max(initial=0.0)) * 1.1 + BEAT_MS):
         moments.append(back)
         back = int(back * (1.0 + SPACING)) + BEAT_MS // 5
     for ago in reversed(moments):
@@ -195,8 +196,8 @@ def seed(ages: TimeLags, lag: Floats, source: Floats) -> None:
         seeded.append(flow.at_ms - ago, wrapped(entered - depth * share))
     seeded.append(flow.at_ms, wrapped(entered))
     ages.arrivals = seeded
-    sure = known & (source != float(LagSource.AT_LEAST))
-    since = np.where(known, flow.at_ms - age_ms, flow.columns["since_ms"])
+    sure = has_lag & (source != float(LagSource.AT_LEAST))
+    since = np.where(has_lag, flow.at_ms - age_ms, flow.columns["since_ms"])
     flow.columns["since_ms"] = np.where(sure, -np.inf, since)
     # Older than the seeded time is older than anything: it must not look as if the head had come in then.
     empty = (flow.depth == 0) & ~np.isnan(flow.columns["surplus"])
@@ -228,17 +229,17 @@ def _take(ages: TimeLags, reading: QueueReading) -> None:
 
 
 def _with_heads(
-    ages: TimeLags, reading: QueueReading, left: Floats, lag: Floats, source: Floats, told: Mapping[int, float]
+    ages: TimeLags, reading: QueueReading, left: Floats, lag: Floats, source: Floats, timestamps: Mapping[int, float]
 ) -> tuple[Floats, Floats]:
     """Prefer the head's own timestamp where there is one that the counters don't contradict.
 
     It stays true as long as the head is the same: as nothing left since it was read.
     """
-    if not told and not ages.heads:
+    if not timestamps and not ages.heads:
         return lag, source
     lag, source = lag.copy(), source.copy()
-    places = {int(slot): place for place, slot in enumerate(reading.slots.tolist())} if told or ages.heads else {}
-    for slot, seconds in told.items():
+    places = {int(slot): place for place, slot in enumerate(reading.slots.tolist())} if timestamps or ages.heads else {}
+    for slot, seconds in timestamps.items():
         if slot in places and seconds > 0:
             ages.heads[slot] = (seconds * 1000.0, float(left[places[slot]]))
     for slot, (stamp_ms, left_then) in list(ages.heads.items()):

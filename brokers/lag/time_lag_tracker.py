@@ -97,7 +97,7 @@ def lag_of(
             _catch_up(broker_id, kept, frame.at_ms, live=live)
         table = frame.table(Kind.QUEUE)
         streams = np.isin(table.slots, kept.streams)
-        found = advance(
+        computed = advance(
             ages,
             reading_of(frame, live=live, streams=streams, every_ms=every_ms),
             offsets=_offsets(kept, frame.at_ms, table, streams) if streams.any() else None,
@@ -113,7 +113,7 @@ def lag_of(
             ages.flow.begin_anew(untold)
         untold &= total({name: table.column(name) for name in STOCKS}) > 0
         by_priority = np.isin(table.slots, kept.by_priority)
-    lag, source = (np.where(untold, np.nan, values) for values in (found.time_lag, found.source))
+    lag, source = (np.where(untold, np.nan, values) for values in (computed.time_lag, computed.source))
     source = np.where(by_priority & (lag > 0), float(LagSource.AT_LEAST), source)
     return {"time_lag": np.round(lag, 1), "lag_source": source}
 
@@ -143,17 +143,17 @@ def ages_of(broker_id: int, behind: Sequence[tuple[int, int]], now_ms: int) -> l
             _remember(broker_id, kept, now_ms, live=kept.live)
         flow, arrivals = kept.ages.flow, kept.ages.arrivals
         slots = np.array([slot for slot, _ in behind], dtype=np.uint32)
-        there = np.isin(slots, arrivals.slots)
-        if not there.any():
+        is_tracked = np.isin(slots, arrivals.slots)
+        if not is_tracked.any():
             return [None] * len(behind)
-        columns = np.searchsorted(arrivals.slots, slots[there])
-        counts = np.array([count for _, count in behind], dtype=np.float64)[there]
+        columns = np.searchsorted(arrivals.slots, slots[is_tracked])
+        counts = np.array([count for _, count in behind], dtype=np.float64)[is_tracked]
         entry_ms, older = arrivals.entered_ms(wrapped(flow.entered[columns]), np.maximum(counts, 1.0) - 0.5, columns)
         since_ms = flow.columns["since_ms"][columns]
     older |= entry_ms < since_ms
     seconds = np.maximum(now_ms - np.where(older, np.fmax(entry_ms, since_ms), entry_ms), 0.0) / 1000.0
-    told = iter(zip(np.where(counts == 0, 0.0, seconds).tolist(), (older & (counts > 0)).tolist(), strict=True))
-    return [next(told) if known else None for known in there.tolist()]
+    results = iter(zip(np.where(counts == 0, 0.0, seconds).tolist(), (older & (counts > 0)).tolist(), strict=True))
+    return [next(results) if tracked else None for tracked in is_tracked.tolist()]
 
 
 def reading_of(frame: Frame, *, live: bool, streams: NDArray[np.bool_], every_ms: int = BEAT_MS) -> QueueReading:
@@ -184,8 +184,8 @@ def _remember(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
 
 
 def _known_before(directory: Directory, at_ms: int) -> NDArray[np.uint32]:
-    known = directory.by_slot.get(Kind.QUEUE, {})
-    return np.array([slot for slot, one in known.items() if one.first_seen_ms < at_ms], dtype=np.uint32)
+    queues = directory.by_slot.get(Kind.QUEUE, {})
+    return np.array([slot for slot, queue in queues.items() if queue.first_seen_ms < at_ms], dtype=np.uint32)
 
 
 def _catch_up(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
@@ -202,12 +202,12 @@ def _catch_up(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
 def _take(kept: _Kept, newest_first: Iterable[tuple[int, int]], *, live: bool) -> None:
     """Take snapshots, of which their ids and times are given. Of times that lie after those of a later one, since a
     clock was set back between the two, nothing is taken."""
-    wanted, before_ms = [], np.inf
+    ids, before_ms = [], np.inf
     for row_id, at_ms in newest_first:
         if at_ms < before_ms:
-            wanted.append(row_id)
+            ids.append(row_id)
             before_ms = at_ms
-    rows = Snapshot.objects.filter(id__in=wanted).order_by("at_ms").values_list("id", "payload")
+    rows = Snapshot.objects.filter(id__in=ids).order_by("at_ms").values_list("id", "payload")
     for row_id, payload in rows.iterator(chunk_size=20):
         try:
             frame = decode(payload, (Kind.QUEUE,), _NEEDED)
@@ -241,24 +241,24 @@ def _define(kept: _Kept, directory: Directory, *, live: bool) -> None:
     revision = (id(directory), directory.revision)
     if kept.revision == revision:
         return
-    known = directory.by_slot.get(Kind.QUEUE, {})
-    streams = [slot for slot, one in known.items() if b'"type":"stream"' in one.detail]
-    unordered = [slot for slot, one in known.items() if puts_at_tail(one.detail, live=live)]
+    queues = directory.by_slot.get(Kind.QUEUE, {})
+    streams = [slot for slot, queue in queues.items() if b'"type":"stream"' in queue.detail]
+    unordered = [slot for slot, queue in queues.items() if puts_at_tail(queue.detail, live=live)]
     kept.streams = np.array(sorted(streams), dtype=np.uint32)
     kept.unordered = np.array(sorted(unordered), dtype=np.uint32)
-    by_priority = [slot for slot, one in known.items() if b'"x-max-priority"' in one.detail]
+    by_priority = [slot for slot, queue in queues.items() if b'"x-max-priority"' in queue.detail]
     kept.by_priority = np.array(sorted(by_priority), dtype=np.uint32)
     kept.revision = revision
 
 
 def _offsets(kept: _Kept, at_ms: int, table: Table, streams: NDArray[np.bool_]) -> NDArray[np.float64]:
-    told = table.column("stream_lag").copy()
-    kept.offsets = {slot: one for slot, one in kept.offsets.items() if at_ms - one[1] <= _OFFSETS_HOLD_MS}
+    offsets = table.column("stream_lag").copy()
+    kept.offsets = {slot: reading for slot, reading in kept.offsets.items() if at_ms - reading[1] <= _OFFSETS_HOLD_MS}
     for place in np.flatnonzero(streams).tolist():
         slot = int(table.slots[place])
-        if not np.isnan(told[place]):
-            kept.offsets[slot] = (float(told[place]), at_ms)
+        if not np.isnan(offsets[place]):
+            kept.offsets[slot] = (float(offsets[place]), at_ms)
         else:
             behind, read_ms = kept.offsets.get(slot, (np.nan, 0))
-            told[place] = behind if at_ms - read_ms <= _OFFSETS_HOLD_MS else np.nan
-    return told
+            offsets[place] = behind if at_ms - read_ms <= _OFFSETS_HOLD_MS else np.nan
+    return offsets

@@ -87,24 +87,24 @@ class Watch:
         """Take these queues from now on; what is remembered of others is dropped."""
         if slots is self.slots or np.array_equal(slots, self.slots):
             return
-        there = np.isin(slots, self.slots)
-        place = np.searchsorted(self.slots, slots[there])
+        stays = np.isin(slots, self.slots)
+        place = np.searchsorted(self.slots, slots[stays])
         for name, start in _START.items():
-            found = np.full(len(slots), start)
-            found[there] = self.columns[name][place]
-            self.columns[name] = found
+            realigned = np.full(len(slots), start)
+            realigned[stays] = self.columns[name][place]
+            self.columns[name] = realigned
         self.slots = slots
 
-    def note(self, at_ms: int, told: ByProtocol) -> None:
+    def note(self, at_ms: int, counts: ByProtocol) -> None:
         """Take a reading of the counts by protocol; of a clock that was set back, those that lie ahead are dropped."""
         kept = self.protocols
         while kept and kept[-1][0] >= at_ms:
             kept.pop()
-        if np.isnan([told.entered, told.left, told.read]).any():
+        if np.isnan([counts.entered, counts.left, counts.read]).any():
             return
         if len(kept) > 1 and kept[-1][0] - kept[-2][0] < _APART_MS:
             kept.pop()
-        kept.append((at_ms, told))
+        kept.append((at_ms, counts))
         while len(kept) > 2 and kept[1][0] <= at_ms - LATELY_MS:
             kept.popleft()
 
@@ -143,26 +143,26 @@ class Queues:
 def leaving(watch: Watch, queues: Queues) -> Flags:
     """Tell from which queues messages may leave that their counters leave out."""
     watch.align(queues.slots)
-    held, at_ms = watch.columns, queues.at_ms
-    consumers = np.where(np.isnan(queues.consumers), held["consumers"], queues.consumers)
-    took = queues.delivered > held["delivered"]
-    counted_ms = np.where(took, float(at_ms), held["counted_ms"])
+    columns, at_ms = watch.columns, queues.at_ms
+    consumers = np.where(np.isnan(queues.consumers), columns["consumers"], queues.consumers)
+    took = queues.delivered > columns["delivered"]
+    counted_ms = np.where(took, float(at_ms), columns["counted_ms"])
     some = consumers > 0
     # Of consumers whose protocol nobody told, those that are seen to be counted are believed.
     untold = ~queues.counted & ~queues.other & (at_ms - counted_ms > LATELY_MS)
-    found = some & (queues.other | untold)
-    other_ms = np.where(found, float(at_ms), held["other_ms"])
-    found |= ~some & (at_ms - other_ms <= _GONE_MS)
-    delivered = np.where(np.isnan(queues.delivered), held["delivered"], queues.delivered)
-    held |= {"consumers": consumers, "delivered": delivered, "counted_ms": counted_ms, "other_ms": other_ms}
+    suspected = some & (queues.other | untold)
+    other_ms = np.where(suspected, float(at_ms), columns["other_ms"])
+    suspected |= ~some & (at_ms - other_ms <= _GONE_MS)
+    delivered = np.where(np.isnan(queues.delivered), columns["delivered"], queues.delivered)
+    columns |= {"consumers": consumers, "delivered": delivered, "counted_ms": counted_ms, "other_ms": other_ms}
     # Where the counts by protocol are not told, what is known of the consumers must do.
-    known = some & queues.other
-    by_kind = (_where(watch.moves(name), found, known) for name in ("read", "left"))
+    certain = some & queues.other
+    by_kind = (_where(watch.moves(name), suspected, certain) for name in ("read", "left"))
     return np.where(queues.streams, *by_kind)
 
 
-def _where(moves: bool | None, found: Flags, known: Flags) -> Flags:
-    return known if moves is None else found & moves
+def _where(moves: bool | None, suspected: Flags, certain: Flags) -> Flags:
+    return certain if moves is None else suspected & moves
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,26 +185,26 @@ def entering(watch: Watch, queues: Queues, left: Flags, came: EnteredMessages) -
     depth, and none is among them.
     """
     watch.align(queues.slots)
-    held, at_ms = watch.columns, queues.at_ms
+    columns, at_ms = watch.columns, queues.at_ms
     entered, extra = came.entered, came.extra
-    anew = np.isnan(held["next_ms"]) | left | (entered < held["entered_then"]) | (extra < held["extra_then"])
-    turn = ~anew & (at_ms - held["next_ms"] > LATELY_MS / 2)
+    anew = np.isnan(columns["next_ms"]) | left | (entered < columns["entered_then"]) | (extra < columns["extra_then"])
+    turn = ~anew & (at_ms - columns["next_ms"] > LATELY_MS / 2)
     for name, now in (("entered", entered), ("extra", extra)):
-        then, following = held[f"{name}_then"], held[f"{name}_next"]
-        held[f"{name}_then"] = np.where(anew, now, np.where(turn, following, then))
-        held[f"{name}_next"] = np.where(anew | turn, now, following)
-    held["next_ms"] = np.where(anew | turn, float(at_ms), held["next_ms"])
-    held["readings"] = held["readings"] + 1.0
+        then, following = columns[f"{name}_then"], columns[f"{name}_next"]
+        columns[f"{name}_then"] = np.where(anew, now, np.where(turn, following, then))
+        columns[f"{name}_next"] = np.where(anew | turn, now, following)
+    columns["next_ms"] = np.where(anew | turn, float(at_ms), columns["next_ms"])
+    columns["readings"] = columns["readings"] + 1.0
     moves = watch.moves("entered")
     if not moves:
         # Where the counts by protocol are not told, who sends is as little known as who takes.
         return left & ~queues.streams & (moves is None)
-    uncounted = extra - held["extra_then"]
+    uncounted = extra - columns["extra_then"]
     # The depth may have been told later than usual.
-    seen = (uncounted >= _LEAST + 2 * came.flows) & (uncounted > _SHARE * (entered - held["entered_then"]))
+    evident = (uncounted >= _LEAST + 2 * came.flows) & (uncounted > _SHARE * (entered - columns["entered_then"]))
     # Of what was read only now and then nobody can say yet that it is counted whole.
-    found: Flags = (left | seen | (held["readings"] <= _READINGS)) & ~queues.streams
-    return found
+    suspected: Flags = (left | evident | (columns["readings"] <= _READINGS)) & ~queues.streams
+    return suspected
 
 
 def appended(watch: Watch, slots: Slots, depth: Floats, counted: Floats, before: tuple[Floats, Floats]) -> Floats:
@@ -214,10 +214,13 @@ def appended(watch: Watch, slots: Slots, depth: Floats, counted: Floats, before:
     the last snapshot, NaN where it has none. What retention takes away in a tick hides what came in it.
     """
     watch.align(slots)
-    held = watch.columns
+    columns = watch.columns
     untold = np.isnan(before[0] + before[1])
-    since, then = np.where(untold, held["appended"], before[0]), np.where(untold, held["held"], before[1])
-    found = np.where(np.isnan(since), np.fmax(counted, depth), since + np.maximum(depth - then, 0.0))
-    known = ~np.isnan(found)
-    held |= {"appended": np.where(known, found, held["appended"]), "held": np.where(known, depth, held["held"])}
-    return found
+    since, then = np.where(untold, columns["appended"], before[0]), np.where(untold, columns["held"], before[1])
+    totals = np.where(np.isnan(since), np.fmax(counted, depth), since + np.maximum(depth - then, 0.0))
+    is_known = ~np.isnan(totals)
+    columns |= {
+        "appended": np.where(is_known, totals, columns["appended"]),
+        "held": np.where(is_known, depth, columns["held"]),
+    }
+    return totals

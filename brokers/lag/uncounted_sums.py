@@ -78,9 +78,9 @@ def of_exchanges(sums: Sums, table: Table, at_ms: int, where: NDArray[np.bool_])
     if published is None or not where.any():
         return table
     if len(sums.exchanges) > len(table.slots):
-        there = set(table.slots.tolist())
-        sums.exchanges = {slot: held for slot, held in sums.exchanges.items() if slot in there}
-    found: Floats = published.copy()
+        present = set(table.slots.tolist())
+        sums.exchanges = {slot: last for slot, last in sums.exchanges.items() if slot in present}
+    marked: Floats = published.copy()
     for place in np.flatnonzero(where & ~np.isnan(published)).tolist():
         slot, now = int(table.slots[place]), float(published[place])
         before, grew_ms = sums.exchanges.get(slot, (now, 0))
@@ -88,5 +88,5 @@ def of_exchanges(sums: Sums, table: Table, at_ms: int, where: NDArray[np.bool_])
             grew_ms = at_ms
         sums.exchanges[slot] = (now, grew_ms)
         if at_ms - grew_ms > LATELY_MS:
-            found[place] = np.nan
-    return Table(table.slots, {**table.columns, "published": found})
+            marked[place] = np.nan
+    return Table(table.slots, {**table.columns, "published": marked})

@@ -103,19 +103,19 @@ def _lines() -> Iterator[str]:
         yield ""
         yield "| name | unit | what it says |"
         yield "|---|---|---|"
-        rates = {one.needs[0]: one.name for one in measures_of(kind) if one.form is Form.RATE}
-        for one in measures_of(kind):
-            if one.form is not Form.RATE:
-                yield _row(one, rates.get(one.name))
+        rates = {measure.needs[0]: measure.name for measure in measures_of(kind) if measure.form is Form.RATE}
+        for measure in measures_of(kind):
+            if measure.form is not Form.RATE:
+                yield _row(measure, rates.get(measure.name))
         yield ""
     yield _VERSIONS.rstrip()
     yield ""
 
 
-def _row(one: Measure, rate: str | None) -> str:
-    names = f"`{one.name}`, `{rate}`" if rate else f"`{one.name}`"
-    formula = f" ({one.formula})" if one.form in {Form.DERIVED, Form.STATE} else ""
-    return f"| {names} | {one.unit} | {one.says}{formula}{_TOGETHER.get(one.over, '')} |"
+def _row(measure: Measure, rate: str | None) -> str:
+    names = f"`{measure.name}`, `{rate}`" if rate else f"`{measure.name}`"
+    formula = f" ({measure.formula})" if measure.form in {Form.DERIVED, Form.STATE} else ""
+    return f"| {names} | {measure.unit} | {measure.says}{formula}{_TOGETHER.get(measure.over, '')} |"
 
 
 if __name__ == "__main__":

@@ -136,18 +136,18 @@ _COUNTS = "the broker's counters"
 _NODE = "the node's own figures"
 
 
-def _share(name: str, label: str, part: str, whole: str, says: str) -> Measure:
+def _share(name: str, label: str, part: str, limit: str, says: str) -> Measure:
     return _derived(
         name,
         label,
         (Kind.NODE,),
         "ratio",
         says,
-        f"{part} / {whole}",
-        (part, whole),
-        lambda columns: ratio(columns[part], columns[whole]),
+        f"{part} / {limit}",
+        (part, limit),
+        lambda columns: ratio(columns[part], columns[limit]),
         source=_NODE,
-        bounds=lambda low, high: (ratio(low[part], high[whole]), ratio(high[part], low[whole])),
+        bounds=lambda low, high: (ratio(low[part], high[limit]), ratio(high[part], low[limit])),
     )
 
 
@@ -402,13 +402,13 @@ def _rate(kind: Kind, rate: str, counter: Metric) -> Measure:
 
 def _all_of(kind: Kind) -> dict[str, Measure]:
     stored = {metric.name: metric for metric in METRICS[kind]}
-    found = {name: _stored(kind, metric) for name, metric in stored.items()}
-    found |= {rate: _rate(kind, rate, stored[counter]) for rate, counter in RATES.items() if counter in stored}
-    for one in DERIVED:
-        missing = [name for name in one.needs if name not in found]
-        if kind in one.kinds and not missing:
-            found[one.name] = one
-    return found
+    measures = {name: _stored(kind, metric) for name, metric in stored.items()}
+    measures |= {rate: _rate(kind, rate, stored[counter]) for rate, counter in RATES.items() if counter in stored}
+    for derived in DERIVED:
+        missing = [name for name in derived.needs if name not in measures]
+        if kind in derived.kinds and not missing:
+            measures[derived.name] = derived
+    return measures
 
 
 _REGISTRY: dict[Kind, dict[str, Measure]] = {kind: _all_of(kind) for kind in Kind}

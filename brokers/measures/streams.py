@@ -29,12 +29,12 @@ _known = ByBroker(lambda _: _Known())
 
 def streams_of(broker_id: int) -> frozenset[int]:
     """Return the slots of a broker's streams. Asks the database for what changed since it was asked last."""
-    known = _known[broker_id]
-    with known.lock:
-        rows = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, revision__gt=known.revision)
-        found = list(rows.values_list("slot", "detail", "revision").iterator(chunk_size=5000))
-        if found:
-            streams = {slot for slot, detail, _ in found if is_stream(bytes(detail))}
-            known.slots = (known.slots - {slot for slot, _, _ in found}) | streams
-            known.revision = max(revision for _, _, revision in found)
-        return known.slots
+    cache = _known[broker_id]
+    with cache.lock:
+        rows = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, revision__gt=cache.revision)
+        changed = list(rows.values_list("slot", "detail", "revision").iterator(chunk_size=5000))
+        if changed:
+            streams = {slot for slot, detail, _ in changed if is_stream(bytes(detail))}
+            cache.slots = (cache.slots - {slot for slot, _, _ in changed}) | streams
+            cache.revision = max(revision for _, _, revision in changed)
+        return cache.slots

@@ -57,64 +57,64 @@ class OpenBlock:
 
         Raises CorruptBlockError, like all that follows.
         """
-        found = self._places.get(name)
-        if found is None:
+        place = self._places.get(name)
+        if place is None:
             return np.full((len(rows), self.samples), np.nan)
         try:
-            return coding.decode(found[0], self._stored(found), len(self.slots), self.samples, rows)
+            return coding.decode(place[0], self._stored(place), len(self.slots), self.samples, rows)
         except UNREADABLE as error:
             raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
 
     def one(self, name: str, row: int) -> Floats | float:
         """Return a column of one object: its samples, or the one value that all of them have (NaN: nothing known)."""
-        found = self._places.get(name)
-        if found is None:
+        place = self._places.get(name)
+        if place is None:
             return math.nan
         try:
-            return coding.decode_one(found[0], self._stored(found), self.samples, row)
+            return coding.decode_one(place[0], self._stored(place), self.samples, row)
         except UNREADABLE as error:
             raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
 
     def reduced(self, name: str) -> coding.Reduced | None:
         """Return all samples of a column as one, of all objects; None where nothing is known."""
-        found = self._places.get(name)
-        if found is None or not self.samples:
+        place = self._places.get(name)
+        if place is None or not self.samples:
             return None
         try:
-            return coding.reduce(found[0], self._stored(found), len(self.slots), self.samples)
+            return coding.reduce(place[0], self._stored(place), len(self.slots), self.samples)
         except UNREADABLE as error:
             raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
 
     def summed(self, name: str) -> Floats | None:
         """Return the sum of all objects at each sample; None where any is unknown at any."""
-        found = self._places.get(name)
-        if found is None:
+        place = self._places.get(name)
+        if place is None:
             return None
         try:
-            return coding.add_up(found[0], self._stored(found), len(self.slots), self.samples)
+            return coding.add_up(place[0], self._stored(place), len(self.slots), self.samples)
         except UNREADABLE as error:
             raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
 
     def still(self, name: str) -> Floats:
         """Return the value of each object whose column has the same, known, at all samples; NaN for the others."""
-        found = self._places.get(name)
-        if found is None:
+        place = self._places.get(name)
+        if place is None:
             return np.full(len(self.slots), np.nan)
         try:
-            return coding.still(found[0], len(self.slots))
+            return coding.still(place[0], len(self.slots))
         except UNREADABLE as error:
             raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
 
     def same_for_all(self, name: str) -> Floats | None:
         """Return a column of which all objects have the same row, which is that; None of any other."""
-        found = self._places.get(name)
-        if found is None or len(found[0].rows) > 1 or found[0].masks:
+        place = self._places.get(name)
+        if place is None or len(place[0].rows) > 1 or place[0].masks:
             return None
         row = self.one(name, 0)
         return np.full(self.samples, row) if isinstance(row, float) else row
 
-    def _stored(self, found: tuple[Column, int]) -> memoryview:
-        column, begin = found
+    def _stored(self, place: tuple[Column, int]) -> memoryview:
+        column, begin = place
         return memoryview(self._payload)[begin : begin + column.size]
 
 
@@ -132,11 +132,11 @@ class Builder:
         """Add a column, objects × samples; one that is wholly unknown is left out, which reads back the same."""
         if values.shape != self._shape:
             raise ValueError(f"column {name} is {values.shape} for {self._shape} objects and samples")
-        known = values.size - int(np.isnan(values).sum())
-        if known == 0:
+        known_values = values.size - int(np.isnan(values).sum())
+        if known_values == 0:
             return
         if name != THERE and name.partition(":")[2] in {"", "last"}:
-            self.known += known
+            self.known += known_values
         column, data = coding.encode(name, values)
         key = (*msgspec.structs.astuple(column)[1:5], tuple(column.pages), column.masks, data)
         if key in self._seen:
@@ -220,13 +220,13 @@ def _decode_ticks(payload: bytes) -> SampleTimes:
     header = msgspec.msgpack.decode(payload[4:begin], type=_TicksHeader)
     if not 0 <= header.samples <= _MOST_SAMPLES:
         raise CorruptBlockError(f"a span has no {header.samples} samples")
-    found: dict[str, NDArray[np.int64]] = {}
+    fields: dict[str, NDArray[np.int64]] = {}
     for column in header.columns:
         data = payload[begin : begin + column.size]
         values = coding.decode(column, data, 1, header.samples, [0])[0].astype(np.int64)
         # Most of them are the same at every sample, and take no memory so.
-        found[column.name] = values if column.pages else np.broadcast_to(values[0], header.samples)
+        fields[column.name] = values if column.pages else np.broadcast_to(values[0], header.samples)
         begin += column.size
     none = np.empty(0, dtype=np.int64)
-    times, cadences, complete, polls, resolution = (found.get(name, none) for name in _TICK_FIELDS)
+    times, cadences, complete, polls, resolution = (fields.get(name, none) for name in _TICK_FIELDS)
     return SampleTimes(times, cadences, complete.astype(np.bool_), polls, resolution)

@@ -22,7 +22,7 @@ _ONE = np.zeros(1, dtype=np.intp)
 
 
 def whole(
-    piece: Piece, kind: Kind, metric: str, slots: NDArray[np.uint32], opened: Opened, tables: Tables
+    piece: Piece, kind: Kind, metric: str, slots: NDArray[np.uint32], open_blocks: Opened, tables: Tables
 ) -> MetricSamples | None:
     """Return a stored metric of objects (slots ascending) with all samples of a piece as one; None: `read` has to tell.
 
@@ -39,16 +39,16 @@ def whole(
     numbers = np.unique(slots // blocks.GROUP).tolist()
     try:
         for source in piece.sources:
-            found = [
-                (opened[key], _reduced(opened[key], source, kind, metric, is_raw))
-                for key in _keys(source, numbers, opened)
+            by_block = [
+                (open_blocks[key], _reduced(open_blocks[key], source, kind, metric, is_raw))
+                for key in _keys(source, numbers, open_blocks)
             ]
-            if not found:
+            if not by_block:
                 continue
-            if any((cells.weight == len(source.samples)).any() for _, cells in found):
+            if any((cells.weight == len(source.samples)).any() for _, cells in by_block):
                 certain += len(source.samples)
-            targets, rows = common(slots, np.concatenate([block.slots for block, _ in found]))
-            parts = zip(*(_fields(cells) for _, cells in found), strict=True)
+            targets, rows = common(slots, np.concatenate([block.slots for block, _ in by_block]))
+            parts = zip(*(_fields(cells) for _, cells in by_block), strict=True)
             folded.add(targets, MetricSamples(*(np.concatenate(part)[rows] for part in parts)))
     except CorruptBlockError:
         return None
@@ -59,7 +59,7 @@ def whole(
     return folded.cells()
 
 
-def standing_still(piece: Piece, metric: str, slots: NDArray[np.uint32], opened: Opened, tables: Tables) -> Floats:
+def standing_still(piece: Piece, metric: str, slots: NDArray[np.uint32], open_blocks: Opened, tables: Tables) -> Floats:
     """Return the value of each object (slots ascending) that has one and the same in all samples of a piece.
 
     NaN for the others. The piece is of single polls. Counters that stand still grow alike, whatever their values.
@@ -79,14 +79,14 @@ def standing_still(piece: Piece, metric: str, slots: NDArray[np.uint32], opened:
     for source in piece.sources:
         if not len(source.samples):
             continue
-        held = [opened[key] for key in _keys(source, numbers, opened)]
-        if not held:
+        span_blocks = [open_blocks[key] for key in _keys(source, numbers, open_blocks)]
+        if not span_blocks:
             return nothing
         try:
-            values = [np.where(block.still(blocks.THERE) == 1, block.still(metric), np.nan) for block in held]
+            values = [np.where(block.still(blocks.THERE) == 1, block.still(metric), np.nan) for block in span_blocks]
         except CorruptBlockError:
             return nothing
-        targets, rows = common(slots, np.concatenate([block.slots for block in held]))
+        targets, rows = common(slots, np.concatenate([block.slots for block in span_blocks]))
         told(targets, np.concatenate(values)[rows])
     for targets, column in _columns(slots, metric, tables):
         told(targets, np.full(len(targets), np.nan) if column is None else column)
@@ -98,13 +98,13 @@ def _columns(
     slots: NDArray[np.uint32], metric: str, tables: Tables
 ) -> Iterator[tuple[NDArray[np.intp], Floats | None]]:
     """Yield of each snapshot which of the slots it has, as places in them, and their values; None: no such column."""
-    seen: NDArray[np.uint32] | None = None
+    last_slots: NDArray[np.uint32] | None = None
     targets = rows = np.empty(0, dtype=np.intp)
     for _, table in tables:
         # Most snapshots share one array of slots.
-        if table.slots is not seen:
-            seen = table.slots
-            targets, rows = common(slots, seen)
+        if table.slots is not last_slots:
+            last_slots = table.slots
+            targets, rows = common(slots, last_slots)
         yield targets, table.some(metric, rows)
 
 
@@ -113,10 +113,11 @@ def _fold_snapshots(folded: _Folded, slots: NDArray[np.uint32], metric: str, tab
     certain = 0
     for targets, column in _columns(slots, metric, tables):
         if column is not None and len(column):
-            known = ~np.isnan(column)
-            certain += int(known.any())
+            is_known = ~np.isnan(column)
+            certain += int(is_known.any())
             folded.add(
-                targets, MetricSamples(column, column, column, np.where(known, column, 0.0), known.astype(np.float64))
+                targets,
+                MetricSamples(column, column, column, np.where(is_known, column, 0.0), is_known.astype(np.float64)),
             )
     return certain
 
@@ -153,10 +154,10 @@ def _reduced(block: blocks.OpenBlock, source: SampleRange, kind: Kind, metric: s
     count = len(block.slots)
     unknown, zero = np.full(count, np.nan), np.zeros(count)
     if is_raw:
-        found = block.reduced(metric)
-        if found is None:
+        reduced = block.reduced(metric)
+        if reduced is None:
             return MetricSamples(unknown, unknown, unknown, zero, zero)
-        return MetricSamples(found.last, found.least, found.greatest, found.total, found.count)
+        return MetricSamples(reduced.last, reduced.least, reduced.greatest, reduced.total, reduced.count)
     kept = {field: block.reduced(f"{metric}:{field}") for field in KEPT[shape_of(kind, metric)]}
     last, low, high = kept["last"], kept.get("low", kept["last"]), kept["high"]
     total, weight = kept.get("total"), kept.get("weight")
@@ -188,11 +189,11 @@ def _is_in_order(piece: Piece) -> bool:
     return bool((places == np.arange(len(places))).all())
 
 
-def _keys(source: SampleRange, numbers: Sequence[int], opened: Opened) -> list[tuple[int, int]]:
+def _keys(source: SampleRange, numbers: Sequence[int], open_blocks: Opened) -> list[tuple[int, int]]:
     if not len(source.samples):
         return []
     keys = ((source.span_id, group) for group in numbers)
-    return [key for key in keys if key in opened and source.fits(opened[key])]
+    return [key for key in keys if key in open_blocks and source.fits(open_blocks[key])]
 
 
 def add_up(
@@ -200,7 +201,7 @@ def add_up(
     kind: Kind,
     slots: NDArray[np.uint32],
     metric: str,
-    opened: Opened,
+    open_blocks: Opened,
     tables: Sequence[Tables],
     total: Sum,
 ) -> NDArray[np.uint32]:
@@ -216,10 +217,10 @@ def add_up(
     groups = slots // blocks.GROUP
     left: list[int] = []
     for group in np.unique(groups).tolist():
-        found = _group_sums(pieces, begins, group, slots[groups == group], metric, opened)
-        if not found:
+        span_sums = _group_sums(pieces, begins, group, slots[groups == group], metric, open_blocks)
+        if not span_sums:
             left.append(group)
-        for places, sums in found:
+        for places, sums in span_sums:
             total.add_known(places, sums)
     is_left = np.isin(groups, left)
     for piece, table, begin in zip(pieces, tables, begins, strict=False):
@@ -233,13 +234,13 @@ def _group_sums(
     group: int,
     slots: NDArray[np.uint32],
     metric: str,
-    opened: Opened,
+    open_blocks: Opened,
 ) -> list[tuple[NDArray[np.intp], dict[str, Floats]]]:
     """Return what a group comes to in each span: at which samples, and the sums; nothing where it can't be told so."""
-    found = []
+    span_sums = []
     for piece, begin in zip(pieces, begins, strict=False):
         for source in piece.sources:
-            block = opened.get((source.span_id, group))
+            block = open_blocks.get((source.span_id, group))
             if block is None or not len(source.samples):
                 continue
             try:
@@ -251,12 +252,12 @@ def _group_sums(
                 return []
             inside = source.places >= piece.first
             places = source.places[inside] - piece.first + begin
-            found.append((places, {name: part[inside] for name, part in sums.items()}))
-    return found
+            span_sums.append((places, {name: part[inside] for name, part in sums.items()}))
+    return span_sums
 
 
 def _is_read_mostly(metric: str, table: Tables) -> bool:
-    return sum(one.columns.get(metric) is not None for _, one in table) * 2 >= len(table)
+    return sum(snapshot.columns.get(metric) is not None for _, snapshot in table) * 2 >= len(table)
 
 
 def _summed(
@@ -266,34 +267,34 @@ def _summed(
     if len(common(slots, block.slots)[1]) < len(block.slots):
         return None
     if piece.level is Level.RAW:
-        one = block.summed(metric)
-        return None if one is None else dict.fromkeys(("total", "low", "high", "last"), one[source.samples])
+        summed = block.summed(metric)
+        return None if summed is None else dict.fromkeys(("total", "low", "high", "last"), summed[source.samples])
     polls = piece.ticks.polls[source.places]
     for name in (blocks.THERE, f"{metric}:weight"):
         same = block.same_for_all(name)
         if same is None or not (same[source.samples] == polls).all():
             return None
-    found = {}
+    sums = {}
     for name in ("total", "low", "high", "last"):
-        one = block.summed(f"{metric}:{name}")
-        if one is None:
+        summed = block.summed(f"{metric}:{name}")
+        if summed is None:
             return None
-        found[name] = one[source.samples]
-    found["total"] = found["total"] / polls
-    return found
+        sums[name] = summed[source.samples]
+    sums["total"] = sums["total"] / polls
+    return sums
 
 
 def _add_snapshots(piece: Piece, table: Tables, slots: NDArray[np.uint32], metric: str, begin: int, total: Sum) -> None:
-    seen: tuple[NDArray[np.uint32], NDArray[np.intp]] | None = None
+    last_match: tuple[NDArray[np.uint32], NDArray[np.intp]] | None = None
     sums: list[float] = []
     places: list[int] = []
-    for index, one in table:
-        if seen is None or seen[0] is not one.slots:
-            seen = one.slots, common(slots, one.slots)[1]
+    for index, snapshot in table:
+        if last_match is None or last_match[0] is not snapshot.slots:
+            last_match = snapshot.slots, common(slots, snapshot.slots)[1]
         place = int(piece.row_places[index]) - piece.first
-        if place < 0 or not len(seen[1]):
+        if place < 0 or not len(last_match[1]):
             continue
-        column = one.some(metric, seen[1])
+        column = snapshot.some(metric, last_match[1])
         sums.append(float("nan") if column is None else float(column.sum()))
         places.append(place + begin)
     if places:

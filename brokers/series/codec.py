@@ -41,8 +41,8 @@ class Table:
 
     def column(self, name: str) -> NDArray[np.float64]:
         """Return a metric's values, all unknown where the snapshot has none."""
-        found = self.columns.get(name)
-        return found if found is not None else np.full(len(self.slots), np.nan)
+        values = self.columns.get(name)
+        return values if values is not None else np.full(len(self.slots), np.nan)
 
     def value(self, slot: int, name: str) -> float:
         """Return one object's value, NaN where the object or the metric is not in the snapshot."""
@@ -93,15 +93,15 @@ _local = threading.local()
 def _compressor() -> zstandard.ZstdCompressor:
     if not hasattr(_local, "compressor"):
         _local.compressor = zstandard.ZstdCompressor(level=3)
-    found: zstandard.ZstdCompressor = _local.compressor
-    return found
+    compressor: zstandard.ZstdCompressor = _local.compressor
+    return compressor
 
 
 def _decompressor() -> zstandard.ZstdDecompressor:
     if not hasattr(_local, "decompressor"):
         _local.decompressor = zstandard.ZstdDecompressor()
-    found: zstandard.ZstdDecompressor = _local.decompressor
-    return found
+    decompressor: zstandard.ZstdDecompressor = _local.decompressor
+    return decompressor
 
 
 def encode(frame: Frame) -> bytes:
@@ -155,9 +155,9 @@ def _header(payload: bytes) -> _Header:
         sound = (
             table.kind in _KINDS
             and table.rows >= 0
-            and [one.dtype for one in table.columns if one.name == ""] == ["u4"]
+            and [column.dtype for column in table.columns if column.name == ""] == ["u4"]
         )
-        if not sound or any(one.size < 0 or one.dtype not in _DTYPES for one in table.columns):
+        if not sound or any(column.size < 0 or column.dtype not in _DTYPES for column in table.columns):
             raise CorruptSnapshotError("the snapshot's header is not what was written")
     return header
 
@@ -189,8 +189,8 @@ class Packed:
 
     def some(self, name: str, rows: NDArray[np.intp]) -> NDArray[np.float64] | None:
         """Return a column's values in some rows, NaN for *unknown*; None where the snapshot has no such column."""
-        found = self.columns.get(name)
-        return None if found is None else _as_floats(found[rows])
+        column = self.columns.get(name)
+        return None if column is None else _as_floats(column[rows])
 
     @property
     def nbytes(self) -> int:
@@ -205,7 +205,7 @@ def packed(
 
     `slots`: the kind's, where they were read before.
     """
-    found = Packed(EMPTY.slots, {})
+    table = Packed(EMPTY.slots, {})
     for entry, parts in _parts(bytes(payload)):
         if entry.kind != kind:
             continue
@@ -214,8 +214,8 @@ def packed(
         columns = {
             column.name: _raw(data, column.dtype, entry.rows) for column, data in parts if column.name in metrics
         }
-        found = Packed(slots, columns)
-    return found
+        table = Packed(slots, columns)
+    return table
 
 
 def check(payload: bytes | memoryview) -> None:
@@ -253,16 +253,16 @@ def _slots_as_bytes(slots: NDArray[np.uint32]) -> tuple[str, bytes]:
 
 def _as_bytes(values: NDArray[np.float64]) -> tuple[str, bytes]:
     unknown = np.isnan(values)
-    known = values[~unknown]
-    if len(known) and known.min() >= 0 and known.max() < _EXACT and (known == np.floor(known)).all():
+    numbers = values[~unknown]
+    if len(numbers) and numbers.min() >= 0 and numbers.max() < _EXACT and (numbers == np.floor(numbers)).all():
         for dtype in _UNSIGNED:
             top = np.iinfo(dtype).max
-            if known.max() < top:
+            if numbers.max() < top:
                 return dtype, np.where(unknown, top, values).astype(f"<{dtype}").tobytes()
         top64 = np.iinfo("u8").max
-        whole = np.where(unknown, 0, values).astype("<u8")
-        whole[unknown] = top64
-        return "u8", whole.tobytes()
+        integers = np.where(unknown, 0, values).astype("<u8")
+        integers[unknown] = top64
+        return "u8", integers.tobytes()
     return "f8", values.astype("<f8").tobytes()
 
 

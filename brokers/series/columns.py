@@ -127,22 +127,22 @@ def decode(column: Column, data: bytes | memoryview, objects: int, samples: int,
     if len(data) != column.size:
         raise CorruptBlockError("the block is cut off")
     which = _which(column, objects)
-    wanted = which[list(rows)]
+    stored_rows = which[list(rows)]
     constants = _constants(column)
-    found = np.full((len(wanted), samples), np.nan)
-    still = wanted < len(constants)
+    values = np.full((len(stored_rows), samples), np.nan)
+    still = stored_rows < len(constants)
     if still.any():
-        found[still] = constants[wanted[still]][:, np.newaxis]
-    moving = np.flatnonzero((wanted != _UNKNOWN) & ~still)
+        values[still] = constants[stored_rows[still]][:, np.newaxis]
+    moving = np.flatnonzero((stored_rows != _UNKNOWN) & ~still)
     if len(moving):
-        numbers = (wanted[moving].astype(np.intp) - len(constants)).tolist()
+        numbers = (stored_rows[moving].astype(np.intp) - len(constants)).tolist()
         needed = sorted({number // PAGE_ROWS for number in numbers})
         pages = _decode_pages(column, data, samples, needed, _moving(column))
         for target, number in zip(moving.tolist(), numbers, strict=True):
-            found[target] = pages[number // PAGE_ROWS][number % PAGE_ROWS]
+            values[target] = pages[number // PAGE_ROWS][number % PAGE_ROWS]
     if column.masks:
-        _apply_masks(column, data, found, rows)
-    return found
+        _apply_masks(column, data, values, rows)
+    return values
 
 
 def decode_one(column: Column, data: bytes | memoryview, samples: int, row: int) -> Floats | float:
@@ -161,15 +161,15 @@ def decode_one(column: Column, data: bytes | memoryview, samples: int, row: int)
         value = float(np.frombuffer(column.constants, dtype=f"<{column.dtype}")[which])
         if not masked:
             return value
-        found = np.full((1, samples), value)
+        values = np.full((1, samples), value)
     else:
         page, place = divmod(which - still, PAGE_ROWS)
         rows = _decode_pages(column, data, samples, [page], _moving(column))[page]
-        found = rows[place : place + 1].astype(np.float64)
+        values = rows[place : place + 1].astype(np.float64)
     if masked:
-        _apply_masks(column, data, found, [row])
-    whole: Floats = found[0]
-    return whole
+        _apply_masks(column, data, values, [row])
+    series: Floats = values[0]
+    return series
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,24 +200,24 @@ def reduce(column: Column, data: bytes | memoryview, objects: int, samples: int)
     total = np.concatenate((constants * samples, rows.sum(axis=1, dtype=np.float64), (0.0,)))
     which = np.minimum(_which(column, objects), len(last) - 1)
     count = np.where(which == len(last) - 1, 0.0, float(samples))
-    found = Reduced(last[which], least[which], greatest[which], total[which], count)
+    reduced = Reduced(last[which], least[which], greatest[which], total[which], count)
     if column.masks:
         masked, unknown = _masks(column, data, samples, range(objects))
         filled = np.concatenate((np.broadcast_to(constants[:, np.newaxis], (len(constants), samples)), rows))
-        found.total[masked] -= np.where(unknown, filled[which[masked]], 0.0).sum(axis=1)
-        found.count[masked] -= unknown.sum(axis=1)
-    return found
+        reduced.total[masked] -= np.where(unknown, filled[which[masked]], 0.0).sum(axis=1)
+        reduced.count[masked] -= unknown.sum(axis=1)
+    return reduced
 
 
 def still(column: Column, objects: int) -> Floats:
     """Return the value of each object that has the same, known, at all samples; NaN for the others."""
     which, constants = _which(column, objects), _constants(column)
-    found = np.full(objects, np.nan)
+    values = np.full(objects, np.nan)
     same = which < len(constants)
-    found[same] = constants[which[same]]
+    values[same] = constants[which[same]]
     if column.masks:
-        found[np.frombuffer(column.masks, dtype=np.uint8) != _UNKNOWN] = np.nan
-    return found
+        values[np.frombuffer(column.masks, dtype=np.uint8) != _UNKNOWN] = np.nan
+    return values
 
 
 def add_up(column: Column, data: bytes | memoryview, objects: int, samples: int) -> Floats | None:
@@ -253,8 +253,8 @@ def _constants(column: Column) -> Floats:
 
 def _moving(column: Column) -> int:
     """Return how many distinct rows are stored as pages."""
-    held = column.rows.replace(bytes((_UNKNOWN,)), b"")
-    return max(held) + 1 - len(column.constants) // int(column.dtype[1]) if held else 0
+    stored_rows = column.rows.replace(bytes((_UNKNOWN,)), b"")
+    return max(stored_rows) + 1 - len(column.constants) // int(column.dtype[1]) if stored_rows else 0
 
 
 def _filled(values: Floats, unknown: NDArray[np.bool_]) -> Floats:
@@ -287,22 +287,22 @@ def _encode_pages(stored: NDArray[np.generic]) -> tuple[bytes, list[bytes]]:
 
 
 def _decode_pages(
-    column: Column, data: bytes | memoryview, samples: int, wanted: Sequence[int], rows: int
+    column: Column, data: bytes | memoryview, samples: int, numbers: Sequence[int], rows: int
 ) -> dict[int, NDArray[np.generic]]:
     begins = np.cumsum([column.mask_size + column.meta, *column.pages])
-    found: dict[int, NDArray[np.generic]] = {}
+    pages: dict[int, NDArray[np.generic]] = {}
     try:
         file, _ = wrapped.FileDecompressor.new(_PCO_HEADER)
         meta = bytes(data[column.mask_size : column.mask_size + column.meta])
         chunk, _ = file.chunk_decompressor(meta, _DTYPES[column.dtype])
-        for page in wanted:
+        for page in numbers:
             many = min(PAGE_ROWS, rows - page * PAGE_ROWS)
             target = np.empty(many * samples, dtype=column.dtype)
             chunk.read_page_into(bytes(data[begins[page] : begins[page + 1]]), len(target), target)
-            found[page] = target.reshape(many, samples)
+            pages[page] = target.reshape(many, samples)
     except (RuntimeError, TypeError, ValueError, IndexError) as error:
         raise CorruptBlockError(f"a column can't be unpacked: {error}") from error
-    return found
+    return pages
 
 
 def _encode_masks(unknown: NDArray[np.bool_], rows: NDArray[np.intp], objects: int) -> tuple[bytes, bytes]:
@@ -318,10 +318,10 @@ def _encode_masks(unknown: NDArray[np.bool_], rows: NDArray[np.intp], objects: i
     return which.tobytes(), compressed(b"".join(distinct))
 
 
-def _apply_masks(column: Column, data: bytes | memoryview, found: Floats, rows: Sequence[int]) -> None:
-    masked, unknown = _masks(column, data, found.shape[1], rows)
+def _apply_masks(column: Column, data: bytes | memoryview, values: Floats, rows: Sequence[int]) -> None:
+    masked, unknown = _masks(column, data, values.shape[1], rows)
     if len(masked):
-        found[masked] = np.where(unknown, np.nan, found[masked])
+        values[masked] = np.where(unknown, np.nan, values[masked])
 
 
 def _masks(

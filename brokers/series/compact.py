@@ -50,13 +50,13 @@ def log_of(broker_id: int) -> Log | None:
 
     The last written, and the last complete one, from which the next poll counts on, are *held*: they stay.
     """
-    found = Snapshot.objects.filter(broker_id=broker_id).order_by("at_ms", "id")
-    rows = [SnapshotRow(*row) for row in found.values_list("id", "at_ms", "stored_ms", "cadence_ms", "complete")]
+    stored = Snapshot.objects.filter(broker_id=broker_id).order_by("at_ms", "id")
+    rows = [SnapshotRow(*row) for row in stored.values_list("id", "at_ms", "stored_ms", "cadence_ms", "complete")]
     if not rows:
         return None
     newest = max(rows, key=lambda row: row.id)
-    whole = max((row for row in rows if row.complete), key=lambda row: row.id, default=newest)
-    return Log(rows, newest.at_ms, frozenset((newest.id, whole.id)))
+    last_complete = max((row for row in rows if row.complete), key=lambda row: row.id, default=newest)
+    return Log(rows, newest.at_ms, frozenset((newest.id, last_complete.id)))
 
 
 def is_over(log: Log, end_ms: int) -> bool:
@@ -83,14 +83,14 @@ def compact(broker_id: int, log: Log, start_ms: int) -> None:
     """
     end_ms = start_ms + Level.RAW.first_ms
     rows = [row for row in log.rows if start_ms <= row.at_ms < end_ms and row.id not in log.held]
-    there = spans.spans_between(broker_id, start_ms, end_ms, (Level.RAW,))
-    if there:
-        start_ms, end_ms = there[0].start_ms, there[0].end_ms
+    existing = spans.spans_between(broker_id, start_ms, end_ms, (Level.RAW,))
+    if existing:
+        start_ms, end_ms = existing[0].start_ms, existing[0].end_ms
     # Of two snapshots of one moment the one written later counts; both are deleted.
     unique = list({row.at_ms: row for row in rows}.values())
-    piece = piece_of(Stretch(Level.RAW, start_ms, end_ms), there, unique, context_ms=0)
+    piece = piece_of(Stretch(Level.RAW, start_ms, end_ms), existing, unique, context_ms=0)
     span = NewSpan(Level.RAW, start_ms, end_ms, piece.ticks, list(_blocks_of(piece)))
-    spans.write(broker_id, span, replaces=[row.id for row in there], snapshots=[row.id for row in rows])
+    spans.write(broker_id, span, replaces=[row.id for row in existing], snapshots=[row.id for row in rows])
 
 
 def _blocks_of(piece: Piece) -> Iterator[NewBlock]:
@@ -106,53 +106,55 @@ def _blocks_of(piece: Piece) -> Iterator[NewBlock]:
         for slots in _distinct(bare):
             groups.update(np.unique(slots // blocks.GROUP).tolist())
         for chunk in _chunks(sorted(groups), len(payloads), _STORED_AT_ONCE):
-            opened = open_blocks(ids, kind, chunk)
-            yield from _chunk_blocks(piece, kind, chunk, opened, payloads, bare, names - {""})
+            by_group = open_blocks(ids, kind, chunk)
+            yield from _chunk_blocks(piece, kind, chunk, by_group, payloads, bare, names - {""})
 
 
 def _chunk_blocks(
     piece: Piece,
     kind: Kind,
     groups: Sequence[int],
-    opened: Opened,
+    by_group: Opened,
     payloads: Sequence[tuple[int, bytes]],
     bare: Sequence[tuple[int, codec.Packed]],
     names: set[str],
 ) -> Iterator[NewBlock]:
-    slots = np.unique(np.concatenate([codec.EMPTY.slots, *_distinct(bare), *(one.slots for one in opened.values())]))
+    slots = np.unique(
+        np.concatenate([codec.EMPTY.slots, *_distinct(bare), *(block.slots for block in by_group.values())])
+    )
     numbers = slots // blocks.GROUP
-    for block in opened.values():
+    for block in by_group.values():
         names = names | set(block.names()) - {blocks.THERE}
     edges = np.searchsorted(numbers, [*groups, groups[-1] + 1])
     builders = [blocks.Builder(slots[begin:end], len(piece.ticks)) for begin, end in pairwise(edges)]
     # Groups a part, so that a matrix of floats is small however many objects there are.
     many = max(1, _FLOATS_AT_ONCE // max(1, len(piece.ticks) * blocks.GROUP))
     for name in (blocks.THERE, *sorted(names)):
-        wanted = () if name == blocks.THERE else (name,)
+        metrics = () if name == blocks.THERE else (name,)
         tables = [
-            (index, codec.packed(payload, kind, wanted, slots=table.slots) if wanted else table)
+            (index, codec.packed(payload, kind, metrics, slots=table.slots) if metrics else table)
             for (index, payload), (_, table) in zip(payloads, bare, strict=True)
         ]
         for first in range(0, len(groups), many):
             part = range(first, min(first + many, len(groups)))
             begin = edges[part.start]
-            there, values = piece.raw(slots[begin : edges[part.stop]], wanted, opened, tables)
-            found = values[name] if wanted else there
+            presence, values = piece.raw(slots[begin : edges[part.stop]], metrics, by_group, tables)
+            column = values[name] if metrics else presence
             for number in part:
-                builders[number].add(name, found[edges[number] - begin : edges[number + 1] - begin])
+                builders[number].add(name, column[edges[number] - begin : edges[number + 1] - begin])
     for group, builder in zip(groups, builders, strict=True):
         yield NewBlock(kind, group, builder.payload(), builder.known)
 
 
 def _bare(payloads: Sequence[tuple[int, bytes]], kind: Kind) -> list[tuple[int, codec.Packed]]:
     """Return the slots of each payload; those that are the same share one array."""
-    found: list[tuple[int, codec.Packed]] = []
+    tables: list[tuple[int, codec.Packed]] = []
     for index, payload in payloads:
         table = codec.packed(payload, kind, ())
-        if found and np.array_equal(found[-1][1].slots, table.slots):
-            table = found[-1][1]
-        found.append((index, table))
-    return found
+        if tables and np.array_equal(tables[-1][1].slots, table.slots):
+            table = tables[-1][1]
+        tables.append((index, table))
+    return tables
 
 
 def _distinct(tables: Sequence[tuple[int, codec.Packed]]) -> list[NDArray[np.uint32]]:
@@ -162,15 +164,15 @@ def _distinct(tables: Sequence[tuple[int, codec.Packed]]) -> list[NDArray[np.uin
 def _payloads(piece: Piece) -> list[tuple[int, bytes]]:
     """Return the snapshots' payloads by their index in the piece; what can't be read is a gap."""
     place = {row.id: index for index, row in enumerate(piece.rows)}
-    found: list[tuple[int, bytes]] = []
+    payloads: list[tuple[int, bytes]] = []
     for row_id, payload in Snapshot.objects.filter(id__in=list(place)).values_list("id", "payload").iterator():
         try:
             codec.check(payload)
         except codec.CorruptSnapshotError as error:
             snapshots.logger.warning("Snapshot %s can't be read: %s", row_id, error)
             continue
-        found.append((place[row_id], bytes(payload)))
-    return found
+        payloads.append((place[row_id], bytes(payload)))
+    return payloads
 
 
 def open_blocks(span_ids: Sequence[int], kind: Kind, groups: Sequence[int]) -> dict[tuple[int, int], blocks.OpenBlock]:
@@ -180,13 +182,13 @@ def open_blocks(span_ids: Sequence[int], kind: Kind, groups: Sequence[int]) -> d
     rows = Block.objects.filter(
         span_id__in=span_ids, kind=str(kind), group__gte=min(groups), group__lte=max(groups)
     ).values_list("span_id", "group", "payload")
-    found: dict[tuple[int, int], blocks.OpenBlock] = {}
+    by_group: dict[tuple[int, int], blocks.OpenBlock] = {}
     for span_id, group, payload in rows:
         try:
-            found[span_id, group] = blocks.decode(payload, group)
+            by_group[span_id, group] = blocks.decode(payload, group)
         except CorruptBlockError as error:
             snapshots.logger.warning("A block of span %s can't be read: %s", span_id, error)
-    return found
+    return by_group
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,21 +200,23 @@ class Merge:
     members: tuple[SpanRow, ...]
 
 
-def due_merges(found: Sequence[SpanRow], log: Log, unmade: Sequence[int] = ()) -> list[Merge]:
+def due_merges(level_spans: Sequence[SpanRow], log: Log, unmade: Sequence[int] = ()) -> list[Merge]:
     """Return what of one level's spans (by time) is to be merged: those of a longer window that is over.
 
     `unmade`: where windows begin of which a span is still to be made; it would not fit in once they are merged.
     """
     due: list[Merge] = []
-    if not found:
+    if not level_spans:
         return due
-    level = found[0].level
+    level = level_spans[0].level
     windows: dict[int, list[SpanRow]] = {}
-    for span in found:
+    for span in level_spans:
         windows.setdefault(window_of(span.start_ms, level.long_ms), []).append(span)
     for members in windows.values():
         per_ms = sum(span.stored_bytes for span in members) / sum(span.end_ms - span.start_ms for span in members)
-        length = next((one for one in level.lengths_ms if one * per_ms <= _MERGED_BYTES), level.first_ms)
+        length = next(
+            (length_ms for length_ms in level.lengths_ms if length_ms * per_ms <= _MERGED_BYTES), level.first_ms
+        )
         parts: dict[int, list[SpanRow]] = {}
         for span in members:
             if span.end_ms - span.start_ms < length:
@@ -223,7 +227,7 @@ def due_merges(found: Sequence[SpanRow], log: Log, unmade: Sequence[int] = ()) -
             if is_past(log, start, start + length)
             and not waiting(log, start, start + length)
             and not any(span.stale for span in part)
-            and not any(start <= one < start + length for one in unmade)
+            and not any(start <= begin < start + length for begin in unmade)
         ]
     return due
 
@@ -245,21 +249,21 @@ def merge(broker_id: int, due: Merge) -> None:
     for kind in Kind:
         rows = Block.objects.filter(span_id__in=ids, kind=str(kind)).values_list("group", flat=True).distinct()
         for chunk in _chunks(sorted(set(rows)), len(ticks), _CELLS_AT_ONCE):
-            opened = open_blocks(ids, kind, chunk)
-            known = {group for _, group in opened}
-            new += [_merged(kind, group, members, ticks, opened) for group in chunk if group in known]
+            by_group = open_blocks(ids, kind, chunk)
+            present = {group for _, group in by_group}
+            new += [_merged(kind, group, members, ticks, by_group) for group in chunk if group in present]
     spans.write(broker_id, NewSpan(level, due.start_ms, due.end_ms, ticks, new), replaces=ids)
 
 
-def _merged(kind: Kind, group: int, members: Sequence[SpanRow], ticks: SampleTimes, opened: Opened) -> NewBlock:
-    held = [opened.get((span.id, group)) for span in members]
-    known = [block for block in held if block is not None]
-    slots = np.unique(np.concatenate([block.slots for block in known]))
+def _merged(kind: Kind, group: int, members: Sequence[SpanRow], ticks: SampleTimes, by_group: Opened) -> NewBlock:
+    span_blocks = [by_group.get((span.id, group)) for span in members]
+    readable = [block for block in span_blocks if block is not None]
+    slots = np.unique(np.concatenate([block.slots for block in readable]))
     builder = blocks.Builder(slots, len(ticks))
-    for name in dict.fromkeys(name for block in known for name in block.names()):
+    for name in dict.fromkeys(name for block in readable for name in block.names()):
         values = np.full((len(slots), len(ticks)), 0.0 if name == blocks.THERE else np.nan)
         begin = 0
-        for span, block in zip(members, held, strict=True):
+        for span, block in zip(members, span_blocks, strict=True):
             end = begin + len(span.ticks)
             if block is not None and block.has(name) and block.samples == end - begin:
                 _place(values, slots, block, name, slice(begin, end))
@@ -270,11 +274,11 @@ def _merged(kind: Kind, group: int, members: Sequence[SpanRow], ticks: SampleTim
 
 def _place(values: Floats, slots: NDArray[np.uint32], block: blocks.OpenBlock, name: str, where: slice) -> None:
     try:
-        found = block.column(name, range(len(block.slots)))
+        column = block.column(name, range(len(block.slots)))
     except CorruptBlockError as error:
         snapshots.logger.warning("A block can't be read: %s", error)
         return
-    values[np.searchsorted(slots, block.slots), where] = found
+    values[np.searchsorted(slots, block.slots), where] = column
 
 
 def _chunks(groups: Sequence[int], samples: int, cells: int) -> Iterator[Sequence[int]]:

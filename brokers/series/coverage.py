@@ -37,14 +37,14 @@ def cover(windows: Sequence[Window], start_ms: int, end_ms: int, wish: Level) ->
     the finest coarser one, else by single polls: that is where snapshots are that are in no block yet.
     """
     rest: list[_Interval] = [(start_ms, end_ms)]
-    found: list[Stretch] = []
+    stretches: list[Stretch] = []
 
     def take(level: Level) -> None:
         nonlocal rest
-        mine = [Stretch(level, window.start_ms, window.end_ms) for window in windows if window.level is level]
-        for run in _joined(mine):
+        of_level = [Stretch(level, window.start_ms, window.end_ms) for window in windows if window.level is level]
+        for run in _joined(of_level):
             taken, rest = _split(rest, (run.start_ms, run.end_ms))
-            found.extend(Stretch(level, *part) for part in taken)
+            stretches.extend(Stretch(level, *part) for part in taken)
 
     for level in sorted(Level, reverse=True):
         if level <= wish:
@@ -52,8 +52,8 @@ def cover(windows: Sequence[Window], start_ms: int, end_ms: int, wish: Level) ->
     for level in sorted(Level):
         if level > wish:
             take(level)
-    found.extend(Stretch(Level.RAW, *part) for part in rest)
-    return _joined(sorted(found, key=lambda stretch: stretch.start_ms))
+    stretches.extend(Stretch(Level.RAW, *part) for part in rest)
+    return _joined(sorted(stretches, key=lambda stretch: stretch.start_ms))
 
 
 def _split(rest: Sequence[_Interval], window: _Interval) -> tuple[list[_Interval], list[_Interval]]:
@@ -65,14 +65,14 @@ def _split(rest: Sequence[_Interval], window: _Interval) -> tuple[list[_Interval
             left.append((start, end))
             continue
         taken.append((low, high))
-        left += [(one, two) for one, two in ((start, low), (high, end)) if one < two]
+        left += [(begin, finish) for begin, finish in ((start, low), (high, end)) if begin < finish]
     return taken, left
 
 
 def _joined(stretches: Sequence[Stretch]) -> list[Stretch]:
-    found: list[Stretch] = []
+    joined: list[Stretch] = []
     for stretch in stretches:
-        if found and found[-1].level is stretch.level and found[-1].end_ms == stretch.start_ms:
-            stretch = Stretch(stretch.level, found.pop().start_ms, stretch.end_ms)  # noqa: PLW2901
-        found.append(stretch)
-    return found
+        if joined and joined[-1].level is stretch.level and joined[-1].end_ms == stretch.start_ms:
+            stretch = Stretch(stretch.level, joined.pop().start_ms, stretch.end_ms)  # noqa: PLW2901
+        joined.append(stretch)
+    return joined

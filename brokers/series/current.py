@@ -28,7 +28,7 @@ def current_rate(
     most snapshots: there the last two that have them give the rate, for `holds_ms`. One that is missing from an
     incomplete snapshot is unknown now, and so is its rate.
     """
-    found = np.full(len(slots), np.nan)
+    rate = np.full(len(slots), np.nan)
     fell = np.zeros(len(slots), dtype=np.bool_)
     newest, newest_ms = now.copy(), np.where(np.isnan(now), np.nan, float(at_ms))
     later = now.copy()
@@ -42,18 +42,18 @@ def current_rate(
             continue
         with np.errstate(invalid="ignore"):
             fell |= later < then
-            known = ~np.isnan(then)
-            start = known & np.isnan(newest) & may_wait & (at_ms - frame.at_ms <= holds_ms)
+            is_known = ~np.isnan(then)
+            start = is_known & np.isnan(newest) & may_wait & (at_ms - frame.at_ms <= holds_ms)
             newest, newest_ms = np.where(start, then, newest), np.where(start, float(frame.at_ms), newest_ms)
             span = newest_ms - frame.at_ms
-            ready = known & np.isnan(found) & (span > 0) & ((span >= MIN_RATE_SPAN_MS) | (frame is recent[0]))
-            found = np.where(ready, (newest - then) / np.where(span > 0, span, 1) * 1000.0, found)
-        later = np.where(known, then, later)
-        if not np.isnan(found).any():
+            ready = is_known & np.isnan(rate) & (span > 0) & ((span >= MIN_RATE_SPAN_MS) | (frame is recent[0]))
+            rate = np.where(ready, (newest - then) / np.where(span > 0, span, 1) * 1000.0, rate)
+        later = np.where(is_known, then, later)
+        if not np.isnan(rate).any():
             break
         may_wait = may_wait and frame.complete
     with np.errstate(invalid="ignore"):
-        return np.where(fell | (found < 0), np.nan, found)
+        return np.where(fell | (rate < 0), np.nan, rate)
 
 
 def total(columns: Mapping[str, NDArray[np.float64]]) -> NDArray[np.float64]:
@@ -61,8 +61,8 @@ def total(columns: Mapping[str, NDArray[np.float64]]) -> NDArray[np.float64]:
 
     Before these were read, nothing is known of them: they count as none.
     """
-    found = columns["ready"] + columns["unacked"]
-    return found + np.nan_to_num(columns["held_back"]) if "held_back" in columns else found
+    messages = columns["ready"] + columns["unacked"]
+    return messages + np.nan_to_num(columns["held_back"]) if "held_back" in columns else messages
 
 
 def aligned(table: Table, slots: NDArray[np.uint32], metric: str) -> NDArray[np.float64]:
@@ -74,6 +74,6 @@ def aligned(table: Table, slots: NDArray[np.uint32], metric: str) -> NDArray[np.
         values[:] = table.columns[metric]
         return values
     positions = np.minimum(np.searchsorted(table.slots, slots), len(table.slots) - 1)
-    there = table.slots[positions] == slots
-    values[there] = table.columns[metric][positions[there]]
+    is_present = table.slots[positions] == slots
+    values[is_present] = table.columns[metric][positions[is_present]]
     return values

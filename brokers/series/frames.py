@@ -37,9 +37,9 @@ def _frames(broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[
     place = np.searchsorted(ticks.times_ms, moments, side="right") - 1
     age_ms = moments - ticks.times_ms[np.maximum(place, 0)]
     lasts_ms = np.maximum(ticks.cadences_ms * GAP_CADENCES, ticks.resolution_ms * 2)[np.maximum(place, 0)]
-    known = (place >= 0) & (age_ms <= lasts_ms)
-    wanted = np.unique(place[known])
-    slots: dict[int, list[np.ndarray]] = {index: [] for index in wanted.tolist()}
+    is_known = (place >= 0) & (age_ms <= lasts_ms)
+    needed = np.unique(place[is_known])
+    slots: dict[int, list[np.ndarray]] = {index: [] for index in needed.tolist()}
     columns: dict[int, dict[str, list[np.ndarray]]] = {index: {name: [] for name in metrics} for index in slots}
     for part in history.parts(kind, None, list(metrics)):
         for index, found_slots in slots.items():
@@ -47,7 +47,7 @@ def _frames(broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[
             found_slots.append(part.slots[here])
             for name in metrics:
                 columns[index][name].append(part.cells[name].last[here, index])
-    found = {
+    by_sample = {
         index: Frame(
             int(ticks.times_ms[index]),
             {
@@ -60,4 +60,4 @@ def _frames(broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[
         )
         for index in slots
     }
-    return [found[index] if ok else None for index, ok in zip(place.tolist(), known.tolist(), strict=True)]
+    return [by_sample[index] if ok else None for index, ok in zip(place.tolist(), is_known.tolist(), strict=True)]

@@ -56,36 +56,38 @@ class History:
         metrics: Sequence[str],
         fields: frozenset[str] = ALL_FIELDS,
         *,
-        whole: bool = False,
+        as_one: bool = False,
         step_ms: int = 0,
     ) -> Iterator[Part]:
         """Yield the stored metrics of objects (None: of all that are there), whole groups at a time, slots ascending.
 
-        Objects that are asked for and in no sample are not left out. Only `fields` of the cells are wanted. `whole`:
+        Objects that are asked for and in no sample are not left out. Only `fields` of the cells are wanted. `as_one`:
         each piece as one sample, without `there`. `step_ms`: the samples of each step of a piece, counted from 1970, as
         one. Raises MovedError where what was found when the history was opened is no longer there.
         """
         tables = [list(snapshots.opened(piece.rows, kind, metrics)) for piece in self.pieces]
-        wanted = None if slots is None else np.unique(np.asarray(slots, dtype=np.uint32))
+        chosen = None if slots is None else np.unique(np.asarray(slots, dtype=np.uint32))
         # Where all blocks were moved no group is found.
-        unseen = wanted is None
-        for chunk, opened in self._chunks(kind, wanted, tables, 1 if whole else len(metrics)):
-            if wanted is None:
-                found = _slots_in(chunk, opened, tables)
+        unseen = chosen is None
+        for chunk, open_blocks in self._chunks(kind, chosen, tables, 1 if as_one else len(metrics)):
+            if chosen is None:
+                chunk_slots = _slots_in(chunk, open_blocks, tables)
             else:
-                found = wanted[np.isin(wanted // blocks.GROUP, chunk)]
-            unseen = unseen or len(opened) < len(chunk) * len(self._span_ids())
-            if len(found):
-                yield self._part(kind, found, metrics, opened, tables, fields, whole=whole, step_ms=step_ms)
+                chunk_slots = chosen[np.isin(chosen // blocks.GROUP, chunk)]
+            unseen = unseen or len(open_blocks) < len(chunk) * len(self._span_ids())
+            if len(chunk_slots):
+                yield self._part(
+                    kind, chunk_slots, metrics, open_blocks, tables, fields, as_one=as_one, step_ms=step_ms
+                )
         self._check(unseen=unseen)
 
     def slots(self, kind: Kind) -> NDArray[np.uint32]:
         """Return all objects of a kind that are in any sample, ascending. Raises MovedError like `parts`."""
         tables = [list(snapshots.opened(piece.rows, kind, ())) for piece in self.pieces]
         chunks = self._chunks(kind, None, tables, 1)
-        found = [_slots_in(chunk, opened, tables) for chunk, opened in chunks]
+        by_chunk = [_slots_in(chunk, open_blocks, tables) for chunk, open_blocks in chunks]
         self._check(unseen=True)
-        return np.concatenate([np.empty(0, dtype=np.uint32), *found])
+        return np.concatenate([np.empty(0, dtype=np.uint32), *by_chunk])
 
     def add_up(self, kind: Kind, slots: Sequence[int], metrics: Sequence[str], sums: Mapping[str, Sum]) -> None:
         """Add the stored metrics of objects to sums, by the metrics' names or those of their rates.
@@ -95,24 +97,28 @@ class History:
         if not sums:
             return
         tables = [list(snapshots.opened(piece.rows, kind, metrics)) for piece in self.pieces]
-        wanted = np.unique(np.asarray(slots, dtype=np.uint32))
+        chosen = np.unique(np.asarray(slots, dtype=np.uint32))
         unseen = False
-        for chunk, opened in self._chunks(kind, wanted, tables, len(metrics)):
-            mine = wanted[np.isin(wanted // blocks.GROUP, chunk)]
+        for chunk, open_blocks in self._chunks(kind, chosen, tables, len(metrics)):
+            chunk_slots = chosen[np.isin(chosen // blocks.GROUP, chunk)]
             for name, total in sums.items():
                 stored = RATES.get(name, name)
-                left = bulk.add_up(self.pieces, kind, mine, name, opened, tables, total) if len(mine) > 1 else mine
+                left = (
+                    bulk.add_up(self.pieces, kind, chunk_slots, name, open_blocks, tables, total)
+                    if len(chunk_slots) > 1
+                    else chunk_slots
+                )
                 if len(left):
-                    part = self._part(kind, left, [stored], opened, tables)
+                    part = self._part(kind, left, [stored], open_blocks, tables)
                     total.add(part.cells[stored], part.there)
-            unseen = unseen or len(opened) < len(chunk) * len(self._span_ids())
+            unseen = unseen or len(open_blocks) < len(chunk) * len(self._span_ids())
         self._check(unseen=unseen)
 
     def _chunks(
-        self, kind: Kind, wanted: NDArray[np.uint32] | None, tables: Sequence[list[tuple[int, Packed]]], metrics: int
+        self, kind: Kind, chosen: NDArray[np.uint32] | None, tables: Sequence[list[tuple[int, Packed]]], metrics: int
     ) -> Iterator[tuple[NDArray[np.integer], dict[tuple[int, int], blocks.OpenBlock]]]:
         """Yield groups with their blocks, as many at a time as memory allows."""
-        groups = self._groups(kind, tables) if wanted is None else np.unique(wanted // blocks.GROUP)
+        groups = self._groups(kind, tables) if chosen is None else np.unique(chosen // blocks.GROUP)
         samples = sum(len(piece.ticks) for piece in self.pieces)
         many = max(1, _CELLS_AT_ONCE // max(1, samples * blocks.GROUP * metrics))
         for begin in range(0, len(groups), many):
@@ -130,28 +136,28 @@ class History:
         kind: Kind,
         slots: NDArray[np.uint32],
         metrics: Sequence[str],
-        opened: dict[tuple[int, int], blocks.OpenBlock],
+        open_blocks: dict[tuple[int, int], blocks.OpenBlock],
         tables: Sequence[list[tuple[int, Packed]]],
         fields: frozenset[str] = ALL_FIELDS,
         *,
-        whole: bool = False,
+        as_one: bool = False,
         step_ms: int = 0,
     ) -> Part:
-        if whole:
-            found = [
-                _whole(piece, kind, slots, metrics, opened, table, fields)
+        if as_one:
+            by_piece = [
+                _whole(piece, kind, slots, metrics, open_blocks, table, fields)
                 for piece, table in zip(self.pieces, tables, strict=True)
                 if len(piece.ticks) > piece.first
             ]
         else:
-            found = [
-                piece.read(kind, slots, metrics, opened, table, fields, step_ms)
+            by_piece = [
+                piece.read(kind, slots, metrics, open_blocks, table, fields, step_ms)
                 for piece, table in zip(self.pieces, tables, strict=True)
             ]
         return Part(
             slots,
-            np.concatenate([there for there, _ in found], axis=1) if len(found) > 1 else found[0][0],
-            {name: joined_cells([cells[name] for _, cells in found]) for name in metrics},
+            np.concatenate([presence for presence, _ in by_piece], axis=1) if len(by_piece) > 1 else by_piece[0][0],
+            {name: joined_cells([cells[name] for _, cells in by_piece]) for name in metrics},
         )
 
     def _span_ids(self) -> list[int]:
@@ -160,23 +166,23 @@ class History:
 
     def _groups(self, kind: Kind, tables: Sequence[list[tuple[int, Packed]]]) -> NDArray[np.int64]:
         stored = Block.objects.filter(span_id__in=self._span_ids(), kind=str(kind)).values_list("group", flat=True)
-        found = set(stored.distinct())
+        groups = set(stored.distinct())
         for slots in _distinct(tables):
-            found.update(np.unique(slots // blocks.GROUP).tolist())
-        return np.array(sorted(found), dtype=np.int64)
+            groups.update(np.unique(slots // blocks.GROUP).tolist())
+        return np.array(sorted(groups), dtype=np.int64)
 
     def _open(self, kind: Kind, groups: NDArray[np.integer]) -> dict[tuple[int, int], blocks.OpenBlock]:
         ids = self._span_ids()
-        found: dict[tuple[int, int], blocks.OpenBlock] = {}
+        open_blocks: dict[tuple[int, int], blocks.OpenBlock] = {}
         if not ids or not len(groups):
-            return found
+            return open_blocks
         for span_id, group, payload in sql.block_rows(ids, str(kind), groups.tolist()):
             try:
-                found[span_id, group] = blocks.decode(payload, group)
+                open_blocks[span_id, group] = blocks.decode(payload, group)
             except CorruptBlockError as error:
                 # A gap, as if nothing had been stored.
                 logger.warning("A block of span %s can't be read: %s", span_id, error)
-        return found
+        return open_blocks
 
 
 def open_history(
@@ -214,11 +220,11 @@ def context_of(broker_id: int, metrics: Sequence[str]) -> int:
     # Consumers and what comes with counters are read with most ticks, save of a broker with very many queues.
     if not (SELDOM - WITH_COUNTERS - {"consumers"}).isdisjoint(metrics):
         return LONG_CONTEXT_MS
-    wanted = {RATES.get(name, name) for name in metrics if name in RATES or name in SELDOM}
-    if not wanted:
+    slow_metrics = {RATES.get(name, name) for name in metrics if name in RATES or name in SELDOM}
+    if not slow_metrics:
         return 0
-    told = Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}
-    every_ms = max((every for name, every in told.items() if name.partition(".")[2] in wanted), default=0)
+    intervals = Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}
+    every_ms = max((every for name, every in intervals.items() if name.partition(".")[2] in slow_metrics), default=0)
     usual_ms = CONTEXT_MS if any(name in RATES for name in metrics) else 0
     return max(usual_ms, min(LONG_CONTEXT_MS, int(2.5 * every_ms)))
 
@@ -235,28 +241,28 @@ def _whole(
     kind: Kind,
     slots: NDArray[np.uint32],
     metrics: Sequence[str],
-    opened: dict[tuple[int, int], blocks.OpenBlock],
+    open_blocks: dict[tuple[int, int], blocks.OpenBlock],
     tables: list[tuple[int, Packed]],
     fields: frozenset[str],
 ) -> tuple[Floats, dict[str, MetricSamples]]:
-    quick = {name: bulk.whole(piece, kind, name, slots, opened, tables) for name in metrics}
-    found = {name: cells for name, cells in quick.items() if cells is not None}
-    others = [name for name in metrics if name not in found]
+    quick = {name: bulk.whole(piece, kind, name, slots, open_blocks, tables) for name in metrics}
+    by_metric = {name: cells for name, cells in quick.items() if cells is not None}
+    others = [name for name in metrics if name not in by_metric]
     # Who was there in how many polls is nothing that a whole range can tell.
-    there = np.full((len(slots), 1), np.nan)
+    presence = np.full((len(slots), 1), np.nan)
     for name in others:
         # Most counters stand still: one of these tells of all.
         still = np.full(len(slots), np.nan)
         if piece.level is Level.RAW and shape_of(kind, name) is Shape.COUNTER:
-            still = bulk.standing_still(piece, name, slots, opened, tables)
+            still = bulk.standing_still(piece, name, slots, open_blocks, tables)
         alike = ~np.isnan(still)
         like = np.where(alike, slots[np.argmax(alike)], slots)
-        asked = np.unique(like)
-        _, read = piece.read(kind, asked, [name], opened, tables, fields)
+        distinct = np.unique(like)
+        _, read = piece.read(kind, distinct, [name], open_blocks, tables, fields)
         cells = reduce_cells(read[name], np.zeros(1, dtype=np.intp), fields)
-        found[name] = cells.rows(np.searchsorted(asked, like))
-        found[name].last[alike, 0] = still[alike]
-    return there, found
+        by_metric[name] = cells.rows(np.searchsorted(distinct, like))
+        by_metric[name].last[alike, 0] = still[alike]
+    return presence, by_metric
 
 
 def _distinct(tables: Sequence[list[tuple[int, Packed]]]) -> list[NDArray[np.uint32]]:
@@ -265,12 +271,12 @@ def _distinct(tables: Sequence[list[tuple[int, Packed]]]) -> list[NDArray[np.uin
 
 def _slots_in(
     groups: NDArray[np.integer],
-    opened: dict[tuple[int, int], blocks.OpenBlock],
+    open_blocks: dict[tuple[int, int], blocks.OpenBlock],
     tables: Sequence[list[tuple[int, Packed]]],
 ) -> NDArray[np.uint32]:
-    found = [block.slots for block in opened.values()]
-    found += [slots[np.isin(slots // blocks.GROUP, groups)] for slots in _distinct(tables)]
-    return np.unique(np.concatenate(found)) if found else np.empty(0, dtype=np.uint32)
+    parts = [block.slots for block in open_blocks.values()]
+    parts += [slots[np.isin(slots // blocks.GROUP, groups)] for slots in _distinct(tables)]
+    return np.unique(np.concatenate(parts)) if parts else np.empty(0, dtype=np.uint32)
 
 
 def consistent(read: Callable[[], T]) -> T:

@@ -89,7 +89,7 @@ class Piece:
         kind: Kind,
         slots: NDArray[np.uint32],
         metrics: Sequence[str],
-        opened: Opened,
+        open_blocks: Opened,
         tables: Tables,
         fields: frozenset[str] = ALL_FIELDS,
         step_ms: int = 0,
@@ -100,40 +100,42 @@ class Piece:
         """
         inside = slice(self.first, None)
         begins = steps_of(self.inside, 0, step_ms) if step_ms else None
-        known = self._known(metrics, opened, tables)
+        stored = self._known(metrics, open_blocks, tables)
         if self.level is not Level.RAW:
-            there, cells = self._rolled(kind, slots, known, opened, fields)
+            presence, cells = self._rolled(kind, slots, stored, open_blocks, fields)
             if begins is not None:
-                cells = {name: reduce_cells(found, begins, fields) for name, found in cells.items()}
+                cells = {name: reduce_cells(samples, begins, fields) for name, samples in cells.items()}
         else:
-            there, values = self.raw(slots, known, opened, tables)
+            presence, values = self.raw(slots, stored, open_blocks, tables)
             if begins is None:
-                cells = {name: raw_cells(kind, name, self.ticks, column, there) for name, column in values.items()}
-                cells = {name: found.part(inside) for name, found in cells.items()}
+                cells = {name: raw_cells(kind, name, self.ticks, column, presence) for name, column in values.items()}
+                cells = {name: samples.part(inside) for name, samples in cells.items()}
             else:
-                cells = {name: self._stepped(kind, name, column, there, begins) for name, column in values.items()}
-        there = there[:, inside]
+                cells = {name: self._stepped(kind, name, column, presence, begins) for name, column in values.items()}
+        presence = presence[:, inside]
         if begins is not None:
-            there = np.add.reduceat(there, begins, axis=1)
-        nothing = _cells({}, there.shape)
-        return there, {name: cells.get(name, nothing) for name in metrics}
+            presence = np.add.reduceat(presence, begins, axis=1)
+        nothing = _cells({}, presence.shape)
+        return presence, {name: cells.get(name, nothing) for name in metrics}
 
-    def _known(self, metrics: Sequence[str], opened: Opened, tables: Tables) -> list[str]:
+    def _known(self, metrics: Sequence[str], open_blocks: Opened, tables: Tables) -> list[str]:
         """Return the metrics of which something is stored in what was opened."""
         names = ("",) if self.level is Level.RAW else (":last", ":high")
         return [
             metric
             for metric in metrics
-            if any(block.has(metric + name) for name in names for block in opened.values())
+            if any(block.has(metric + name) for name in names for block in open_blocks.values())
             or any(table.columns.get(metric) is not None for _, table in tables)
         ]
 
-    def _stepped(self, kind: Kind, name: str, values: Floats, there: Floats, begins: NDArray[np.intp]) -> MetricSamples:
+    def _stepped(
+        self, kind: Kind, name: str, values: Floats, presence: Floats, begins: NDArray[np.intp]
+    ) -> MetricSamples:
         """Return the samples from each of `begins` on as one, of a metric's values at single polls."""
-        still = np.flatnonzero((values == values[:, :1]).all(axis=1) & there.all(axis=1))
+        still = np.flatnonzero((values == values[:, :1]).all(axis=1) & presence.all(axis=1))
         # Objects that stand still differ in their value alone: the first of them tells of all.
         alone = np.setdiff1d(np.arange(len(values)), still[1:])
-        cells = raw_cells(kind, name, self.ticks, values[alone], there[alone]).part(slice(self.first, None))
+        cells = raw_cells(kind, name, self.ticks, values[alone], presence[alone]).part(slice(self.first, None))
         cells = reduce_cells(cells, begins)
         if len(still) < 2:
             return cells
@@ -147,89 +149,89 @@ class Piece:
         return cells
 
     def raw(
-        self, slots: NDArray[np.uint32], metrics: Sequence[str], opened: Opened, tables: Tables
+        self, slots: NDArray[np.uint32], metrics: Sequence[str], open_blocks: Opened, tables: Tables
     ) -> tuple[Floats, dict[str, Floats]]:
         """Return where the objects were there, and the metrics' values, of a piece of single polls, context and all."""
-        there = np.zeros((len(slots), len(self.ticks)))
-        values = {name: np.full(there.shape, np.nan) for name in metrics}
-        self._scatter(slots, opened, {blocks.THERE: there, **values})
+        presence = np.zeros((len(slots), len(self.ticks)))
+        values = {name: np.full(presence.shape, np.nan) for name in metrics}
+        self._scatter(slots, open_blocks, {blocks.THERE: presence, **values})
         if self.rows:
             at, figures = snapshots.matrix(len(self.rows), tables, slots, metrics)
             where = run(self.row_places)
-            there[:, where] = at
+            presence[:, where] = at
             for name in metrics:
                 values[name][:, where] = figures[name]
-        return there, values
+        return presence, values
 
     def _rolled(
         self,
         kind: Kind,
         slots: NDArray[np.uint32],
         metrics: Sequence[str],
-        opened: Opened,
+        open_blocks: Opened,
         fields: frozenset[str],
     ) -> tuple[Floats, dict[str, MetricSamples]]:
         count = (len(slots), len(self.ticks))
-        found = {
+        by_metric = {
             name: {field: np.full(count, np.nan) for field in KEPT[shape_of(kind, name)] if field in fields}
             for name in metrics
         }
-        there = np.zeros(count)
-        into = {f"{name}:{field}": values for name, columns in found.items() for field, values in columns.items()}
-        self._scatter(slots, opened, {blocks.THERE: there, **into})
-        return there, {name: _cells(columns, count) for name, columns in found.items()}
+        presence = np.zeros(count)
+        into = {f"{name}:{field}": values for name, columns in by_metric.items() for field, values in columns.items()}
+        self._scatter(slots, open_blocks, {blocks.THERE: presence, **into})
+        return presence, {name: _cells(columns, count) for name, columns in by_metric.items()}
 
-    def _scatter(self, slots: NDArray[np.uint32], opened: Opened, into: Mapping[str, Floats]) -> None:
+    def _scatter(self, slots: NDArray[np.uint32], open_blocks: Opened, into: Mapping[str, Floats]) -> None:
         """Fill matrices (slots × samples) with the columns of the blocks that hold them."""
         if len(slots) == 1:
-            self._scatter_one(int(slots[0]), opened, into)
+            self._scatter_one(int(slots[0]), open_blocks, into)
             return
         numbers = np.unique(slots // blocks.GROUP).tolist()
         for source in self.sources:
             for group in numbers:
-                block = opened.get((source.span_id, group))
+                block = open_blocks.get((source.span_id, group))
                 if block is None or not source.fits(block):
                     continue
                 targets, rows = common(slots, block.slots)
                 if not len(rows):
                     continue
-                where, there = source.where, rows.tolist()
-                for values, found in _columns(source, block, into, partial(block.column, rows=there)):
+                where, block_rows = source.where, rows.tolist()
+                for values, column in _columns(source, block, into, partial(block.column, rows=block_rows)):
                     if isinstance(where, slice):
-                        values[run(targets), where] = found
+                        values[run(targets), where] = column
                     else:
-                        values[np.ix_(targets, where)] = found
+                        values[np.ix_(targets, where)] = column
 
-    def _scatter_one(self, slot: int, opened: Opened, into: Mapping[str, Floats]) -> None:
+    def _scatter_one(self, slot: int, open_blocks: Opened, into: Mapping[str, Floats]) -> None:
         """Do the same for one object, of which the most is asked by far, without what only many need."""
         group = slot // blocks.GROUP
         for source in self.sources:
-            block = opened.get((source.span_id, group))
+            block = open_blocks.get((source.span_id, group))
             if block is None or not source.fits(block):
                 continue
             row = int(block.slots.searchsorted(slot))
             if row == len(block.slots) or block.slots[row] != slot:
                 continue
             where = source.where
-            for values, found in _columns(source, block, into, partial(block.one, row=row)):
-                values[0, where] = found
+            for values, column in _columns(source, block, into, partial(block.one, row=row)):
+                values[0, where] = column
 
 
 def _columns(
     source: SampleRange, block: blocks.OpenBlock, into: Mapping[str, Floats], read: Callable[[str], Floats | float]
 ) -> Iterator[tuple[Floats, Floats | float]]:
     """Yield each matrix with the samples of a source in its column of a block, where that can be read."""
-    whole = len(source.samples) == block.samples
+    takes_all = len(source.samples) == block.samples
     for name, values in into.items():
         if not block.has(name):
             continue
         try:
-            found = read(name)
+            column = read(name)
         except CorruptBlockError as error:
             # A gap, as if nothing had been stored.
             logger.warning("A block of span %s: %s", source.span_id, error)
             continue
-        yield values, found if whole or isinstance(found, float) else found[..., source.samples]
+        yield values, column if takes_all or isinstance(column, float) else column[..., source.samples]
 
 
 def _cells(columns: Mapping[str, Floats], count: tuple[int, ...]) -> MetricSamples:
@@ -264,12 +266,12 @@ def run(places: NDArray[np.intp]) -> slice | NDArray[np.intp]:
     return places
 
 
-def raw_cells(kind: Kind, metric: str, ticks: SampleTimes, values: Floats, there: Floats) -> MetricSamples:
+def raw_cells(kind: Kind, metric: str, ticks: SampleTimes, values: Floats, presence: Floats) -> MetricSamples:
     """Return the cells of a stored metric at single polls."""
     if shape_of(kind, metric) is Shape.COUNTER:
-        return of_counter(ticks, values, there)
+        return of_counter(ticks, values, presence)
     # All else is read in every tick: what is unknown is not waiting for its next reading.
-    return of_seldom(ticks, values, there) if metric in SELDOM else of_values(values)
+    return of_seldom(ticks, values, presence) if metric in SELDOM else of_values(values)
 
 
 def ticks_of(rows: Sequence[SnapshotRow]) -> SampleTimes:
@@ -323,7 +325,7 @@ def piece_of(
 def _chosen(times_ms: NDArray[np.int64], since_ms: int, end_ms: int, newer: NDArray[np.int64]) -> NDArray[np.intp]:
     """Return which of a span's samples, ascending, lie in [since_ms, end_ms) and are not in `newer`, ascending too."""
     begin, end = times_ms.searchsorted((since_ms, end_ms)).tolist()
-    found = np.arange(begin, end)
+    samples = np.arange(begin, end)
     if end > begin and len(newer) and newer[0] <= times_ms[end - 1] and newer[-1] >= times_ms[begin]:
-        return found[~np.isin(times_ms[begin:end], newer)]
-    return found
+        return samples[~np.isin(times_ms[begin:end], newer)]
+    return samples

@@ -52,8 +52,8 @@ class PresentTable:
 
     def column(self, name: str) -> NDArray[np.float64]:
         """Return a column, all unknown where nothing is known of it."""
-        found = self.columns.get(name)
-        return found if found is not None else np.full(len(self.slots), np.nan)
+        values = self.columns.get(name)
+        return values if values is not None else np.full(len(self.slots), np.nan)
 
     def row(self, slot: int) -> int | None:
         """Return the row of a slot, None where the object is not there now."""
@@ -86,8 +86,8 @@ class LatestSnapshot:
 
     def table(self, kind: Kind) -> PresentTable:
         """Return the table of a kind, empty where the snapshot has none."""
-        found = self.tables.get(kind)
-        return found if found is not None else PresentTable(np.empty(0, dtype=np.uint32), [], {})
+        table = self.tables.get(kind)
+        return table if table is not None else PresentTable(np.empty(0, dtype=np.uint32), [], {})
 
     def counted(self, kind: Kind, counter: str) -> NDArray[np.float64]:
         """Return the last reading of a counter, in the order of the kind's slots; NaN is *unknown*."""
@@ -122,11 +122,11 @@ class LatestSnapshot:
             values[:, column] = aligned(frame.table(kind), slots, metric)
         now = self.table(kind)
         values[:, -1] = aligned(Table(now.slots, {metric: now.column(metric)}), slots, metric)
-        wanted = self.at_ms - np.arange(SPARK_POINTS - 1, -1, -1) * SPARK_STEP_MS
-        found = np.searchsorted(times, wanted, side="right") - 1
+        points_ms = self.at_ms - np.arange(SPARK_POINTS - 1, -1, -1) * SPARK_STEP_MS
+        places = np.searchsorted(times, points_ms, side="right") - 1
         # A point a minute is up to a minute old; what is older than that and a slow cadence is a gap.
-        there = (found >= 0) & (wanted - times[found] <= SPARK_STEP_MS + _GAP_CADENCES * self.cadence_ms)
-        return np.where(there, values[:, found], np.nan)
+        is_recent = (places >= 0) & (points_ms - times[places] <= SPARK_STEP_MS + _GAP_CADENCES * self.cadence_ms)
+        return np.where(is_recent, values[:, places], np.nan)
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,13 +168,13 @@ def present(broker_id: int) -> LatestSnapshot | None:
     if newest is None:
         _keepers.forget(broker_id)
         return None
-    held = keeper.present
-    if held is not None and held.snapshot_id == newest[0]:
-        return held
+    cached = keeper.present
+    if cached is not None and cached.snapshot_id == newest[0]:
+        return cached
     with keeper.lock:
-        held = keeper.present
-        if held is not None and held.snapshot_id == newest[0]:
-            return held
+        cached = keeper.present
+        if cached is not None and cached.snapshot_id == newest[0]:
+            return cached
         keeper.present = _advance(keeper, *newest)
         return keeper.present
 
@@ -222,9 +222,9 @@ def _read_frames(keeper: _Keeper, newest_id: int, at_ms: int) -> Frame | None:
     if keeper.recent:
         rows = rows.filter(id__gt=keeper.newest_id)
         # Where the clock was set back, what it had told before is not the past of what it tells now.
-        for held in (keeper.recent, keeper.sparks):
-            while held and held[-1].at_ms >= at_ms:
-                held.pop()
+        for kept in (keeper.recent, keeper.sparks):
+            while kept and kept[-1].at_ms >= at_ms:
+                kept.pop()
     else:
         rows = rows.filter(at_ms__gt=at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, at_ms__lte=at_ms)
         keeper.sparks.clear()
@@ -232,14 +232,14 @@ def _read_frames(keeper: _Keeper, newest_id: int, at_ms: int) -> Frame | None:
     # Of each past minute a sparkline needs one snapshot with counters, which every second one has at least; of the last
     # minutes all are wanted for rates.
     span_ms = _span_ms(keeper)
-    wanted = {row_id for row_id, moment in moments.items() if moment > at_ms - span_ms}
+    needed = {row_id for row_id, moment in moments.items() if moment > at_ms - span_ms}
     minutes: dict[int, list[int]] = {}
     for row_id, moment in moments.items():
         minutes.setdefault(moment // SPARK_STEP_MS, []).append(row_id)
-    wanted.update(row_id for ids in minutes.values() for row_id in ids[-2:])
+    needed.update(row_id for ids in minutes.values() for row_id in ids[-2:])
     frame = keeper.newest
     for row_id, payload in (
-        Snapshot.objects.filter(id__in=wanted).order_by("id").values_list("id", "payload").iterator(chunk_size=5)
+        Snapshot.objects.filter(id__in=needed).order_by("id").values_list("id", "payload").iterator(chunk_size=5)
     ):
         old = moments[row_id] <= at_ms - span_ms
         try:
@@ -274,16 +274,16 @@ def _from_blocks(broker_id: int, start_ms: int, end_ms: int) -> list[Frame]:
     """Return a frame a minute of what sparklines are drawn from, before the oldest snapshot."""
     ends = range(start_ms // SPARK_STEP_MS * SPARK_STEP_MS + SPARK_STEP_MS, end_ms + SPARK_STEP_MS, SPARK_STEP_MS)
     moments = [min(end, end_ms) - 1 for end in ends]
-    found: dict[int, dict[Kind, Table]] = {}
+    by_time: dict[int, dict[Kind, Table]] = {}
     for kind in Kind:
         names = sorted(_SPARK_COLUMNS.intersection(stored_names(kind)))
         names = list(STOCKS) if kind is Kind.QUEUE else names
         for moment, frame in zip(moments, frames(broker_id, kind, names, moments) if names else [], strict=False):
             if frame is not None and len(frame.table(kind).slots) and moment - frame.at_ms < SPARK_STEP_MS:
-                found.setdefault(frame.at_ms, {})[kind] = Table(
+                by_time.setdefault(frame.at_ms, {})[kind] = Table(
                     frame.table(kind).slots, _spark_columns(kind, frame.table(kind))
                 )
-    return [Frame(moment, found[moment]) for moment in sorted(found)]
+    return [Frame(moment, by_time[moment]) for moment in sorted(by_time)]
 
 
 def _span_ms(keeper: _Keeper) -> float:
@@ -359,8 +359,8 @@ def _narrow(
     last = before[-1].tables if before else {}
     tables = {}
     for kind, table in frame.tables.items():
-        known = last.get(kind)
-        slots = known.slots if known is not None and np.array_equal(known.slots, table.slots) else table.slots
+        previous = last.get(kind)
+        slots = previous.slots if previous is not None and np.array_equal(previous.slots, table.slots) else table.slots
         tables[kind] = Table(slots, columns(kind, table))
     return Frame(frame.at_ms, tables, frame.complete)
 
@@ -373,9 +373,9 @@ def _table(directory: Directory, kind: Kind, newest: Frame, keeper: _Keeper) -> 
     table = newest.table(kind)
     names = {0: _WHOLE} if kind is Kind.BROKER else directory.by_slot.get(kind, {})
     rows = [index for index, slot in enumerate(table.slots.tolist()) if slot in names]
-    whole = len(rows) == len(table.slots)
-    slots = table.slots if whole else table.slots[rows]
-    columns = {name: (table.column(name) if whole else table.column(name)[rows]) for name in stored_names(kind)}
+    all_named = len(rows) == len(table.slots)
+    slots = table.slots if all_named else table.slots[rows]
+    columns = {name: (table.column(name) if all_named else table.column(name)[rows]) for name in stored_names(kind)}
     read_ms: dict[str, int] = {}
     for name in HELD_GAUGES & columns.keys() - table.columns.keys():
         reading = keeper.held.get((kind, name))

@@ -52,17 +52,17 @@ def due(broker_id: int, retention: Retention, now_ms: int) -> QuerySet[BrokerObj
 def forget(broker_id: int, retention: Retention, now_ms: int) -> int:
     """Forget some of what is due, and return how many objects it were."""
     rows = due(broker_id, retention, now_ms).order_by("kind", "slot")[:_AT_ONCE]
-    found = list(rows.values_list("id", "kind", "slot", "first_seen_ms", "gone_ms"))
+    objects = list(rows.values_list("id", "kind", "slot", "first_seen_ms", "gone_ms"))
     lives: dict[tuple[str, int], tuple[int, int]] = {}
-    for _, kind, slot, began_ms, gone_ms in found:
+    for _, kind, slot, began_ms, gone_ms in objects:
         ended_ms = gone_ms or began_ms  # all that is due is gone
         first, last = lives.get((kind, slot // blocks.GROUP), (began_ms, ended_ms))
         lives[kind, slot // blocks.GROUP] = min(first, began_ms), max(last, ended_ms)
     # Without a row nobody can ask for the history, should this process end before that is deleted.
-    BrokerObject.objects.filter(id__in=[row_id for row_id, *_ in found]).delete()
+    BrokerObject.objects.filter(id__in=[row_id for row_id, *_ in objects]).delete()
     for (kind, group), (began_ms, ended_ms) in lives.items():
         _forget_history(broker_id, kind, group, began_ms, ended_ms)
-    return len(found)
+    return len(objects)
 
 
 def _forget_history(broker_id: int, kind: str, group: int, began_ms: int, ended_ms: int) -> None:
@@ -70,11 +70,11 @@ def _forget_history(broker_id: int, kind: str, group: int, began_ms: int, ended_
     first, last = group * blocks.GROUP, (group + 1) * blocks.GROUP
     with transaction.atomic():
         list(Upkeep.objects.select_for_update().filter(broker_id=broker_id).values_list("pk"))
-        mine = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, slot__gte=first, slot__lt=last)
-        known = np.array(mine.values_list("slot", flat=True), dtype=np.uint32)
+        remaining = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, slot__gte=first, slot__lt=last)
+        slots = np.array(remaining.values_list("slot", flat=True), dtype=np.uint32)
         spans = Span.objects.filter(broker_id=broker_id, end_ms__gt=began_ms, start_ms__lte=ended_ms + _HOUR_MS)
         for block in Block.objects.filter(span__in=spans, kind=kind, group=group).select_related("span"):
-            left = _only(block, known)
+            left = _only(block, slots)
             if left == block.payload:
                 continue
             freed = len(block.payload) - len(left)
@@ -90,19 +90,19 @@ def _forget_history(broker_id: int, kind: str, group: int, began_ms: int, ended_
             )
 
 
-def _only(block: Block, known: np.ndarray) -> bytes:
+def _only(block: Block, slots: np.ndarray) -> bytes:
     """Return a block with these objects alone, empty where it has none of them."""
     payload = bytes(block.payload)
-    if not len(known):
+    if not len(slots):
         return b""
     try:
-        held = blocks.decode(payload, block.group)
-        rows = np.flatnonzero(np.isin(held.slots, known))
-        if len(rows) == len(held.slots):
+        stored = blocks.decode(payload, block.group)
+        rows = np.flatnonzero(np.isin(stored.slots, slots))
+        if len(rows) == len(stored.slots):
             return payload
-        builder = blocks.Builder(held.slots[rows], held.samples)
-        for name in held.names():
-            builder.add(name, held.column(name, rows.tolist()))
+        builder = blocks.Builder(stored.slots[rows], stored.samples)
+        for name in stored.names():
+            builder.add(name, stored.column(name, rows.tolist()))
     except CorruptBlockError:
         return payload  # a gap, as it was
     return builder.payload() if len(rows) else b""

@@ -24,10 +24,10 @@ def rates(times_ms: NDArray[np.int64], counter: Floats, gap_ms: float | Floats) 
     `counter` is one row, or objects × times. Unknown at the first sample, where either end is unknown, where the
     counter fell in between (it restarted) and across more than `gap_ms` (one figure, or one for each distance).
     """
-    found = np.full(counter.shape, np.nan)
+    per_second = np.full(counter.shape, np.nan)
     count = len(times_ms)
     if count < 2:
-        return found
+        return per_second
     here, base = np.arange(1, count), bases(times_ms)[1:]
     with np.errstate(invalid="ignore"):
         falls = np.cumsum(np.diff(_last_known(counter), axis=-1, prepend=counter[..., :1]) < 0, axis=-1)
@@ -37,8 +37,8 @@ def rates(times_ms: NDArray[np.int64], counter: Floats, gap_ms: float | Floats) 
     ok = (span > 0) & (broken[here] == broken[base]) & (falls[..., here] == falls[..., base])
     with np.errstate(invalid="ignore"):
         ok &= difference >= 0
-    found[..., 1:] = np.where(ok, difference / np.where(span > 0, span, 1) * 1000.0, np.nan)
-    return found
+    per_second[..., 1:] = np.where(ok, difference / np.where(span > 0, span, 1) * 1000.0, np.nan)
+    return per_second
 
 
 def _last_known(counter: Floats) -> Floats:
@@ -73,22 +73,22 @@ def held(
     counter: Floats,
     gap_ms: float | Floats,
     complete: NDArray[np.bool_],
-    there: Floats | None = None,
+    presence: Floats | None = None,
 ) -> Floats:
     """Return a counter's rate per second as `rates` does; where a poll did not read it, the rate before holds.
 
     It holds until the next reading is overdue, across no gap in the log, and not in an incomplete snapshot, where the
-    counter may be missing for another reason. `counter` is one row, or objects × times that were read together; `there`
-    tells in which polls each object was (above 0), all of them if None.
+    counter may be missing for another reason. `counter` is one row, or objects × times that were read together;
+    `presence` tells in which polls each object was (above 0), all of them if None.
     """
-    readings = _readings(counter, there)
+    readings = _readings(counter, presence)
     if len(readings) == 0:
         return np.full(counter.shape, np.nan)
     stretch = stretches(times_ms, gap_ms)
     read_ms = times_ms[readings]
     apart = np.where(np.diff(stretch[readings]) == 0, holds_ms(read_ms), 0.0)
-    found = rates(read_ms, counter[..., readings], apart)
-    return _carried(times_ms, found, readings, stretch, complete)
+    per_second = rates(read_ms, counter[..., readings], apart)
+    return _carried(times_ms, per_second, readings, stretch, complete)
 
 
 def carried(
@@ -96,19 +96,19 @@ def carried(
     gauge: Floats,
     gap_ms: float | Floats,
     complete: NDArray[np.bool_],
-    there: Floats | None = None,
+    presence: Floats | None = None,
 ) -> Floats:
     """Return a gauge with each reading held in the polls that did not read it, as `held` does."""
-    readings = _readings(gauge, there)
+    readings = _readings(gauge, presence)
     if len(readings) == 0:
         return gauge
     return _carried(times_ms, gauge[..., readings], readings, stretches(times_ms, gap_ms), complete)
 
 
-def _readings(values: Floats, there: Floats | None) -> NDArray[np.intp]:
+def _readings(values: Floats, presence: Floats | None) -> NDArray[np.intp]:
     """Return the polls that asked for a metric: those that know it of any object, and those in which none was there."""
-    known = np.atleast_2d(~np.isnan(values)).any(axis=0)
-    return np.flatnonzero(known if there is None else known | ~(there > 0).any(axis=0))
+    is_known = np.atleast_2d(~np.isnan(values)).any(axis=0)
+    return np.flatnonzero(is_known if presence is None else is_known | ~(presence > 0).any(axis=0))
 
 
 def holds_ms(read_ms: NDArray[np.int64]) -> float:
@@ -140,13 +140,13 @@ def growth(times_ms: NDArray[np.int64], counter: Floats, limit_ms: float | Float
     Both 0 where there is none before within `limit_ms` (one figure, or one a sample), and where the counter fell.
     Added up they give how much a counter grew whatever its restarts. `counter` is objects × times.
     """
-    known = ~np.isnan(counter)
-    place = np.where(known, np.arange(counter.shape[1]), -1)
+    is_known = ~np.isnan(counter)
+    place = np.where(is_known, np.arange(counter.shape[1]), -1)
     before = np.maximum.accumulate(place, axis=1)
     before = np.concatenate((np.full((len(counter), 1), -1), before[:, :-1]), axis=1)
     at = np.maximum(before, 0)
     over = (times_ms - times_ms[at]).astype(np.float64)
     with np.errstate(invalid="ignore"):
         grown = counter - np.take_along_axis(counter, at, axis=1)
-        ok = known & (before >= 0) & (over > 0) & (over <= limit_ms) & (grown >= 0)
+        ok = is_known & (before >= 0) & (over > 0) & (over <= limit_ms) & (grown >= 0)
     return np.where(ok, grown, 0.0), np.where(ok, over, 0.0)

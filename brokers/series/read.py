@@ -126,15 +126,15 @@ def read(
         history.add_up(kind, slots, _stored(metrics), sums)
         return history, {name: total.cells() for name, total in sums.items()}
 
-    history, found = consistent(find)
-    ticks, shown = _stepped(history.ticks, found, kind, start_ms, step)
-    times, columns = _with_gaps(ticks, shown, step)
+    history, summed = consistent(find)
+    ticks, stepped = _stepped(history.ticks, summed, kind, start_ms, step)
+    times, columns = _with_gaps(ticks, stepped, step)
     return Series(
         times,
-        {name: one.values[0] for name, one in columns.items()},
+        {name: column.values[0] for name, column in columns.items()},
         step,
-        {name: one.low[0] for name, one in columns.items()},
-        {name: one.high[0] for name, one in columns.items()},
+        {name: column.low[0] for name, column in columns.items()},
+        {name: column.high[0] for name, column in columns.items()},
         int(history.ticks.resolution_ms.max(initial=0)),
     )
 
@@ -176,21 +176,21 @@ def read_each(
 
     history, parts = consistent(find)
     place = np.searchsorted(np.unique(rows), rows)
-    whole = {
+    joined = {
         name: ShownValues(
-            np.concatenate([shown[name].values for _, shown in parts])[place],
-            np.concatenate([shown[name].low for _, shown in parts])[place],
-            np.concatenate([shown[name].high for _, shown in parts])[place],
+            np.concatenate([stepped[name].values for _, stepped in parts])[place],
+            np.concatenate([stepped[name].low for _, stepped in parts])[place],
+            np.concatenate([stepped[name].high for _, stepped in parts])[place],
         )
         for name in metrics
     }
-    times, columns = _with_gaps(parts[0][0], whole, step)
+    times, columns = _with_gaps(parts[0][0], joined, step)
     return Many(
         rows,
         times,
-        {name: one.values for name, one in columns.items()},
-        {name: one.low for name, one in columns.items()},
-        {name: one.high for name, one in columns.items()},
+        {name: column.values for name, column in columns.items()},
+        {name: column.low for name, column in columns.items()},
+        {name: column.high for name, column in columns.items()},
         step,
         int(history.ticks.resolution_ms.max(initial=0)),
     )
@@ -209,22 +209,22 @@ def _stepped(
 ) -> tuple[SampleTimes, dict[str, ShownValues]]:
     begins = steps_of(ticks, start_ms, step_ms)
     return reduce_ticks(ticks, begins), {
-        name: show(reduce_cells(one, begins), kind, name) for name, one in cells.items()
+        name: show(reduce_cells(samples, begins), kind, name) for name, samples in cells.items()
     }
 
 
 def _with_gaps(
-    ticks: SampleTimes, shown: dict[str, ShownValues], step_ms: int
+    ticks: SampleTimes, columns: dict[str, ShownValues], step_ms: int
 ) -> tuple[NDArray[np.int64], dict[str, ShownValues]]:
     gaps = holes(ticks, step_ms)
     if len(gaps) == 0:
-        return ticks.times_ms, shown
+        return ticks.times_ms, columns
     middles = ticks.times_ms[gaps] + np.diff(ticks.times_ms)[gaps] // 2
     return np.insert(ticks.times_ms, gaps + 1, middles), {
         name: ShownValues(
-            np.insert(one.values, gaps + 1, np.nan, axis=1),
-            np.insert(one.low, gaps + 1, np.nan, axis=1),
-            np.insert(one.high, gaps + 1, np.nan, axis=1),
+            np.insert(column.values, gaps + 1, np.nan, axis=1),
+            np.insert(column.low, gaps + 1, np.nan, axis=1),
+            np.insert(column.high, gaps + 1, np.nan, axis=1),
         )
-        for name, one in shown.items()
+        for name, column in columns.items()
     }

@@ -133,8 +133,8 @@ def predicted_bytes(broker_id: int, retention: Retention) -> Prediction:
         # Long spans tell what remains; short ones are only there until they are merged.
         longest = max((end - start for end, start, *_ in sizes), default=0)
         long = [row for row in sizes if row[0] - row[1] == longest]
-        known = sum(row[3] for row in long)
-        per_value = sum(row[2] for row in long) / known if known else _USUAL_BYTES[level]
+        known_values = sum(row[3] for row in long)
+        per_value = sum(row[2] for row in long) / known_values if known_values else _USUAL_BYTES[level]
         samples = retention.lasts_ms(level) / (level.resolution_ms or cadence_ms)
         by_level[level] = round(samples * values * per_value)
     # Until they are old enough, polls are snapshots.
@@ -200,14 +200,18 @@ def expired(spans: Sequence[SpanRow], retention: Retention, now_ms: int) -> list
             continue
         if span.level is not Level.HOUR:
             coarser = Level(span.level + 1)
-            wanted = span.end_ms > now_ms - retention.lasts_ms(coarser)
-            if wanted and not _is_rolled(span, coarser, spans):
+            is_needed = span.end_ms > now_ms - retention.lasts_ms(coarser)
+            if is_needed and not _is_rolled(span, coarser, spans):
                 continue
         due.append(span.id)
     return due
 
 
 def _is_rolled(span: SpanRow, coarser: Level, spans: Sequence[SpanRow]) -> bool:
-    over = [one for one in spans if one.level is coarser and one.end_ms > span.start_ms and one.start_ms < span.end_ms]
-    covered = sum(min(one.end_ms, span.end_ms) - max(one.start_ms, span.start_ms) for one in over)
-    return covered == span.end_ms - span.start_ms and not any(one.stale for one in over)
+    over = [
+        rollup
+        for rollup in spans
+        if rollup.level is coarser and rollup.end_ms > span.start_ms and rollup.start_ms < span.end_ms
+    ]
+    covered = sum(min(rollup.end_ms, span.end_ms) - max(rollup.start_ms, span.start_ms) for rollup in over)
+    return covered == span.end_ms - span.start_ms and not any(rollup.stale for rollup in over)

@@ -110,15 +110,15 @@ def joined_cells(parts: Sequence[MetricSamples]) -> MetricSamples:
     if len(parts) == 1:
         return parts[0]
     done: dict[tuple[int, ...], Floats] = {}
-    found = []
+    fields = []
     for name in FIELDS:
         arrays = [getattr(part, name) for part in parts]
         # Of single polls last, low and high are one array.
         key = tuple(map(id, arrays))
         if key not in done:
             done[key] = np.concatenate(arrays, axis=1)
-        found.append(done[key])
-    return MetricSamples(*found)
+        fields.append(done[key])
+    return MetricSamples(*fields)
 
 
 def shape_of(kind: Kind, metric: str) -> Shape:
@@ -129,34 +129,34 @@ def shape_of(kind: Kind, metric: str) -> Shape:
 _SHAPES = {(kind, metric.name): metric.shape for kind, metrics in METRICS.items() for metric in metrics}
 
 
-def of_seldom(ticks: SampleTimes, values: Floats, there: Floats) -> MetricSamples:
+def of_seldom(ticks: SampleTimes, values: Floats, presence: Floats) -> MetricSamples:
     """Return the cells of a gauge that not every poll reads: a reading holds until the next is due.
 
-    `there`: polls in which the object was, 0 or 1.
+    `presence`: polls in which the object was, 0 or 1.
     """
-    held_values = carried(ticks.times_ms, values, gaps_ms(ticks.cadences_ms), ticks.complete, there)
-    return of_values(np.where(there > 0, held_values, np.nan))
+    held_values = carried(ticks.times_ms, values, gaps_ms(ticks.cadences_ms), ticks.complete, presence)
+    return of_values(np.where(presence > 0, held_values, np.nan))
 
 
 def of_values(values: Floats) -> MetricSamples:
     """Return the cells of figures that are there at each sample, or not known."""
-    known = ~np.isnan(values)
-    return MetricSamples(values, values, values, np.where(known, values, 0.0), known.astype(np.float64))
+    is_known = ~np.isnan(values)
+    return MetricSamples(values, values, values, np.where(is_known, values, 0.0), is_known.astype(np.float64))
 
 
-def of_counter(ticks: SampleTimes, counter: Floats, there: Floats) -> MetricSamples:
+def of_counter(ticks: SampleTimes, counter: Floats, presence: Floats) -> MetricSamples:
     """Return the cells of a counter at single polls.
 
-    Where a poll did not read it, the rate of the reading before holds. `there`: polls in which the object was, 0 or 1.
+    Where a poll did not read it, the rate of the reading before holds. `presence`: 1 where the object existed.
     """
     if len(ticks) == 0:
         return MetricSamples(counter, counter, counter, counter, counter)
     gap_ms = gaps_ms(ticks.cadences_ms)
-    rate = np.where(there > 0, held(ticks.times_ms, counter, gap_ms, ticks.complete, there), np.nan)
+    rate = np.where(presence > 0, held(ticks.times_ms, counter, gap_ms, ticks.complete, presence), np.nan)
     # Counted since the reading before, however long ago: across no gap in the log, and no time in which it was away.
     same = stretches(ticks.times_ms, gap_ms)
     began_ms = ticks.times_ms[np.searchsorted(same, same)]
-    away_ms = np.maximum.accumulate(np.where(there > 0, began_ms, ticks.times_ms + 1), axis=1)
+    away_ms = np.maximum.accumulate(np.where(presence > 0, began_ms, ticks.times_ms + 1), axis=1)
     late_ms = np.concatenate((gap_ms[:1], gap_ms)) if len(gap_ms) else np.zeros(1)
     limit_ms: Floats = np.maximum(late_ms, np.minimum(HOLDS_LONGEST_MS, ticks.times_ms - away_ms))
     grown, over_ms = growth(ticks.times_ms, counter, limit_ms)
@@ -235,8 +235,8 @@ def show(cells: MetricSamples, kind: Kind, name: str) -> ShownValues:
         return ShownValues(cells.last, cells.last, cells.last)
     if shape is Shape.STATE:
         return ShownValues(cells.last, cells.last, np.fmax(cells.last, cells.high))
-    known = cells.weight > 0
-    values = np.where(known, cells.total / np.where(known, cells.weight, 1), np.nan)
+    is_known = cells.weight > 0
+    values = np.where(is_known, cells.total / np.where(is_known, cells.weight, 1), np.nan)
     # A mean of large numbers may miss its bounds by its last bit.
     return ShownValues(np.clip(values, cells.low, cells.high), cells.low, cells.high)
 
@@ -267,11 +267,11 @@ class Sum:
             np.zeros(count, dtype=np.bool_),
         )
 
-    def add(self, cells: MetricSamples, there: Floats) -> None:
-        """Add objects; `there` says in how many polls of each sample each was."""
-        present = there > 0
+    def add(self, cells: MetricSamples, presence: Floats) -> None:
+        """Add objects; `presence` says in how many polls of each sample each was."""
+        present = presence > 0
         self._present |= present.any(axis=0)
-        part = there / np.maximum(self.ticks.polls, 1)
+        part = presence / np.maximum(self.ticks.polls, 1)
         if self.is_rate:
             counted = cells.weight > 0
             rate = np.where(counted, cells.total / np.where(counted, cells.weight, 1), cells.high / 1000.0)
@@ -290,13 +290,13 @@ class Sum:
             for field in ("total", "low", "high"):
                 self._sums[field] += np.nan_to_num(added)
         elif self.is_gauge:
-            known = cells.weight > 0
-            self._broken |= (present & ~known).any(axis=0)
-            mean = np.where(known, cells.total / np.where(known, cells.weight, 1), 0.0)
+            is_known = cells.weight > 0
+            self._broken |= (present & ~is_known).any(axis=0)
+            mean = np.where(is_known, cells.total / np.where(is_known, cells.weight, 1), 0.0)
             self._sums["total"] += (mean * part).sum(axis=0)
             low = np.where(part < 1, np.fmin(cells.low, 0.0), cells.low)
-            self._sums["low"] += np.where(known, low, 0.0).sum(axis=0)
-            self._sums["high"] += np.where(known, cells.high, 0.0).sum(axis=0)
+            self._sums["low"] += np.where(is_known, low, 0.0).sum(axis=0)
+            self._sums["high"] += np.where(is_known, cells.high, 0.0).sum(axis=0)
         else:
             self._broken |= (present & np.isnan(cells.last)).any(axis=0)
         self._sums["last"] += np.nansum(np.where(present, cells.last, 0.0), axis=0)

@@ -61,29 +61,29 @@ def opened(rows: Sequence[SnapshotRow], kind: Kind, metrics: Sequence[str]) -> I
 
     Raises MovedError where one is gone.
     """
-    wanted = frozenset(metrics)
+    names = frozenset(metrics)
     missing: dict[int, int] = {}
     for index, row in enumerate(rows):
-        held = _get(row, kind)
-        if held is not None and wanted <= held.columns.keys():
-            yield index, held
+        cached = _get(row, kind)
+        if cached is not None and names <= cached.columns.keys():
+            yield index, cached
         else:
             missing[row.id] = index
     ids = list(missing)
     for begin in range(0, len(ids), 200):
         part = ids[begin : begin + 200]
-        seen = 0
+        fetched = 0
         payloads = Snapshot.objects.filter(id__in=part).values_list("id", "payload")
         for row_id, payload in payloads.iterator(chunk_size=20):
-            seen += 1
+            fetched += 1
             row = rows[missing[row_id]]
             try:
-                found = packed(payload, kind, wanted)
+                table = packed(payload, kind, names)
             except CorruptSnapshotError as error:
                 logger.warning("Snapshot %s can't be read: %s", row_id, error)
                 continue
-            yield missing[row_id], _put(row, kind, wanted, found)
-        if seen < len(part):
+            yield missing[row_id], _put(row, kind, names, table)
+        if fetched < len(part):
             raise MovedError
 
 
@@ -92,23 +92,23 @@ def matrix(
 ) -> tuple[NDArray[np.float64], dict[str, NDArray[np.float64]]]:
     """Return where each of `slots` (ascending) was there (0 or 1), and the metrics' values; slots × `count`."""
     # Filled a snapshot at a time, neighbour beside neighbour in memory: several times as fast as across.
-    there = np.zeros((count, len(slots)))
+    presence = np.zeros((count, len(slots)))
     values = {name: np.full((count, len(slots)), np.nan) for name in metrics}
-    seen: tuple[NDArray[np.uint32], NDArray[np.intp], NDArray[np.bool_]] | None = None
+    last_match: tuple[NDArray[np.uint32], NDArray[np.intp], NDArray[np.bool_]] | None = None
     for index, table in tables:
         if len(table.slots) == 0:
             continue
-        if seen is None or not (seen[0] is table.slots or np.array_equal(seen[0], table.slots)):
+        if last_match is None or not (last_match[0] is table.slots or np.array_equal(last_match[0], table.slots)):
             place = np.minimum(np.searchsorted(table.slots, slots), len(table.slots) - 1)
-            seen = table.slots, place, table.slots[place] == slots
-        _, place, found = seen
-        there[index, found] = 1.0
-        rows = place[found]
+            last_match = table.slots, place, table.slots[place] == slots
+        _, place, is_present = last_match
+        presence[index, is_present] = 1.0
+        rows = place[is_present]
         for name in metrics:
             column = table.some(name, rows)
             if column is not None:
-                values[name][index, found] = column
-    return there.T, {name: column.T for name, column in values.items()}
+                values[name][index, is_present] = column
+    return presence.T, {name: column.T for name, column in values.items()}
 
 
 def forget() -> None:
@@ -122,19 +122,19 @@ def forget() -> None:
 def _get(row: SnapshotRow, kind: Kind) -> Packed | None:
     key = (row.id, row.at_ms, row.stored_ms, kind)
     with _lock:
-        found = _cache.get(key)
-        if found is not None:
+        table = _cache.get(key)
+        if table is not None:
             _cache.move_to_end(key)
-        return found
+        return table
 
 
-def _put(row: SnapshotRow, kind: Kind, wanted: frozenset[str], found: Packed) -> Packed:
+def _put(row: SnapshotRow, kind: Kind, names: frozenset[str], table: Packed) -> Packed:
     """Keep what was opened beside what was there, and return both. What the snapshot lacks is noted as such."""
     global _cached_bytes  # noqa: PLW0603
     key = (row.id, row.at_ms, row.stored_ms, kind)
     with _lock:
         before = _cache.pop(key, None)
-        slots, columns = found.slots, {name: found.columns.get(name) for name in wanted}
+        slots, columns = table.slots, {name: table.columns.get(name) for name in names}
         if before is not None:
             _cached_bytes -= before.nbytes
             slots, columns = before.slots, {**before.columns, **columns}

@@ -95,13 +95,13 @@ def spans_between(
             SpanRow(row_id, _LEVELS[level], start, end, bool(stale), stored, bytes(packed))
             for row_id, level, start, end, stale, stored, packed in rows
         ]
-    found = Span.objects.filter(
+    stored = Span.objects.filter(
         broker_id=broker_id, level__in=[int(level) for level in levels], end_ms__gt=start_ms, start_ms__lt=end_ms
     ).order_by("level", "start_ms")
     names = ("id", "level", "start_ms", "end_ms", "stale", "stored_bytes")
     return [
         SpanRow(row_id, _LEVELS[level], start, end, stale, stored)
-        for row_id, level, start, end, stale, stored in found.values_list(*names)
+        for row_id, level, start, end, stale, stored in stored.values_list(*names)
     ]
 
 

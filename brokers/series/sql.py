@@ -61,5 +61,5 @@ def _marks(values: Sequence[object]) -> str:
 def _rows(sql: str, values: Sequence[int | str]) -> Iterator[Any]:
     with connection.cursor() as cursor:
         cursor.execute(sql, values)
-        while found := cursor.fetchmany(50):
-            yield from found
+        while rows := cursor.fetchmany(50):
+            yield from rows

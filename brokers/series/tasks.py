@@ -17,9 +17,9 @@ logger = logging.getLogger(__name__)
 @shared_task(name="brokers.series.tasks.keep_all", ignore_result=True)
 def keep_all() -> None:
     """Send one message a broker, and forget those that were removed."""
-    there = list(Broker.objects.order_by("id").values_list("id", flat=True))
-    by_broker.keep_only(there)
-    for broker_id in there:
+    broker_ids = list(Broker.objects.order_by("id").values_list("id", flat=True))
+    by_broker.keep_only(broker_ids)
+    for broker_id in broker_ids:
         keep.apply_async((broker_id,), expires=50)
 
 

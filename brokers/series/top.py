@@ -53,11 +53,11 @@ def top(
     The value is the mean, least, greatest or last known one. Objects of which nothing is known are left out. `slots`:
     of these only.
     """
-    found, values = consistent(lambda: _values(broker_id, kind, metric, start_ms, end_ms, by, slots))
-    known = ~np.isnan(values)
-    found, values = found[known], values[known]
-    order = np.lexsort((found, -values))[: max(0, n)]
-    return [Ranked(int(slot), float(value)) for slot, value in zip(found[order], values[order], strict=True)]
+    ranked, values = consistent(lambda: _values(broker_id, kind, metric, start_ms, end_ms, by, slots))
+    is_known = ~np.isnan(values)
+    ranked, values = ranked[is_known], values[is_known]
+    order = np.lexsort((ranked, -values))[: max(0, n)]
+    return [Ranked(int(slot), float(value)) for slot, value in zip(ranked[order], values[order], strict=True)]
 
 
 def _values(
@@ -74,13 +74,13 @@ def _values(
     late_ms = end_ms - max(_LATE_MS, step_ms)
     if by != "last" or metric not in RATES or late_ms <= start_ms:
         return told(start_ms, slots)
-    found, values = told(late_ms, slots)
-    known = ~np.isnan(values)
-    found, values = found[known], values[known]
+    late_slots, values = told(late_ms, slots)
+    is_known = ~np.isnan(values)
+    late_slots, values = late_slots[is_known], values[is_known]
     if slots is None:
         slots = open_history(broker_id, start_ms, late_ms - 1, step_ms, context_ms=0).slots(kind).tolist()
-    others, theirs = told(start_ms, np.setdiff1d(slots, found).tolist())
-    return np.concatenate((found, others)), np.concatenate((values, theirs))
+    others, theirs = told(start_ms, np.setdiff1d(slots, late_slots).tolist())
+    return np.concatenate((late_slots, others)), np.concatenate((values, theirs))
 
 
 def _told(
@@ -90,8 +90,8 @@ def _told(
     slots_found: list[NDArray[np.uint32]] = [np.empty(0, dtype=np.uint32)]
     values: list[Floats] = [np.empty(0)]
     if len(history.ticks):
-        whole = not (by == "last" and metric in RATES)
-        for part in history.parts(kind, slots, [stored], _FIELDS[by] if whole else ALL_FIELDS, whole=whole):
+        as_one = not (by == "last" and metric in RATES)
+        for part in history.parts(kind, slots, [stored], _FIELDS[by] if as_one else ALL_FIELDS, as_one=as_one):
             slots_found.append(part.slots)
             values.append(_value(part.cells[stored], kind, metric, by))
     return np.concatenate(slots_found), np.concatenate(values)
@@ -102,5 +102,5 @@ def _value(cells: MetricSamples, kind: Kind, metric: str, by: By) -> Floats:
         values = cells.last if metric not in RATES else show(cells, kind, metric).values
         place = np.where(np.isnan(values), -1, np.arange(values.shape[1])).max(axis=1)
         return np.where(place >= 0, values[np.arange(len(values)), np.maximum(place, 0)], np.nan)
-    shown = show(reduce_cells(cells, np.zeros(1, dtype=np.intp), _FIELDS[by]), kind, metric)
-    return {"mean": shown.values, "min": shown.low, "max": shown.high}[by][:, 0]
+    summary = show(reduce_cells(cells, np.zeros(1, dtype=np.intp), _FIELDS[by]), kind, metric)
+    return {"mean": summary.values, "min": summary.low, "max": summary.high}[by][:, 0]

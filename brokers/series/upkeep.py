@@ -65,19 +65,19 @@ def steps(broker_id: int) -> Iterator[Callable[[], object]]:
         yield Span.objects.filter(id=span_id).delete
     for level in Level:
         unmade: list[int] = []
-        found = _spans(broker_id)
+        stored = _spans(broker_id)
         if level in ROLLED:
-            for start_ms in rollup.due_windows(level, found, log):
-                yield partial(rollup.roll_up, broker_id, level, start_ms, found)
+            for start_ms in rollup.due_windows(level, stored, log):
+                yield partial(rollup.roll_up, broker_id, level, start_ms, stored)
             # Some could not be made, since somebody else was at it.
-            found = _spans(broker_id)
-            unmade = rollup.due_windows(level, found, log)
-        for due in compact.due_merges([span for span in found if span.level is level], log, unmade):
+            stored = _spans(broker_id)
+            unmade = rollup.due_windows(level, stored, log)
+        for due in compact.due_merges([span for span in stored if span.level is level], log, unmade):
             yield partial(compact.merge, broker_id, due)
-    found = _spans(broker_id)
+    stored = _spans(broker_id)
     kept = retention.retention_of(broker_id)
-    believed_ms = retention.believed_ms(log, found)
-    for span_id in retention.expired(found, kept, believed_ms):
+    believed_ms = retention.believed_ms(log, stored)
+    for span_id in retention.expired(stored, kept, believed_ms):
         yield Span.objects.filter(id=span_id).delete
     yield from object_expiry.steps(broker_id, kept, believed_ms)
 

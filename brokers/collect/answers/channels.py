@@ -24,15 +24,15 @@ def prefetches(consumers: Iterable[Consumer]) -> dict[ObjectName, tuple[int | No
     None where one of them has no limit: it asked for none, or acknowledges nothing. One that waits for its turn (single
     active consumer) holds nothing.
     """
-    found: dict[ObjectName, tuple[int | None, int]] = {}
-    for one in consumers:
-        name = ObjectName(one.queue.vhost, one.queue.name)
-        limit, many = found.get(name, (0, 0))
-        if one.activity_status != "waiting":
-            unlimited = limit is None or not one.prefetch_count or one.ack_required is False
-            limit = None if unlimited else (limit or 0) + (one.prefetch_count or 0)
-        found[name] = limit, many + 1
-    return found
+    by_queue: dict[ObjectName, tuple[int | None, int]] = {}
+    for consumer in consumers:
+        name = ObjectName(consumer.queue.vhost, consumer.queue.name)
+        limit, many = by_queue.get(name, (0, 0))
+        if consumer.activity_status != "waiting":
+            unlimited = limit is None or not consumer.prefetch_count or consumer.ack_required is False
+            limit = None if unlimited else (limit or 0) + (consumer.prefetch_count or 0)
+        by_queue[name] = limit, many + 1
+    return by_queue
 
 
 class Publisher(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -71,22 +71,28 @@ def publishers(channels: Iterable[ChannelInfo] | None, at_ms: int, why: str = ""
     """Return who waits for confirms and who asks for none; None: the channels were not told, for the reason `why`."""
     if channels is None:
         return Publishers(why=why)
-    told = list(channels)
-    waiting = [one for one in told if one.confirm and one.messages_unconfirmed]
+    listed = list(channels)
+    waiting = [channel for channel in listed if channel.confirm and channel.messages_unconfirmed]
     # A transaction's commit is a confirm of another kind.
-    bare = [one for one in told if one.confirm is False and not one.transactional and one.stats.publish]
+    bare = [
+        channel
+        for channel in listed
+        if channel.confirm is False and not channel.transactional and channel.stats.publish
+    ]
     return Publishers(
         at_ms=at_ms,
-        channels=len(told),
-        waiting=tuple(map(_publisher, heapq.nlargest(KEPT, waiting, key=lambda one: one.messages_unconfirmed or 0))),
+        channels=len(listed),
+        waiting=tuple(
+            map(_publisher, heapq.nlargest(KEPT, waiting, key=lambda channel: channel.messages_unconfirmed or 0))
+        ),
         without_confirms=tuple(map(_publisher, heapq.nlargest(KEPT, bare, key=_publishes))),
         without_confirms_count=len(bare),
     )
 
 
-def encode(found: Publishers) -> bytes:
+def encode(summary: Publishers) -> bytes:
     """Return them as JSON."""
-    return msgspec.json.encode(found)
+    return msgspec.json.encode(summary)
 
 
 def decode(stored: bytes | memoryview) -> Publishers:

@@ -12,9 +12,9 @@ from brokers.collect.answers.types import Figures, NodeSeen
 from brokers.rabbitmq.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost
 
 
-def nodes_seen(told: list[Node] | None) -> tuple[NodeSeen, ...] | None:
+def nodes_seen(nodes: list[Node] | None) -> tuple[NodeSeen, ...] | None:
     """Return the nodes; None where they were not told."""
-    if told is None:
+    if nodes is None:
         return None
     return tuple(
         NodeSeen(
@@ -34,7 +34,7 @@ def nodes_seen(told: list[Node] | None) -> tuple[NodeSeen, ...] | None:
             partitions=None if node.partitions is None or not node.running else tuple(node.partitions),
             runs=_runs(node),
         )
-        for node in told
+        for node in nodes
         if node.name
     )
 
@@ -44,25 +44,25 @@ def _runs(node: Node) -> str:
     return " ".join(part for part in parts if part)
 
 
-def of_queues(told: list[Queue] | None, *, counted: bool) -> Figures | None:
+def of_queues(queues: list[Queue] | None, *, counted: bool) -> Figures | None:
     """Return depth, consumers and counters of queues. `counted`: the broker counts, so no count means none yet."""
-    if told is None:
+    if queues is None:
         return None
     ready, unacked = (
-        _column(queue.messages_ready for queue in told),
-        _column(queue.messages_unacknowledged for queue in told),
+        _column(queue.messages_ready for queue in queues),
+        _column(queue.messages_unacknowledged for queue in queues),
     )
     return Figures(
-        [(queue.vhost, queue.name) for queue in told],
+        [(queue.vhost, queue.name) for queue in queues],
         {
             "ready": ready,
             "unacked": unacked,
-            "held_back": held_back(_column(queue.messages for queue in told), ready, unacked),
-            "consumers": _column(queue.consumers for queue in told),
-            "capacity": _column(queue.consumer_capacity for queue in told),
-            "message_bytes": _column(queue.message_bytes for queue in told),
-            "memory": _column(queue.memory for queue in told),
-            **_flow([queue.stats for queue in told], counted=counted),
+            "held_back": held_back(_column(queue.messages for queue in queues), ready, unacked),
+            "consumers": _column(queue.consumers for queue in queues),
+            "capacity": _column(queue.consumer_capacity for queue in queues),
+            "message_bytes": _column(queue.message_bytes for queue in queues),
+            "memory": _column(queue.memory for queue in queues),
+            **_flow([queue.stats for queue in queues], counted=counted),
         },
     )
 
@@ -74,36 +74,36 @@ def held_back(
     return np.maximum(messages - ready - unacked, 0.0)
 
 
-def of_exchanges(told: list[Exchange] | None, *, counted: bool) -> Figures | None:
+def of_exchanges(exchanges: list[Exchange] | None, *, counted: bool) -> Figures | None:
     """Return what was published to exchanges."""
-    if told is None:
+    if exchanges is None:
         return None
-    published = _column(exchange.stats.publish_in for exchange in told)
+    published = _column(exchange.stats.publish_in for exchange in exchanges)
     return Figures(
-        [(exchange.vhost, exchange.name) for exchange in told],
+        [(exchange.vhost, exchange.name) for exchange in exchanges],
         {"published": _zeroed(published) if counted else published},
     )
 
 
-def of_vhosts(told: list[Vhost] | None, *, counted: bool) -> Figures | None:
+def of_vhosts(vhosts: list[Vhost] | None, *, counted: bool) -> Figures | None:
     """Return counters of vhosts."""
-    if told is None:
+    if vhosts is None:
         return None
-    stats = [vhost.stats for vhost in told]
+    stats = [vhost.stats for vhost in vhosts]
     publishers = {
-        "confirmed": _column(found.confirm for found in stats),
-        "returned": _column(found.return_unroutable for found in stats),
-        "dropped": _column(found.drop_unroutable for found in stats),
+        "confirmed": _column(counts.confirm for counts in stats),
+        "returned": _column(counts.return_unroutable for counts in stats),
+        "dropped": _column(counts.drop_unroutable for counts in stats),
     }
     columns = {name: _zeroed(values) if counted else values for name, values in publishers.items()}
-    return Figures([("", vhost.name) for vhost in told], _flow(stats, counted=counted) | columns)
+    return Figures([("", vhost.name) for vhost in vhosts], _flow(stats, counted=counted) | columns)
 
 
-def of_overview(told: Overview | None, *, counted: bool) -> dict[str, float] | None:
+def of_overview(overview: Overview | None, *, counted: bool) -> dict[str, float] | None:
     """Return broker-wide counters and gauges by metric name."""
-    if told is None:
+    if overview is None:
         return None
-    stats, totals, churn, messages = told.stats, told.totals, told.churn, told.messages
+    stats, totals, churn, messages = overview.stats, overview.totals, overview.churn, overview.messages
     counts = {
         "published": stats.publish,
         "confirmed": stats.confirm,
@@ -135,10 +135,10 @@ def of_overview(told: Overview | None, *, counted: bool) -> dict[str, float] | N
 def _flow(stats: list[MessageStats], *, counted: bool) -> dict[str, NDArray[np.float64]]:
     """What has no statistics yet has counted nothing, where the broker counts at all."""
     columns = {
-        "published": _column(found.publish for found in stats),
-        "delivered": _column(found.deliver_get for found in stats),
-        "acknowledged": _column(found.ack for found in stats),
-        "redelivered": _column(found.redeliver for found in stats),
+        "published": _column(counts.publish for counts in stats),
+        "delivered": _column(counts.deliver_get for counts in stats),
+        "acknowledged": _column(counts.ack for counts in stats),
+        "redelivered": _column(counts.redeliver for counts in stats),
     }
     return {name: _zeroed(values) if counted else values for name, values in columns.items()}
 

@@ -52,8 +52,8 @@ def by_protocol(answers: Scrape) -> ByProtocol:
 
 
 def _of(label: re.Pattern[bytes], labels: bytes) -> bytes:
-    found = label.search(labels)
-    return found[1] if found else b""
+    match = label.search(labels)
+    return match[1] if match else b""
 
 
 def untold(frame: Frame) -> dict[str, str]:
@@ -71,12 +71,12 @@ def consumers_counted(consumers: Iterable[Consumer]) -> dict[ObjectName, bool]:
 
     Only they have a channel: for one by AMQP 1.0 there is none, for MQTT and streams it has no name [measured on 4.3].
     """
-    found: dict[ObjectName, bool] = {}
+    by_queue: dict[ObjectName, bool] = {}
     untold = set()
-    for one in consumers:
-        name = ObjectName(one.queue.vhost, one.queue.name)
-        if isinstance(one.channel_details, ChannelDetails):
-            found[name] = found.get(name, True) and bool(one.channel_details.name)
+    for consumer in consumers:
+        name = ObjectName(consumer.queue.vhost, consumer.queue.name)
+        if isinstance(consumer.channel_details, ChannelDetails):
+            by_queue[name] = by_queue.get(name, True) and bool(consumer.channel_details.name)
         else:
             untold.add(name)
-    return {name: counted for name, counted in found.items() if not counted or name not in untold}
+    return {name: counted for name, counted in by_queue.items() if not counted or name not in untold}

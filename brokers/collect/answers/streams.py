@@ -52,8 +52,8 @@ class Readers(msgspec.Struct, frozen=True):
 
     def of(self, vhost: str, stream: str) -> tuple[StreamReader, ...]:
         """Return the consumers of one stream, by group, those furthest behind first."""
-        found = [one for one in self.readers if (one.vhost, one.stream) == (vhost, stream)]
-        return tuple(sorted(found, key=lambda one: (one.group, -_behind(one), one.connection)))
+        matching = [reader for reader in self.readers if (reader.vhost, reader.stream) == (vhost, stream)]
+        return tuple(sorted(matching, key=lambda reader: (reader.group, -_behind(reader), reader.connection)))
 
 
 # Seconds since the message came in that has so many messages behind it, and whether it is at least that: of
@@ -70,19 +70,19 @@ def readers(
     """
     if consumers is None:
         return Readers(why=why, streams=streams)
-    told = list(consumers)
-    kept = heapq.nlargest(KEPT, map(_reader, told), key=_behind)
-    asked = [place for place, one in enumerate(kept) if one.behind is not None]
-    found = ages([(kept[place].vhost, kept[place].stream, kept[place].behind or 0) for place in asked])
-    for place, age in zip(asked, found, strict=True):
+    listed = list(consumers)
+    kept = heapq.nlargest(KEPT, map(_reader, listed), key=_behind)
+    places = [place for place, reader in enumerate(kept) if reader.behind is not None]
+    next_ages = ages([(kept[place].vhost, kept[place].stream, kept[place].behind or 0) for place in places])
+    for place, age in zip(places, next_ages, strict=True):
         if age is not None:
             kept[place] = msgspec.structs.replace(kept[place], behind_s=round(age[0], 1), at_least=age[1])
-    return Readers(at_ms=at_ms, many=len(told), readers=tuple(kept), streams=streams)
+    return Readers(at_ms=at_ms, many=len(listed), readers=tuple(kept), streams=streams)
 
 
-def encode(found: Readers) -> bytes:
+def encode(summary: Readers) -> bytes:
     """Return them as JSON."""
-    return msgspec.json.encode(found)
+    return msgspec.json.encode(summary)
 
 
 def decode(stored: bytes | memoryview) -> Readers:
@@ -93,21 +93,21 @@ def decode(stored: bytes | memoryview) -> Readers:
         return Readers()
 
 
-def _reader(one: StreamConsumer) -> StreamReader:
-    begun = isinstance(one.offset, int)
+def _reader(consumer: StreamConsumer) -> StreamReader:
+    begun = isinstance(consumer.offset, int)
     return StreamReader(
-        vhost=one.queue.vhost,
-        stream=one.queue.name,
-        group=one.group,
-        connection=one.connection,
-        subscription=one.subscription_id,
-        active=one.active,
-        offset=one.offset if isinstance(one.offset, int) else None,
+        vhost=consumer.queue.vhost,
+        stream=consumer.queue.name,
+        group=consumer.group,
+        connection=consumer.connection,
+        subscription=consumer.subscription_id,
+        active=consumer.active,
+        offset=consumer.offset if isinstance(consumer.offset, int) else None,
         # Before the first message was sent to it the broker says that it is not behind at all [measured on 4.3].
-        behind=max(0, one.offset_lag) if begun and one.offset_lag is not None else None,
-        consumed=one.consumed,
+        behind=max(0, consumer.offset_lag) if begun and consumer.offset_lag is not None else None,
+        consumed=consumer.consumed,
     )
 
 
-def _behind(one: StreamReader) -> int:
-    return -1 if one.behind is None else one.behind
+def _behind(reader: StreamReader) -> int:
+    return -1 if reader.behind is None else reader.behind

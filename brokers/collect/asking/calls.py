@@ -43,7 +43,7 @@ class AskingJob(Generic[T]):
         except BrokerError as error:
             self.error = error
             # The calls before it, pages of a list for instance, have measures of their own.
-            took = max(0.0, time.perf_counter() - began - sum(one.seconds for one in taken))
+            took = max(0.0, time.perf_counter() - began - sum(call.seconds for call in taken))
             taken.append(
                 CallMeasure(self.what, self.node, took, error=error.sentence, tier=self.tier, kind=str(error.kind))
             )

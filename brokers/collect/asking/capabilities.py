@@ -58,43 +58,43 @@ def find(
     before = decode(state.capabilities) if state.capabilities_revision == broker.revision else None
     if before is None or look_due(before, state.capabilities_ms, now_ms):
         asking()
-        told = _looked(clients, before, measured)
-        told = locate_nodes(clients, told, before, state.failures, now_ms, measured)
-        return CapabilityCheck(told, before, abilities_of(told), now_ms, looked=True, measures=tuple(taken))
-    known = tried_again(before, now_ms)
-    if locate_due(known, state.failures, now_ms):
+        fresh = _looked(clients, before, measured)
+        fresh = locate_nodes(clients, fresh, before, state.failures, now_ms, measured)
+        return CapabilityCheck(fresh, before, abilities_of(fresh), now_ms, looked=True, measures=tuple(taken))
+    cached = tried_again(before, now_ms)
+    if locate_due(cached, state.failures, now_ms):
         asking()
-        known = locate_nodes(clients, known, before, state.failures, now_ms, measured)
-    return CapabilityCheck(known, before, abilities_of(known), state.capabilities_ms, measures=tuple(taken))
+        cached = locate_nodes(clients, cached, before, state.failures, now_ms, measured)
+    return CapabilityCheck(cached, before, abilities_of(cached), state.capabilities_ms, measures=tuple(taken))
 
 
 def _looked(clients: Clients, before: KnownBroker | None, measured: Measured) -> KnownBroker:
     """Return what the broker says of itself, and nothing yet of who answers where. Raises BrokerError."""
     management = Management(clients.endpoint, client=clients.management, measured=measured)
     overview = management.overview()
-    told = capabilities(overview, clients.entered)
-    if told.counters_exposed:
-        told = capabilities(overview, clients.entered, _nodes(management))
-    home = told.identity
+    abilities = capabilities(overview, clients.entered)
+    if abilities.counters_exposed:
+        abilities = capabilities(overview, clients.entered, _nodes(management))
+    home = abilities.identity
     if clients.instead and before is not None:
         home = Identity(before.home, before.cluster)
     return KnownBroker(
-        version=told.version,
+        version=abilities.version,
         prometheus={},
-        counters_exposed=told.counters_exposed,
-        escapes_labels=told.escapes_labels,
-        counts=told.counts and told.product == "RabbitMQ",
-        statistics=told.statistics,
+        counters_exposed=abilities.counters_exposed,
+        escapes_labels=abilities.escapes_labels,
+        counts=abilities.counts and abilities.product == "RabbitMQ",
+        statistics=abilities.statistics,
         # Elsewhere nobody knows whether a count that is not shown is zero or is not kept.
-        counts_missing="" if told.product == "RabbitMQ" else f"{told.product} does not tell it.",
-        remarks=told.remarks,
-        addresses=dict(told.addresses),
-        upgrading=told.release >= (4, 0) and not told.counters_exposed,
+        counts_missing="" if abilities.product == "RabbitMQ" else f"{abilities.product} does not tell it.",
+        remarks=abilities.remarks,
+        addresses=dict(abilities.addresses),
+        upgrading=abilities.release >= (4, 0) and not abilities.counters_exposed,
         entered=clients.entered.management_url,
         home=home.node,
         cluster=home.cluster,
-        managements=dict(told.managements),
-        members=tuple(sorted(told.members)),
+        managements=dict(abilities.managements),
+        members=tuple(sorted(abilities.members)),
         prometheus_missing=" ".join(unlisted(overview)),
         # An address that led elsewhere once may be right by now.
         unfit={},

@@ -86,43 +86,43 @@ class KnownBroker(msgspec.Struct, frozen=True):
 def decode(stored: bytes | memoryview) -> KnownBroker | None:
     """Return what was remembered; None where that is nothing, or of another version of ours."""
     try:
-        known = msgspec.json.decode(bytes(stored), type=KnownBroker) if stored else None
+        cached = msgspec.json.decode(bytes(stored), type=KnownBroker) if stored else None
     except msgspec.MsgspecError:
         return None
     # Before addresses were remembered nobody could have been asked at them.
-    return known if known is not None and known.located_ms and known.entered else None
+    return cached if cached is not None and cached.located_ms and cached.entered else None
 
 
-def encode(known: KnownBroker) -> bytes:
+def encode(cached: KnownBroker) -> bytes:
     """Return it as it is stored."""
-    return msgspec.json.encode(known)
+    return msgspec.json.encode(cached)
 
 
-def look_due(known: KnownBroker, looked_ms: int, now_ms: int) -> bool:
+def look_due(cached: KnownBroker, looked_ms: int, now_ms: int) -> bool:
     """Tell whether the overview is to be looked at again."""
     every_ms = LOOK_MS
-    if known.doubted:
+    if cached.doubted:
         every_ms = LOOK_DOUBTED_MS
-    elif known.upgrading or not known.nodes:
+    elif cached.upgrading or not cached.nodes:
         every_ms = LOOK_BLIND_MS
     # Where our clock was set back, nobody knows how old it is.
     return not 0 <= now_ms - looked_ms < every_ms
 
 
-def locate_due(known: KnownBroker, failures: int, now_ms: int) -> bool:
+def locate_due(cached: KnownBroker, failures: int, now_ms: int) -> bool:
     """Tell whether the nodes' Prometheus are to be looked for again; `failures` polls in a row brought nothing."""
-    return bool(failures) or (not known.whole and not 0 <= now_ms - known.located_ms < LOCATE_MS)
+    return bool(failures) or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
 
 
-def tried_again(known: KnownBroker, now_ms: int) -> KnownBroker:
+def tried_again(cached: KnownBroker, now_ms: int) -> KnownBroker:
     """Return it without what was refused, where that is to be tried again."""
-    if not known.refused or 0 <= now_ms - known.refused_ms < REFUSED_MS:
-        return known
-    return msgspec.structs.replace(known, refused={}, refused_ms=0)
+    if not cached.refused or 0 <= now_ms - cached.refused_ms < REFUSED_MS:
+        return cached
+    return msgspec.structs.replace(cached, refused={}, refused_ms=0)
 
 
 def after_answers(
-    known: KnownBroker,
+    cached: KnownBroker,
     looked_ms: int,
     at_ms: int,
     nodes: Iterable[NodeSeen] | None,
@@ -136,73 +136,75 @@ def after_answers(
     and whose Prometheus did not answer, `unfit` Prometheus addresses that led elsewhere, both with the reason.
     """
     refused = {path: error.sentence for path, error in untold.items() if error.kind in _FOR_GOOD}
-    if not refused.keys() <= known.refused.keys():
-        known = msgspec.structs.replace(known, refused=refused | known.refused, refused_ms=known.refused_ms or at_ms)
-    if silent and known.whole:
-        known = msgspec.structs.replace(known, whole=False)
-    seen = {node.name: node for node in nodes or ()}
-    known = _after_silence(known, seen, silent)
+    if not refused.keys() <= cached.refused.keys():
+        cached = msgspec.structs.replace(
+            cached, refused=refused | cached.refused, refused_ms=cached.refused_ms or at_ms
+        )
+    if silent and cached.whole:
+        cached = msgspec.structs.replace(cached, whole=False)
+    by_name = {node.name: node for node in nodes or ()}
+    cached = _after_silence(cached, by_name, silent)
     if unfit:
-        known = _without(known, unfit)
+        cached = _without(cached, unfit)
     if nodes is None:
-        return known
-    if not known.nodes:
-        runs = {name: node.runs if node.running is not False else "" for name, node in seen.items()}
-        return msgspec.structs.replace(known, nodes=runs)
-    changed = seen.keys() != known.nodes.keys() or any(
-        node.runs != known.nodes[name] or at_ms - node.uptime_s * 1000 > looked_ms + _UPTIME_AGE_MS
-        for name, node in seen.items()
+        return cached
+    if not cached.nodes:
+        runs = {name: node.runs if node.running is not False else "" for name, node in by_name.items()}
+        return msgspec.structs.replace(cached, nodes=runs)
+    changed = by_name.keys() != cached.nodes.keys() or any(
+        node.runs != cached.nodes[name] or at_ms - node.uptime_s * 1000 > looked_ms + _UPTIME_AGE_MS
+        for name, node in by_name.items()
         if node.running is not False
     )
-    return msgspec.structs.replace(known, doubted=True) if changed and not known.doubted else known
+    return msgspec.structs.replace(cached, doubted=True) if changed and not cached.doubted else cached
 
 
-def astray(known: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
+def astray(cached: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
     """Return the Prometheus addresses that led to another node or broker than was meant, with the reason."""
-    found: dict[str, str] = {}
+    reasons: dict[str, str] = {}
     for call in calls:
-        address = known.prometheus.get(call.node, "")
+        address = cached.prometheus.get(call.node, "")
         if address and call.kind == ErrorKind.WRONG_NODE:
-            found[address] = said(by_turns(address))
+            reasons[address] = said(by_turns(address))
         elif address and call.kind == ErrorKind.WRONG_CLUSTER:
-            found[address] = call.error
-    return found
+            reasons[address] = call.error
+    return reasons
 
 
-def _without(known: KnownBroker, unfit: Mapping[str, str]) -> KnownBroker:
+def _without(cached: KnownBroker, unfit: Mapping[str, str]) -> KnownBroker:
     """Return it without Prometheus addresses that can't be used, by which reason."""
-    kept = {node: address for node, address in known.prometheus.items() if address not in unfit}
-    dropped = {node: unfit[address] for node, address in known.prometheus.items() if address in unfit}
+    kept = {node: address for node, address in cached.prometheus.items() if address not in unfit}
+    dropped = {node: unfit[address] for node, address in cached.prometheus.items() if address in unfit}
     return msgspec.structs.replace(
-        known,
-        unfit={**known.unfit, **unfit},
+        cached,
+        unfit={**cached.unfit, **unfit},
         prometheus=kept,
         prometheus_missing="" if kept else next(iter(unfit.values())),
-        unexposed=known.unexposed | dropped if kept else known.unexposed,
+        unexposed=cached.unexposed | dropped if kept else cached.unexposed,
     )
 
 
-def _after_silence(known: KnownBroker, seen: Mapping[str, NodeSeen], silent: Mapping[str, str]) -> KnownBroker:
+def _after_silence(cached: KnownBroker, nodes: Mapping[str, NodeSeen], silent: Mapping[str, str]) -> KnownBroker:
     """Count how often nodes did not answer; those whose Prometheus is not there are told by the management API.
 
     A node is given some time, since it may be busy; one that runs without the plugin is not.
     """
-    times = {node: known.silent.get(node, 0) + 1 for node in silent}
+    times = {node: cached.silent.get(node, 0) + 1 for node in silent}
     gone = {
-        node: plugin_off(node) if node in seen and seen[node].unexposed else why
+        node: plugin_off(node) if node in nodes and nodes[node].unexposed else why
         for node, why in silent.items()
-        if times[node] >= PATIENCE or (node in seen and seen[node].unexposed)
+        if times[node] >= PATIENCE or (node in nodes and nodes[node].unexposed)
     }
-    if times == known.silent and not gone:
-        return known
-    kept = {node: address for node, address in known.prometheus.items() if node not in gone}
+    if times == cached.silent and not gone:
+        return cached
+    kept = {node: address for node, address in cached.prometheus.items() if node not in gone}
     if not kept:  # a broker whose Prometheus is away altogether is looked for as a whole
-        return msgspec.structs.replace(known, silent=times)
+        return msgspec.structs.replace(cached, silent=times)
     return msgspec.structs.replace(
-        known,
+        cached,
         silent={node: count for node, count in times.items() if node not in gone},
         prometheus=kept,
-        unexposed=known.unexposed | gone,
+        unexposed=cached.unexposed | gone,
     )
 
 
@@ -216,18 +218,18 @@ def plugin_off(node: str) -> str:
     return f"The Prometheus plugin is off on {node}. Switch it on there: rabbitmq-plugins enable rabbitmq_prometheus"
 
 
-def doubted(known: KnownBroker, calls: Iterable[CallMeasure] = ()) -> KnownBroker:
+def doubted(cached: KnownBroker, calls: Iterable[CallMeasure] = ()) -> KnownBroker:
     """Return it with a doubt: a poll brought nothing, and what the broker can be asked may have changed with that."""
     calls = tuple(calls)
-    broken = _broken(known, calls)
+    broken = _broken(cached, calls)
     if broken:
         # Until the overview is looked at again, the management API is asked instead.
-        return _without(known, broken)
-    unfit = astray(known, calls)
-    return msgspec.structs.replace(_without(known, unfit) if unfit else known, doubted=True)
+        return _without(cached, broken)
+    unfit = astray(cached, calls)
+    return msgspec.structs.replace(_without(cached, unfit) if unfit else cached, doubted=True)
 
 
-def _broken(known: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
+def _broken(cached: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
     """Return the Prometheus addresses that fail though their broker's management API answers, with the reason."""
     if not any(call.what.startswith("/api/nodes") and not call.error for call in calls):
         return {}
@@ -235,32 +237,32 @@ def _broken(known: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
     # A node may be known by several names.
     return {
         address: failed[node]
-        for node, found in known.prometheus.items()
-        for address in (found, *known.addresses.get(node, ()))
+        for node, current in cached.prometheus.items()
+        for address in (current, *cached.addresses.get(node, ()))
         if failed.get(node)
     }
 
 
-def without_prometheus(known: KnownBroker) -> str:
+def without_prometheus(cached: KnownBroker) -> str:
     """Say why nodes can't be read by Prometheus, and what to do; blank where they can, or have no such endpoint."""
-    if known.prometheus:
-        return " ".join(f"{why.rstrip('.')}." for why in known.unexposed.values())
-    broken = bool(known.unfit or known.unexposed or known.addresses) or not known.statistics
-    return known.prometheus_missing if broken else ""
+    if cached.prometheus:
+        return " ".join(f"{why.rstrip('.')}." for why in cached.unexposed.values())
+    broken = bool(cached.unfit or cached.unexposed or cached.addresses) or not cached.statistics
+    return cached.prometheus_missing if broken else ""
 
 
-def abilities_of(known: KnownBroker) -> Abilities:
+def abilities_of(cached: KnownBroker) -> Abilities:
     """Return it as the plan needs it."""
     return Abilities(
-        version=known.version,
-        prometheus=known.prometheus,
-        prometheus_missing=known.prometheus_missing,
-        counters_exposed=known.counters_exposed,
-        counts=known.counts,
-        statistics=known.statistics,
-        counts_missing=known.counts_missing,
-        remarks=known.remarks,
-        refused=known.refused,
-        unexposed=known.unexposed,
-        home=Identity(known.home, known.cluster),
+        version=cached.version,
+        prometheus=cached.prometheus,
+        prometheus_missing=cached.prometheus_missing,
+        counters_exposed=cached.counters_exposed,
+        counts=cached.counts,
+        statistics=cached.statistics,
+        counts_missing=cached.counts_missing,
+        remarks=cached.remarks,
+        refused=cached.refused,
+        unexposed=cached.unexposed,
+        home=Identity(cached.home, cached.cluster),
     )

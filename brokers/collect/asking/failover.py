@@ -61,13 +61,13 @@ def moved(broker: Broker, error: BrokerError, hold: Callable[[int], None], now_m
     before = away_of(broker)
     if before is not None and not before.url and not _due(before, now_ms, running=False):
         return False  # nobody was there a moment ago
-    clients, known = management_of(broker), _remembered(broker)
-    found = None
-    if known is not None and known.managements:
+    clients, cached = management_of(broker), _remembered(broker)
+    other = None
+    if cached is not None and cached.managements:
         hold(int(LONGEST_S * 1000))
-        found = _other(known, clients)
-    instead, url = found or ("", "")
-    home = known.home if known is not None else ""
+        other = _other(cached, clients)
+    instead, url = other or ("", "")
+    home = cached.home if cached is not None else ""
     first = before or Away(now_ms, error.sentence, home)
     note(broker, Away(first.since_ms, first.sentence, home or first.node, url, instead, now_ms))
     return bool(url)
@@ -78,13 +78,13 @@ def go_back(broker: Broker, hold: Callable[[int], None], now_ms: int) -> None:
     away = away_of(broker)
     if away is None or not away.url:
         return
-    seen = seen_of(broker.poll_state.facts)
-    home = seen.nodes.get(away.node) if seen is not None else None
+    polled = seen_of(broker.poll_state.facts)
+    home = polled.nodes.get(away.node) if polled is not None else None
     if not _due(away, now_ms, running=home is not None and home.running is True):
         return
     hold(int(_LIMITS.total * 1000))
-    there = _signs_in(management_of(broker).entered)
-    note(broker, None if there else msgspec.structs.replace(away, tried_ms=now_ms))
+    is_back = _signs_in(management_of(broker).entered)
+    note(broker, None if is_back else msgspec.structs.replace(away, tried_ms=now_ms))
 
 
 def answered(broker: Broker) -> None:
@@ -101,19 +101,19 @@ def _due(away: Away, now_ms: int, *, running: bool) -> bool:
 
 def _remembered(broker: Broker) -> KnownBroker | None:
     """Return what the cluster at the entered address last told of itself; None where it never did."""
-    known = decode(broker.poll_state.capabilities)
-    return known if known is not None and known.entered == broker.management_url else None
+    cached = decode(broker.poll_state.capabilities)
+    return cached if cached is not None and cached.entered == broker.management_url else None
 
 
-def _other(known: KnownBroker, clients: Clients) -> tuple[str, str] | None:
+def _other(cached: KnownBroker, clients: Clients) -> tuple[str, str] | None:
     """Return a node and its address where the same cluster lets us in; None where there is none."""
-    asked = clients.endpoint.management_url
+    current_url = clients.endpoint.management_url
     here = _is_here(clients.entered)
     candidates = [
         (node, url)
-        for node, several in known.managements.items()
+        for node, several in cached.managements.items()
         for url in several
-        if node != known.home and url not in {asked, known.entered}
+        if node != cached.home and url not in {current_url, cached.entered}
     ][:_MOST]
     if not candidates:
         return None
@@ -130,10 +130,19 @@ def _other(known: KnownBroker, clients: Clients) -> tuple[str, str] | None:
                 return False
 
     with ThreadPoolExecutor(len(candidates), thread_name_prefix="failover") as pool:
-        there = [one for one, listening in zip(candidates, pool.map(listens, candidates), strict=True) if listening]
-    home = Identity(known.home, known.cluster)
+        reachable = [
+            candidate
+            for candidate, listening in zip(candidates, pool.map(listens, candidates), strict=True)
+            if listening
+        ]
+    home = Identity(cached.home, cached.cluster)
     return next(
-        (one for one in there if _signs_in(replace(clients.entered, management_url=one[1]), home, one[0])), None
+        (
+            candidate
+            for candidate in reachable
+            if _signs_in(replace(clients.entered, management_url=candidate[1]), home, candidate[0])
+        ),
+        None,
     )
 
 
@@ -162,7 +171,7 @@ class _ClusterName(msgspec.Struct):
 def _is_here(endpoint: Endpoint) -> bool:
     """Tell whether an address leads to this machine."""
     try:
-        found = resolve(endpoint.host, endpoint.port, _RESOLVING_S)
+        addresses = resolve(endpoint.host, endpoint.port, _RESOLVING_S)
     except OSError:
         return False
-    return any(ip_address(str(address[0]).partition("%")[0]).is_loopback for _, address in found)
+    return any(ip_address(str(address[0]).partition("%")[0]).is_loopback for _, address in addresses)

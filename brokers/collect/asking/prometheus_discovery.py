@@ -27,7 +27,7 @@ _AGAIN = 2
 
 def locate_nodes(
     clients: Clients,
-    told: KnownBroker,
+    cached: KnownBroker,
     before: KnownBroker | None,
     failures: int,
     now_ms: int,
@@ -38,32 +38,33 @@ def locate_nodes(
     Raises BrokerError where its Prometheus is too slow to say who it is.
     """
     addresses = {
-        node: tuple(one for one in several if one not in told.unfit) for node, several in told.addresses.items()
+        node: tuple(address for address in several if address not in cached.unfit)
+        for node, several in cached.addresses.items()
     }
-    asked = [one for several in addresses.values() for one in several]
-    answers: Answers = locate(clients.prometheus, asked, LIMITS, measured)
-    if len(told.members) > 1:
+    candidates = [address for several in addresses.values() for address in several]
+    answers: Answers = locate(clients.prometheus, candidates, LIMITS, measured)
+    if len(cached.members) > 1:
         answers = {**answers, **_by_turns(clients, _shared(addresses), answers, measured)}
-    unfit = told.unfit | {
+    unfit = cached.unfit | {
         address: said(error)
         for address, error in answers.items()
         if isinstance(error, BrokerError) and error.kind is ErrorKind.WRONG_NODE
     }
-    answers = of_one_broker(answers, Identity(told.home, told.cluster), told.members)
+    answers = of_one_broker(answers, Identity(cached.home, cached.cluster), cached.members)
     reached, failed = located(addresses, answers)
-    confirmed = {one.node for one in answers.values() if isinstance(one, Identity)}
+    confirmed = {answer.node for answer in answers.values() if isinstance(answer, Identity)}
     misses = 0
     if not reached:
         misses = before.misses if before is not None else failures
-        known = before.prometheus if before is not None else None
-        reached = _believed(addresses, failed, known, min(failures, misses))
+        previous = before.prometheus if before is not None else None
+        reached = _believed(addresses, failed, previous, min(failures, misses))
         misses += 1
-    unexposed = _unexposed(told, reached, failed, confirmed) if reached else {}
+    unexposed = _unexposed(cached, reached, failed, confirmed) if reached else {}
     exposed = {node: address for node, address in reached.items() if node not in unexposed}
     return msgspec.structs.replace(
-        told,
+        cached,
         prometheus=exposed,
-        prometheus_missing="" if exposed else _why_missing(told, failed, unfit, unexposed),
+        prometheus_missing="" if exposed else _why_missing(cached, failed, unfit, unexposed),
         whole=not failed and not unexposed,
         misses=misses,
         located_ms=now_ms,
@@ -75,68 +76,72 @@ def locate_nodes(
 
 def _shared(addresses: Mapping[str, tuple[str, ...]]) -> list[str]:
     """Return the addresses that may lead to several nodes: a balancer's, or one node's own."""
-    everywhere = [one for several in addresses.values() for one in set(several)]
-    return [one for one in dict.fromkeys(everywhere) if everywhere.count(one) > 1 or one in addresses.get("", ())]
+    everywhere = [address for several in addresses.values() for address in set(several)]
+    return [
+        address
+        for address in dict.fromkeys(everywhere)
+        if everywhere.count(address) > 1 or address in addresses.get("", ())
+    ]
 
 
 def _by_turns(
     clients: Clients, shared: list[str], answers: Answers, measured: Callable[[Measure], None]
 ) -> dict[str, BrokerError]:
     """Return an error for each address that led to another node when it was asked again."""
-    first = {one: told.node for one in shared if isinstance(told := answers.get(one), Identity)}
-    found: dict[str, BrokerError] = {}
+    first = {address: answer.node for address in shared if isinstance(answer := answers.get(address), Identity)}
+    errors: dict[str, BrokerError] = {}
     for _ in range(_AGAIN if first else 0):
         # A balancer may keep a connection with its node.
         with Client(clients.prometheus.endpoint, LIMITS) as client:
-            again = locate(client, first.keys() - found.keys(), LIMITS, measured)
-        found |= {
+            again = locate(client, first.keys() - errors.keys(), LIMITS, measured)
+        errors |= {
             address: by_turns(address)
-            for address, told in again.items()
-            if isinstance(told, Identity) and told.node != first[address]
+            for address, answer in again.items()
+            if isinstance(answer, Identity) and answer.node != first[address]
         }
-    return found
+    return errors
 
 
 def _unexposed(
-    told: KnownBroker, reached: Mapping[str, str], failed: Mapping[str, BrokerError], confirmed: set[str]
+    cached: KnownBroker, reached: Mapping[str, str], failed: Mapping[str, BrokerError], confirmed: set[str]
 ) -> dict[str, str]:
     """Return the nodes whose Prometheus is not there for us, with the reason.
 
     One that did not answer for a while stays among them until it does.
     """
-    found = {node: why for node, why in told.unexposed.items() if node in told.members and node not in confirmed}
-    for node in told.members:
-        if node in reached or node in found:
+    reasons = {node: why for node, why in cached.unexposed.items() if node in cached.members and node not in confirmed}
+    for node in cached.members:
+        if node in reached or node in reasons:
             continue
         if node in failed:
-            found[node] = said(failed[node])
-        elif "" in told.addresses:
-            found[node] = f"None of the entered Prometheus addresses is that of {node}. Add it."
+            reasons[node] = said(failed[node])
+        elif "" in cached.addresses:
+            reasons[node] = f"None of the entered Prometheus addresses is that of {node}. Add it."
         else:
-            found[node] = plugin_off(node)
-    return found
+            reasons[node] = plugin_off(node)
+    return reasons
 
 
 def _believed(
     addresses: Mapping[str, tuple[str, ...]],
     failed: Mapping[str, BrokerError],
-    known: Mapping[str, str] | None,
+    previous: Mapping[str, str] | None,
     failures: int,
 ) -> dict[str, str]:
     """Return the nodes' addresses where none answered: those of before, or the likeliest, where one only struggles.
 
     A broker that has no time to answer the cheap question must not be asked the dear one for that. Where it had no
     Prometheus before, or brought nothing for `PATIENCE` ticks, there is none: {}. Raises BrokerError where an address
-    that a person entered may be any node's. `known` are those of before, None: nothing is known of before.
+    that a person entered may be any node's. `previous` are those of before, None: nothing is known of before.
     """
     struggling = [error for error in failed.values() if error.kind in _STRUGGLING]
     # A port that a firewall closes looks as one that is too busy to take a connection.
-    if known is None:
+    if previous is None:
         struggling = [error for error in struggling if error.kind is not ErrorKind.CONNECT_TIMEOUT]
-    if not struggling or failures >= PATIENCE or known == {}:
+    if not struggling or failures >= PATIENCE or previous == {}:
         return {}
-    if known:
-        return dict(known)
+    if previous:
+        return dict(previous)
     likeliest = {node: several[0] for node, several in addresses.items() if node and several}
     if not likeliest:
         raise struggling[0]
@@ -144,8 +149,8 @@ def _believed(
 
 
 def _why_missing(
-    told: KnownBroker, failed: Mapping[str, BrokerError], unfit: Mapping[str, str], unexposed: Mapping[str, str]
+    cached: KnownBroker, failed: Mapping[str, BrokerError], unfit: Mapping[str, str], unexposed: Mapping[str, str]
 ) -> str:
     """Say why no node's Prometheus can be asked, and what to do."""
     reasons = [*unfit.values(), *map(said, failed.values()), *unexposed.values()]
-    return next(iter(reasons), told.prometheus_missing)
+    return next(iter(reasons), cached.prometheus_missing)

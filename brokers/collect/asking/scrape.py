@@ -52,7 +52,7 @@ def scrape(
     """
     now = frozenset(chosen.tiers if due is None else (*due, Tier.DEPTH))
     ends = time.monotonic() + SLOW_DEADLINE_S
-    asked = _management_jobs(clients, chosen, now, ends)
+    api_jobs = _management_jobs(clients, chosen, now, ends)
     nodes = {
         name: AskingJob("Prometheus", name, _ask_depth(clients, chosen, name, address))
         for name, address in chosen.prometheus.items()
@@ -71,52 +71,54 @@ def scrape(
     }
     later: list[tuple[AskingJob[Any], tuple[Tier, ...]]] = [(job, (Tier.COUNTERS,)) for job in counting.values()]
     later += [(job, tuple(_behind(chosen, now))) for job in behind.values()]
-    jobs: list[AskingJob[Any]] = [*asked.values(), *nodes.values(), *counting.values(), *behind.values()]
+    jobs: list[AskingJob[Any]] = [*api_jobs.values(), *nodes.values(), *counting.values(), *behind.values()]
     of_nodes = [*nodes.values(), *(job for job, _ in later)]
-    run_all(jobs, (TICK_DEADLINE_S, SLOW_DEADLINE_S), takes_longer, lambda: _only_dead_left(asked, of_nodes))
-    measures = tuple(measure for job in jobs for measure in job.measures) + _unended(asked, nodes, later)
+    run_all(jobs, (TICK_DEADLINE_S, SLOW_DEADLINE_S), takes_longer, lambda: _only_dead_left(api_jobs, of_nodes))
+    measures = tuple(measure for job in jobs for measure in job.measures) + _unended(api_jobs, nodes, later)
     try:
-        _refuse_useless(clients, chosen, asked, nodes)
+        _refuse_useless(clients, chosen, api_jobs, nodes)
     except BrokerError as error:
         error.measures = measures  # type: ignore[attr-defined]
         raise
-    seen = figures.nodes_seen(_answer(asked, _NODES))
-    running = _expected(chosen, nodes, seen)
+    listed = figures.nodes_seen(_answer(api_jobs, _NODES))
+    running = _expected(chosen, nodes, listed)
     answered = {name: job.answer for name, job in nodes.items() if job.answer is not None}
     counts = {name: counting[name].answer for name in answered if name in counting and counting[name].done.is_set()}
     # The moment is that of depth: a long answer behind it may come seconds later.
-    told: list[AskingJob[Any]] = [*nodes.values(), *counting.values()] if chosen.prometheus else list(asked.values())
+    depth_jobs: list[AskingJob[Any]] = (
+        [*nodes.values(), *counting.values()] if chosen.prometheus else list(api_jobs.values())
+    )
     return Scrape(
-        at_ms=max((job.ended_ms for job in told if job.answer is not None), default=time.time_ns() // 1_000_000),
-        nodes=seen,
-        exposed={name: found | (counts.get(name) or {}) | _more(behind.get(name)) for name, found in answered.items()}
+        at_ms=max((job.ended_ms for job in depth_jobs if job.answer is not None), default=time.time_ns() // 1_000_000),
+        nodes=listed,
+        exposed={name: depths | (counts.get(name) or {}) | _more(behind.get(name)) for name, depths in answered.items()}
         if chosen.prometheus
         else None,
         silent=tuple(sorted(running - answered.keys())),
         unanswered={name: _why_silent(name, nodes.get(name)) for name in running - answered.keys()},
         partial=bool(chosen.unexposed),
-        queues=figures.of_queues(_answer(asked, _QUEUES), counted=chosen.reading.counted),
-        exchanges=figures.of_exchanges(_answer(asked, _EXCHANGES), counted=chosen.reading.counted),
-        vhosts=figures.of_vhosts(_answer(asked, _VHOSTS), counted=chosen.reading.counted),
-        overview=figures.of_overview(_answer(asked, _OVERVIEW), counted=chosen.reading.counted),
+        queues=figures.of_queues(_answer(api_jobs, _QUEUES), counted=chosen.reading.counted),
+        exchanges=figures.of_exchanges(_answer(api_jobs, _EXCHANGES), counted=chosen.reading.counted),
+        vhosts=figures.of_vhosts(_answer(api_jobs, _VHOSTS), counted=chosen.reading.counted),
+        overview=figures.of_overview(_answer(api_jobs, _OVERVIEW), counted=chosen.reading.counted),
         asked_counters=Tier.COUNTERS in now
         and (not chosen.prometheus or all(counts.get(name) is not None for name in answered)),
-        untold=_untold(clients, asked),
+        untold=_untold(clients, api_jobs),
         measures=measures,
         cpu_s=sum(job.cpu_s for job in jobs),
     )
 
 
 def _expected(
-    chosen: PollPlan, nodes: Mapping[str, AskingJob[dict[str, Samples]]], seen: tuple[NodeSeen, ...] | None
+    chosen: PollPlan, nodes: Mapping[str, AskingJob[dict[str, Samples]]], listed: tuple[NodeSeen, ...] | None
 ) -> set[str]:
     """Return the nodes whose Prometheus should have answered: those that run, and did not start just now."""
     if not chosen.prometheus:
         return set()
-    if seen is None:
+    if listed is None:
         return set(nodes)
-    running = {node.name for node in seen if node.running is not False and node.name not in chosen.unexposed}
-    starting = {node.name for node in seen if node.just_started}
+    running = {node.name for node in listed if node.running is not False and node.name not in chosen.unexposed}
+    starting = {node.name for node in listed if node.just_started}
     refused = {name for name, job in nodes.items() if job.error is not None and job.error.kind is ErrorKind.REFUSED}
     return running - (starting & refused)
 
@@ -128,22 +130,22 @@ def _why_silent(node: str, job: AskingJob[dict[str, Samples]] | None) -> str:
 
 
 def _unended(
-    asked: Mapping[str, AskingJob[Any]],
+    api_jobs: Mapping[str, AskingJob[Any]],
     nodes: Mapping[str, AskingJob[Any]],
     later: Sequence[tuple[AskingJob[Any], tuple[Tier, ...]]],
 ) -> tuple[CallMeasure, ...]:
     """Return what cost that had not ended at the deadline: at least until then the node was busy."""
-    late = [(job.what, "", job.tier) for job in asked.values() if not job.done.is_set()]
+    late = [(job.what, "", job.tier) for job in api_jobs.values() if not job.done.is_set()]
     late += [
         (f"/metrics/detailed ({tier})", job.node, str(tier))
         for job, tiers in later
         if not job.done.is_set() and nodes[job.node].answer is not None
         for tier in tiers
     ]
-    said = f"No answer in {SLOW_DEADLINE_S:g} s."
+    sentence = f"No answer in {SLOW_DEADLINE_S:g} s."
     kind = str(ErrorKind.TOO_SLOW)
     return tuple(
-        CallMeasure(what, node, SLOW_DEADLINE_S, error=said, tier=tier, kind=kind) for what, node, tier in late
+        CallMeasure(what, node, SLOW_DEADLINE_S, error=sentence, tier=tier, kind=kind) for what, node, tier in late
     )
 
 
@@ -155,7 +157,7 @@ def _management_jobs(
     clients: Clients, chosen: PollPlan, due: Collection[Tier], ends: float
 ) -> dict[str, AskingJob[Any]]:
     columns = _RATE_COLUMNS if chosen.prometheus and not chosen.unexposed else _COLUMNS
-    wanted: dict[str, tuple[Tier | None, Callable[[Management], object]]] = {
+    calls: dict[str, tuple[Tier | None, Callable[[Management], object]]] = {
         _NODES: (Tier.DEPTH if chosen.nodes else None, Management.nodes),
         _OVERVIEW: (chosen.overview, Management.overview),
         _VHOSTS: (chosen.vhosts, Management.vhosts),
@@ -164,7 +166,7 @@ def _management_jobs(
     }
     return {
         what: AskingJob(what, "", _ask_management(clients, _client(clients, what), call, tier, ends), tier=str(tier))
-        for what, (tier, call) in wanted.items()
+        for what, (tier, call) in calls.items()
         if tier is not None and tier in due
     }
 
@@ -192,41 +194,41 @@ def _adding(
     def measured(cost: Measure) -> None:
         taken.append(CallMeasure(cost.what, node, cost.seconds, cost.bytes, cost.wire_bytes, tier=str(tier)))
         if time.monotonic() > ends:
-            raise too_slow(cost.what.partition("?")[0], endpoint.address, sum(one.seconds for one in taken))
+            raise too_slow(cost.what.partition("?")[0], endpoint.address, sum(call.seconds for call in taken))
 
     return measured
 
 
-def _only_dead_left(asked: Mapping[str, AskingJob[Any]], of_nodes: Sequence[AskingJob[Any]]) -> bool:
+def _only_dead_left(api_jobs: Mapping[str, AskingJob[Any]], of_nodes: Sequence[AskingJob[Any]]) -> bool:
     """Tell whether all that is not done yet are nodes that the management API says are down or gone."""
-    told = _answer(asked, _NODES)
-    if told is None or not all(job.done.is_set() for job in asked.values()):
+    listed = _answer(api_jobs, _NODES)
+    if listed is None or not all(job.done.is_set() for job in api_jobs.values()):
         return False
     # One that is in the list no more was taken out of the cluster.
-    running = {node.name for node in told if node.running is not False}
+    running = {node.name for node in listed if node.running is not False}
     return all(job.done.is_set() or job.node not in running for job in of_nodes)
 
 
 def _refuse_useless(
     clients: Clients,
     chosen: PollPlan,
-    asked: Mapping[str, AskingJob[Any]],
+    api_jobs: Mapping[str, AskingJob[Any]],
     nodes: Mapping[str, AskingJob[Any]],
 ) -> None:
-    for job in asked.values():
+    for job in api_jobs.values():
         if isinstance(job.error, UnauthorisedError):
             raise job.error
     where = clients.endpoint.address
     if chosen.prometheus:
         if any(job.answer is not None for job in nodes.values()):
             return
-        told = _answer(asked, _NODES)
-        if told is not None and not nodes.keys() & {node.name for node in told}:
+        listed = _answer(api_jobs, _NODES)
+        if listed is not None and not nodes.keys() & {node.name for node in listed}:
             return  # another cluster answers: whoever asked knows what that means
         # Management first: it is the address that a person entered.
-        source = [*([asked[_NODES]] if told is None and _NODES in asked else []), *nodes.values()]
+        source = [*([api_jobs[_NODES]] if listed is None and _NODES in api_jobs else []), *nodes.values()]
     else:
-        source = [asked[what] for what in (_QUEUES, _OVERVIEW, _NODES) if what in asked]
+        source = [api_jobs[what] for what in (_QUEUES, _OVERVIEW, _NODES) if what in api_jobs]
         if not source or any(job.answer is not None for job in source):
             return
     for job in source:
@@ -235,24 +237,24 @@ def _refuse_useless(
     raise too_slow(source[0].what, where, SLOW_DEADLINE_S)
 
 
-def _untold(clients: Clients, asked: Mapping[str, AskingJob[Any]]) -> dict[str, BrokerError]:
+def _untold(clients: Clients, api_jobs: Mapping[str, AskingJob[Any]]) -> dict[str, BrokerError]:
     """Return why each call of the management API that brought nothing did not."""
     return {
         path: job.error or too_slow(path, clients.endpoint.address, SLOW_DEADLINE_S)
-        for path, job in asked.items()
+        for path, job in api_jobs.items()
         if job.answer is None or not job.done.is_set()
     }
 
 
-def _answer(asked: Mapping[str, AskingJob[Any]], what: str) -> Any:
-    job = asked.get(what)
+def _answer(api_jobs: Mapping[str, AskingJob[Any]], what: str) -> Any:
+    job = api_jobs.get(what)
     return job.answer if job is not None and job.done.is_set() else None
 
 
 def _behind(chosen: PollPlan, due: Collection[Tier]) -> list[Tier]:
     """Return the tiers that are asked behind the others. Details have the consumers with them."""
-    found = [tier for tier in _BEHIND if tier in due and chosen.families.get(tier)]
-    return [tier for tier in found if tier is not Tier.CONSUMERS or Tier.DETAILS not in found]
+    tiers = [tier for tier in _BEHIND if tier in due and chosen.families.get(tier)]
+    return [tier for tier in tiers if tier is not Tier.CONSUMERS or Tier.DETAILS not in tiers]
 
 
 def _ask_depth(
@@ -277,8 +279,8 @@ def _ask_counters(
         families = chosen.families.get(Tier.COUNTERS, ())
 
         def all_of_it() -> dict[str, Samples]:
-            found = counting.plain(PLAIN_NAMES)
-            return found | (counting.detailed(families, DETAILED_NAMES) if families else {})
+            plain = counting.plain(PLAIN_NAMES)
+            return plain | (counting.detailed(families, DETAILED_NAMES) if families else {})
 
         return _or_noted(all_of_it, taken, "/metrics", front.node, Tier.COUNTERS)
 
@@ -297,9 +299,9 @@ def _ask_behind(
     front, counting = before
 
     def ask(taken: list[CallMeasure]) -> dict[str, Samples]:
-        found: dict[str, Samples] = {}
+        samples: dict[str, Samples] = {}
         if not _told(front, ends):
-            return found
+            return samples
         if counting is not None:
             counting.done.wait(max(0.0, ends - time.monotonic()))
         for tier in _behind(chosen, due):
@@ -308,10 +310,10 @@ def _ask_behind(
             endpoint = _endpoint(clients, clients.patient_prometheus, address, front.node, taken, tier, chosen)
             families = chosen.families[tier]
             what = f"/metrics/detailed ({tier})"
-            found |= (
+            samples |= (
                 _or_noted(partial(endpoint.detailed, families, DETAILED_NAMES), taken, what, front.node, tier) or {}
             )
-        return found
+        return samples
 
     return ask
 
@@ -330,7 +332,7 @@ def _or_noted(
     try:
         return call()
     except BrokerError as error:
-        took = time.perf_counter() - began - sum(one.seconds for one in taken[before:])
+        took = time.perf_counter() - began - sum(measure.seconds for measure in taken[before:])
         taken.append(
             CallMeasure(what, node, max(0.0, took), error=error.sentence, tier=str(tier), kind=str(error.kind))
         )

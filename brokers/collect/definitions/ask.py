@@ -67,7 +67,7 @@ class Declared:
     @property
     def paged(self) -> bool:
         """The queues did not come in one answer."""
-        return any(one.what.startswith("/api/queues") and "page_size=" in one.what for one in self.measures)
+        return any(call.what.startswith("/api/queues") and "page_size=" in call.what for call in self.measures)
 
 
 class _SpentError(BrokerError):
@@ -79,13 +79,13 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
 
     Raises BrokerError where the broker can't be reached, does not accept the sign-in, or told nothing at all.
     """
-    found = Declared()
+    declared = Declared()
     ends = time.monotonic() + deadline_s
     left = max_bytes
 
     def measured(cost: Measure) -> None:
         nonlocal left
-        found.measures.append(CallMeasure(cost.what, "", cost.seconds, cost.bytes, cost.wire_bytes))
+        declared.measures.append(CallMeasure(cost.what, "", cost.seconds, cost.bytes, cost.wire_bytes))
         left -= cost.bytes
         if time.monotonic() > ends:
             raise _SpentError(
@@ -100,29 +100,31 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
                 "Check that the address is RabbitMQ's own, and what stands between.",
             )
 
-    asking = _Asking(found, Management(clients.endpoint, client=clients.patient, measured=measured))
+    asking = _Asking(declared, Management(clients.endpoint, client=clients.patient, measured=measured))
     api = asking.api
-    found.overview = asking.ask("its overview", api.overview)
-    found.nodes = asking.ask("its nodes", api.nodes)
-    found.vhosts = asking.ask("its vhosts", api.vhosts)
-    found.policies = asking.ask("its policies", api.policies)
-    found.operator_policies = asking.ask("its operator policies", api.operator_policies)
-    found.exchanges = asking.ask("its exchanges", api.exchanges)
-    found.queues = asking.ask("its queues", api.queue_definitions)
-    found.bindings_wanted = _letters_go(found)
-    if found.bindings_wanted:
-        found.bindings = asking.ask("its bindings", lambda: [one for one in api.bindings() if one.source])
-    totals = found.overview.totals if found.overview is not None else None
+    declared.overview = asking.ask("its overview", api.overview)
+    declared.nodes = asking.ask("its nodes", api.nodes)
+    declared.vhosts = asking.ask("its vhosts", api.vhosts)
+    declared.policies = asking.ask("its policies", api.policies)
+    declared.operator_policies = asking.ask("its operator policies", api.operator_policies)
+    declared.exchanges = asking.ask("its exchanges", api.exchanges)
+    declared.queues = asking.ask("its queues", api.queue_definitions)
+    declared.bindings_wanted = _letters_go(declared)
+    if declared.bindings_wanted:
+        declared.bindings = asking.ask(
+            "its bindings", lambda: [binding for binding in api.bindings() if binding.source]
+        )
+    totals = declared.overview.totals if declared.overview is not None else None
     if totals is not None and (totals.consumers or 0) <= MOST_CONSUMERS:
-        found.consumers = asking.ask("its consumers", api.prefetches)
+        declared.consumers = asking.ask("its consumers", api.prefetches)
     if totals is not None:
-        _ask_channels(found, asking, totals.channels or 0)
-    _ask_streams(found, asking)
-    found.closed, found.unsure = _closed(found, asking)
+        _ask_channels(declared, asking, totals.channels or 0)
+    _ask_streams(declared, asking)
+    declared.closed, declared.unsure = _closed(declared, asking)
     if asking.error is not None and asking.answered == 0:
-        asking.error.measures = found.measures  # type: ignore[attr-defined]
+        asking.error.measures = declared.measures  # type: ignore[attr-defined]
         raise asking.error
-    return found
+    return declared
 
 
 @dataclass(slots=True)
@@ -152,20 +154,20 @@ class _Asking:
         return answer
 
 
-def _ask_channels(found: Declared, asking: _Asking, channels: int) -> None:
+def _ask_channels(declared: Declared, asking: _Asking, channels: int) -> None:
     if channels > MOST_CHANNELS:
-        found.channels_missing = (
+        declared.channels_missing = (
             f"The broker has {channels:,} channels; more than {MOST_CHANNELS:,} aren't listed, to spare it."
         )
         return
-    before = len(found.said)
-    found.channels = asking.ask("its channels", asking.api.channels)
-    if found.channels is None:
-        found.channels_missing = " ".join(found.said[before:])
+    before = len(declared.said)
+    declared.channels = asking.ask("its channels", asking.api.channels)
+    if declared.channels is None:
+        declared.channels_missing = " ".join(declared.said[before:])
 
 
-def _ask_streams(found: Declared, asking: _Asking) -> None:
-    if not any(queue.type == "stream" for queue in found.queues or ()):
+def _ask_streams(declared: Declared, asking: _Asking) -> None:
+    if not any(queue.type == "stream" for queue in declared.queues or ()):
         return
 
     def told() -> list[StreamConsumer] | None:
@@ -176,21 +178,23 @@ def _ask_streams(found: Declared, asking: _Asking) -> None:
             if error.kind not in {ErrorKind.NOT_FOUND, ErrorKind.PLUGIN_OFF} and error.status != 406:
                 raise
             # A plugin that is not enabled is no fault of the broker's.
-            found.streams_missing = (
+            declared.streams_missing = (
                 "The broker does not tell who reads its streams: its plugin rabbitmq_stream_management is not enabled."
             )
             return None
 
-    before = len(found.said)
-    found.stream_consumers = asking.ask("the consumers of its streams", told)
-    found.streams_missing = found.streams_missing or " ".join(found.said[before:])
+    before = len(declared.said)
+    declared.stream_consumers = asking.ask("the consumers of its streams", told)
+    declared.streams_missing = declared.streams_missing or " ".join(declared.said[before:])
 
 
-def _letters_go(found: Declared) -> bool:
+def _letters_go(declared: Declared) -> bool:
     """Tell whether any queue may have a dead-letter exchange: only then bindings are worth their price."""
     key = "dead-letter-exchange"
-    policies = (*(found.policies or ()), *(found.operator_policies or ()))
-    return any(f"x-{key}" in queue.declared for queue in found.queues or ()) or any(key in one.keys for one in policies)
+    policies = (*(declared.policies or ()), *(declared.operator_policies or ()))
+    return any(f"x-{key}" in queue.declared for queue in declared.queues or ()) or any(
+        key in policy.keys for policy in policies
+    )
 
 
 def _open(api: Management, vhost: str) -> bool:
@@ -201,21 +205,21 @@ def _open(api: Management, vhost: str) -> bool:
         return True
 
 
-def _closed(found: Declared, asking: _Asking) -> tuple[frozenset[str] | None, frozenset[str]]:
+def _closed(declared: Declared, asking: _Asking) -> tuple[frozenset[str] | None, frozenset[str]]:
     """Return the vhosts that are listed and not open to the user, and those of which that could not be found out.
 
     Every vhost has exchanges from its beginning, the default one at least: one that shows none is closed, which
     a call into it decides. (RabbitMQ refuses such a call with 401 up to 4.0, and with 404 since.)
     """
-    if found.vhosts is None or found.exchanges is None:
+    if declared.vhosts is None or declared.exchanges is None:
         return None, frozenset()
-    shown = {exchange.vhost for exchange in found.exchanges}
-    silent = sorted(vhost.name for vhost in found.vhosts if vhost.name not in shown)
+    with_exchanges = {exchange.vhost for exchange in declared.exchanges}
+    silent = sorted(vhost.name for vhost in declared.vhosts if vhost.name not in with_exchanges)
     closed, unsure = set(silent[_ASKED_VHOSTS:]), set()
     for name in silent[:_ASKED_VHOSTS]:
-        opened = asking.ask(f"whether the vhost {quoted(name)} is open", partial(_open, asking.api, name))
-        if opened is None:
+        is_open = asking.ask(f"whether the vhost {quoted(name)} is open", partial(_open, asking.api, name))
+        if is_open is None:
             unsure.add(name)
-        elif not opened:
+        elif not is_open:
             closed.add(name)
     return frozenset(closed), frozenset(unsure)

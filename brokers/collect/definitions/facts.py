@@ -54,10 +54,10 @@ class Declarations:
         return Kind.VHOST in self.whole and name.vhost not in self.listed
 
 
-def told(declared: Declared, known: Mapping[Kind, Mapping[ObjectName, KnownObject]]) -> Declarations:
-    """Return the details of everything that was told. `known`: the objects as they are in the registry now."""
-    found = Declarations(said=list(declared.said), paged=declared.paged)
-    found.whole = frozenset(
+def told(declared: Declared, registered: Mapping[Kind, Mapping[ObjectName, KnownObject]]) -> Declarations:
+    """Return the details of everything that was told. `registered`: the objects as they are in the registry now."""
+    declarations = Declarations(said=list(declared.said), paged=declared.paged)
+    declarations.whole = frozenset(
         kind
         for kind, answer in (
             (Kind.NODE, declared.nodes),
@@ -68,20 +68,22 @@ def told(declared: Declared, known: Mapping[Kind, Mapping[ObjectName, KnownObjec
         )
         if answer is not None
     )
-    found.listed = frozenset(vhost.name for vhost in declared.vhosts or ())
-    found.closed = (declared.closed or frozenset()) | declared.unsure
+    declarations.listed = frozenset(vhost.name for vhost in declared.vhosts or ())
+    declarations.closed = (declared.closed or frozenset()) | declared.unsure
     if declared.nodes is not None:
-        found.details[Kind.NODE] = {
-            ObjectName("", one.name): _node(one, declared) for one in declared.nodes if one.name
+        declarations.details[Kind.NODE] = {
+            ObjectName("", node.name): _node(node, declared) for node in declared.nodes if node.name
         }
     if declared.vhosts is not None:
-        found.details[Kind.VHOST] = _vhosts(declared)
+        declarations.details[Kind.VHOST] = _vhosts(declared)
     if declared.exchanges is not None:
-        found.details[Kind.EXCHANGE] = {ObjectName(one.vhost, one.name): _exchange(one) for one in declared.exchanges}
+        declarations.details[Kind.EXCHANGE] = {
+            ObjectName(exchange.vhost, exchange.name): _exchange(exchange) for exchange in declared.exchanges
+        }
     if declared.queues is not None:
-        before = known.get(Kind.QUEUE, {})
-        found.details[Kind.QUEUE] = _queues(declared, before, found.said)
-    return found
+        before = registered.get(Kind.QUEUE, {})
+        declarations.details[Kind.QUEUE] = _queues(declared, before, declarations.said)
+    return declarations
 
 
 def _node(node: Node, declared: Declared) -> bytes:
@@ -103,11 +105,11 @@ def _vhosts(declared: Declared) -> dict[ObjectName, bytes]:
     policies = _by_vhost(declared.policies)
     operators = _by_vhost(declared.operator_policies)
     closed = declared.closed
-    found = {}
+    details = {}
     for vhost in declared.vhosts or ():
         shut = closed is not None and vhost.name in closed
         default_type = vhost.default_queue_type
-        found[ObjectName("", vhost.name)] = _encoder.encode(
+        details[ObjectName("", vhost.name)] = _encoder.encode(
             VhostDetail(
                 description=vhost.description or "",
                 default_queue_type=None if default_type == "undefined" else default_type,
@@ -116,7 +118,7 @@ def _vhosts(declared: Declared) -> dict[ObjectName, bytes]:
                 operator_policies=None if shut or declared.operator_policies is None else operators.get(vhost.name, ()),
             )
         )
-    return found
+    return details
 
 
 def _exchange(exchange: Exchange) -> bytes:
@@ -132,8 +134,10 @@ def _exchange(exchange: Exchange) -> bytes:
     )
 
 
-def _queues(declared: Declared, before: Mapping[ObjectName, KnownObject], said: list[str]) -> dict[ObjectName, bytes]:
-    policies = {(one.vhost, one.name): one for one in declared.policies or ()}
+def _queues(
+    declared: Declared, before: Mapping[ObjectName, KnownObject], remarks: list[str]
+) -> dict[ObjectName, bytes]:
+    policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = _by_vhost(declared.operator_policies)
     drafts: dict[ObjectName, QueueDetail] = {}
     dying: dict[str, list[Dying]] = {}
@@ -154,14 +158,14 @@ def _queues(declared: Declared, before: Mapping[ObjectName, KnownObject], said: 
                 version=version,
             )
         )
-    letters = _letters(declared, dying, said, version)
-    held = prefetches(declared.consumers or ())
+    letters = _letters(declared, dying, remarks, version)
+    limits = prefetches(declared.consumers or ())
     counted = consumers_counted(declared.consumers or ())
-    found = {}
+    details = {}
     for name, draft in drafts.items():
-        limit, consumers = held.get(name, (None, None))
+        limit, consumers = limits.get(name, (None, None))
         part = letters.get(name, _NONE) if letters is not None else _remembered(before.get(name))
-        found[name] = _encoder.encode(
+        details[name] = _encoder.encode(
             msgspec.structs.replace(
                 draft,
                 dead_letters_of=part.sources.names,
@@ -174,14 +178,14 @@ def _queues(declared: Declared, before: Mapping[ObjectName, KnownObject], said: 
                 consumers_counted=counted.get(name),
             )
         )
-    return found
+    return details
 
 
 def _version(declared: Declared) -> str:
     """Return the version that the broker runs, empty where it does not tell."""
     overview = declared.overview
-    told = [overview.rabbitmq_version] if overview is not None else []
-    return next(filter(None, [*told, *(node.rabbitmq_version for node in declared.nodes or ())]), "")
+    versions = [overview.rabbitmq_version] if overview is not None else []
+    return next(filter(None, [*versions, *(node.rabbitmq_version for node in declared.nodes or ())]), "")
 
 
 def _state(queue: Queue) -> str | None:
@@ -237,7 +241,7 @@ _NONE = _Part(_NOBODY)
 
 
 def _letters(
-    declared: Declared, dying: Mapping[str, list[Dying]], said: list[str], version: str
+    declared: Declared, dying: Mapping[str, list[Dying]], remarks: list[str], version: str
 ) -> dict[ObjectName, _Part] | None:
     """Return each queue's part, without those that have none; None where bindings or exchanges were not told."""
     if not declared.bindings_wanted:
@@ -247,7 +251,7 @@ def _letters(
     exchanges = _by_vhost(declared.exchanges)
     bindings = _by_vhost(declared.bindings)
     policies = _by_vhost(declared.policies)
-    found: dict[ObjectName, _Part] = {}
+    parts: dict[ObjectName, _Part] = {}
     budget = StepBudget()
     for vhost, queues in dying.items():
         if all(queue.exchange is None for queue in queues):
@@ -260,31 +264,31 @@ def _letters(
         )
         result = dead_letters.find(queues, router, budget, version)
         if not result.whole:
-            said.append(
+            remarks.append(
                 f"The bindings of the vhost {vhost!r} are too many to be followed to their end: "
                 "some of its dead-letter queues may not be marked as such."
             )
             budget = StepBudget()
         for name in result.dead_letter_queues.keys() | result.waiting | result.faults.keys():
-            found[ObjectName(vhost, name)] = _Part(
+            parts[ObjectName(vhost, name)] = _Part(
                 result.dead_letter_queues.get(name, _NOBODY), name in result.waiting, result.faults.get(name, ())
             )
-    return found
+    return parts
 
 
-def _remembered(known: KnownObject | None) -> _Part:
-    if known is None:
+def _remembered(queue: KnownObject | None) -> _Part:
+    if queue is None:
         return _NONE
     try:
-        detail = msgspec.json.decode(known.detail, type=QueueDetail)
+        detail = msgspec.json.decode(queue.detail, type=QueueDetail)
     except msgspec.MsgspecError:
         return _NONE
     sources = Sources(detail.dead_letters_of, detail.dead_letter_sources, detail.dead_letter_reasons)
     return _Part(sources, detail.waits, detail.letter_faults)
 
 
-def _by_vhost(told: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
-    found: dict[str, list[V]] = {}
-    for one in told or ():
-        found.setdefault(one.vhost, []).append(one)
-    return {vhost: tuple(several) for vhost, several in found.items()}
+def _by_vhost(objects: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
+    grouped: dict[str, list[V]] = {}
+    for entry in objects or ():
+        grouped.setdefault(entry.vhost, []).append(entry)
+    return {vhost: tuple(several) for vhost, several in grouped.items()}

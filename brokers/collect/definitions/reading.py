@@ -82,28 +82,28 @@ def _read(broker: Broker, token: str, began_ms: int) -> PollOutcome:
     # A tick mostly knows the objects already.
     directory = cache_of(broker.id).directory.copy()
     directory.refresh()
-    found = told(declared, _known(directory))
+    declarations = told(declared, _known(directory))
     _check(broker, token)
-    _give_slots(broker, found, directory, began_ms)
-    changed = _store(broker, token, found, directory, began_ms)
-    seen = channels.publishers(declared.channels, began_ms, declared.channels_missing)
+    _give_slots(broker, declarations, directory, began_ms)
+    changed = _store(broker, token, declarations, directory, began_ms)
+    publishers = channels.publishers(declared.channels, began_ms, declared.channels_missing)
     ended_ms = now_ms()
     cost = TickMeasures(
         calls=tuple(declared.measures),
         began_ms=began_ms,
         cpu_s=time.thread_time() - cpu_started,
         answer_to_row_ms=None,
-        rows={str(kind): len(details) for kind, details in found.details.items()} | {"changed": changed},
-        complete=not found.said,
+        rows={str(kind): len(details) for kind, details in declarations.details.items()} | {"changed": changed},
+        complete=not declarations.said,
     )
     return _end(
         broker,
         token,
         definitions_ms=ended_ms,
         definitions_due_ms=ended_ms + _every_ms(broker, directory),
-        definitions_error=" ".join(found.said),
+        definitions_error=" ".join(declarations.said),
         definitions_measures=costs.encode(cost),
-        publishers=channels.encode(seen),
+        publishers=channels.encode(publishers),
         stream_readers=streams.encode(_readers(declared, directory)),
     )
 
@@ -118,49 +118,49 @@ def _readers(declared: Declared, directory: Directory) -> streams.Readers:
 
     def ages(behind: Sequence[tuple[str, str, int]]) -> list[tuple[float, bool] | None]:
         slots_of = [directory.slot(Kind.QUEUE, vhost, name) for vhost, name, _ in behind]
-        known = [(slot, many) for slot, (_, _, many) in zip(slots_of, behind, strict=True) if slot is not None]
-        found = iter(ages_of(directory.broker_id, known, at_ms))
-        return [None if slot is None else next(found) for slot in slots_of]
+        by_slot = [(slot, many) for slot, (_, _, many) in zip(slots_of, behind, strict=True) if slot is not None]
+        slot_ages = iter(ages_of(directory.broker_id, by_slot, at_ms))
+        return [None if slot is None else next(slot_ages) for slot in slots_of]
 
-    there = None if declared.queues is None else any(queue.type == "stream" for queue in declared.queues)
-    return streams.readers(declared.stream_consumers, at_ms, ages, declared.streams_missing, streams=there)
+    has_streams = None if declared.queues is None else any(queue.type == "stream" for queue in declared.queues)
+    return streams.readers(declared.stream_consumers, at_ms, ages, declared.streams_missing, streams=has_streams)
 
 
-def _give_slots(broker: Broker, found: Declarations, directory: Directory, now: int) -> None:
+def _give_slots(broker: Broker, declarations: Declarations, directory: Directory, now: int) -> None:
     """Assign slots to names that were never seen before."""
     fresh, left_out = False, 0
     for kind in _KINDS:
-        known = directory.by_name.get(kind, {})
-        names = [name for name in found.details.get(kind, {}) if name not in known]
+        by_name = directory.by_name.get(kind, {})
+        names = [name for name in declarations.details.get(kind, {}) if name not in by_name]
         kept = list(filter(slots.fits, names))
         left_out += len(names) - len(kept)
         if kept:
             slots.assign(broker, kind, kept, now)
             fresh = True
     if left_out:
-        one = left_out == 1
-        what = "One object has a name that is" if one else f"{left_out:,} objects have names that are"
-        found.said.append(f"{what} too long to be kept, and {'is' if one else 'are'} not watched.")
+        single = left_out == 1
+        what = "One object has a name that is" if single else f"{left_out:,} objects have names that are"
+        declarations.said.append(f"{what} too long to be kept, and {'is' if single else 'are'} not watched.")
     if fresh:
         directory.refresh()
 
 
-def _store(broker: Broker, token: str, found: Declarations, directory: Directory, now: int) -> int:
+def _store(broker: Broker, token: str, declarations: Declarations, directory: Directory, now: int) -> int:
     """Write the details that changed and mark what is gone and what is back; return how many rows changed."""
     newest = _newest(broker.id)
     changed = 0
     for kind in _KINDS:
         details: dict[int, bytes] = {}
         gone: dict[int, int | None] = {}
-        for slot, known in directory.by_slot.get(kind, {}).items():
-            name = ObjectName(known.vhost, known.name)
-            detail = found.details.get(kind, {}).get(name)
+        for slot, registered in directory.by_slot.get(kind, {}).items():
+            name = ObjectName(registered.vhost, registered.name)
+            detail = declarations.details.get(kind, {}).get(name)
             if detail is not None:
-                if detail != known.detail or known.gone_ms is not None:
+                if detail != registered.detail or registered.gone_ms is not None:
                     details[slot], gone[slot] = detail, None
-            elif known.gone_ms is None and found.departed(kind, name):
-                listed = not found.paged and known.first_seen_ms < now - _CACHED_MS
-                if listed or (kind is Kind.QUEUE and found.homeless(name)) or not _counted(newest, kind, slot):
+            elif registered.gone_ms is None and declarations.departed(kind, name):
+                listed = not declarations.paged and registered.first_seen_ms < now - _CACHED_MS
+                if listed or (kind is Kind.QUEUE and declarations.homeless(name)) or not _counted(newest, kind, slot):
                     gone[slot] = now
         for batch in _batches(sorted(gone)):
             _check(broker, token)
@@ -191,7 +191,7 @@ def _newest(broker_id: int) -> Frame | None:
 
 def _known(directory: Directory) -> Mapping[Kind, Mapping[ObjectName, KnownObject]]:
     return {
-        Kind(kind): {ObjectName(known.vhost, known.name): known for known in objects.values()}
+        Kind(kind): {ObjectName(entry.vhost, entry.name): entry for entry in objects.values()}
         for kind, objects in directory.by_slot.items()
     }
 
@@ -210,13 +210,13 @@ def _check(broker: Broker, token: str) -> None:
 
 def _end(broker: Broker, token: str, **fields: object) -> PollOutcome:
     """Write how it went and end the claim in one statement, where the claim still holds."""
-    held = PollState.objects.filter(
+    claimed = PollState.objects.filter(
         broker_id=broker.id,
         broker__revision=broker.revision,
         definitions_claim=token,
         definitions_claimed_until_ms__gt=now_ms(),
     )
-    if not held.update(definitions_claim="", definitions_claimed_until_ms=0, **fields):
+    if not claimed.update(definitions_claim="", definitions_claimed_until_ms=0, **fields):
         release(broker.id, token, PollType.DEFINITIONS)
         return PollOutcome.LOST
     return PollOutcome.STORED

@@ -66,12 +66,12 @@ def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource
     scrape = replace(scrape, exposed=_possible(scrape.exposed))
     nodes = _nodes(scrape)
     down = any(node.running is False for node in nodes)
-    whole = not scrape.silent and not down and not (scrape.partial and not (scrape.queues or scrape.listed))
+    all_answered = not scrape.silent and not down and not (scrape.partial and not (scrape.queues or scrape.listed))
     queues = queue_table(
         scrape,
         labels,
         base.last,
-        whole=whole,
+        all_answered=all_answered,
         counted=reading.counted,
         counters_exposed=reading.counters_exposed,
         release=release_of(version),
@@ -119,7 +119,7 @@ def value(families: Mapping[str, Samples], name: str) -> float:
         return math.nan
     if name.startswith(DEAD_LETTERED):
         # With the strategy `disabled` there was no dead-letter exchange: the message was dropped.
-        return float(sum(found for raw, found in zip(labels, values, strict=True) if b'"disabled"' not in raw))
+        return float(sum(count for raw, count in zip(labels, values, strict=True) if b'"disabled"' not in raw))
     return float(values.sum())
 
 
@@ -176,8 +176,8 @@ def _restarted(scrape: Scrape, nodes: list[NodeSeen], table: Table, labels: Labe
     if base.frame is None:
         return frozenset()
     passed_s = (scrape.at_ms - base.frame.at_ms) / 1000
-    held = base.frame.table(Kind.NODE)
-    found = set()
+    before = base.frame.table(Kind.NODE)
+    restarted = set()
     for node in nodes:
         exposed = (scrape.exposed or {}).get(node.name)
         if exposed is not None and NODE_GAUGES["uptime"] not in exposed:
@@ -187,9 +187,9 @@ def _restarted(scrape: Scrape, nodes: list[NodeSeen], table: Table, labels: Labe
         if slot is None:
             continue
         uptime = table.value(slot, "uptime")
-        if uptime < then.get("uptime", held.value(slot, "uptime")) or uptime < passed_s - _STATISTICS_AGE_S:
-            found.add(node.name)
-    return frozenset(found)
+        if uptime < then.get("uptime", before.value(slot, "uptime")) or uptime < passed_s - _STATISTICS_AGE_S:
+            restarted.add(node.name)
+    return frozenset(restarted)
 
 
 def _told_by_management(node: NodeSeen) -> dict[str, float]:
@@ -244,8 +244,8 @@ def _broker_table(
     row["vhosts"] = float(len(vhosts_told.slots)) if vhosts else math.nan
     exchanges = labels.directory.by_slot.get(Kind.EXCHANGE, {}).values()
     # Those that only their counters tell of are not all: each vhost has some that nobody uses.
-    listed = any(found.detail != UNDEFINED for found in exchanges)
-    row["exchanges"] = float(sum(found.gone_ms is None for found in exchanges)) if listed else math.nan
+    listed = any(exchange.detail != UNDEFINED for exchange in exchanges)
+    row["exchanges"] = float(sum(exchange.gone_ms is None for exchange in exchanges)) if listed else math.nan
     if nodes:
         row["nodes"] = float(len(nodes))
         row["nodes_running"] = float(sum(node.running is True for node in nodes))
@@ -254,18 +254,18 @@ def _broker_table(
         row["connections"] = _over_nodes(scrape, NODE_GAUGES["connections"])
         row["channels"] = _over_nodes(scrape, CHANNELS)
         row["unconfirmed"], row["unconfirmed_highest"] = _unconfirmed(scrape)
-    told = ["connections", "channels", "exchanges", "queues", "consumers"]
+    from_overview = ["connections", "channels", "exchanges", "queues", "consumers"]
     if not natures(labels.directory, queues.slots).streams.any():
-        told += ["ready", "unacked"]  # it counts what streams hold, too, which waits for nobody
-    for name in told:
+        from_overview += ["ready", "unacked"]  # it counts what streams hold, too, which waits for nobody
+    for name in from_overview:
         if math.isnan(row.get(name, math.nan)) and scrape.by_overview:
             row[name] = overview.get(name, math.nan)
-    held = base.frame.table(Kind.BROKER) if base.frame else None
+    previous = base.frame.table(Kind.BROKER) if base.frame else None
     tallies = Parts(
-        parts.source, {part: found for part, found in parts.counts.items() if not part.startswith("vhost:")}
+        parts.source, {part: counts for part, counts in parts.counts.items() if not part.startswith("vhost:")}
     )
     for counter in GLOBAL_COUNTERS:
-        before = held.value(0, counter) if held else math.nan
+        before = previous.value(0, counter) if previous else math.nan
         row[counter] = (
             math.nan
             if scrape.silent
@@ -298,11 +298,11 @@ def _unconfirmed(scrape: Scrape) -> tuple[float, float]:
 def _facts(
     nodes: list[NodeSeen], table: Table, labels: LabelCache, version: str, at_ms: int, *, listed: bool
 ) -> PolledBroker:
-    found: dict[str, PolledNode] = {}
+    polled: dict[str, PolledNode] = {}
     for node in nodes:
         slot = labels.directory.slot(Kind.NODE, "", node.name)
         row = -1 if slot is None else slot
-        found[node.name] = PolledNode(
+        polled[node.name] = PolledNode(
             running=node.running,
             memory_alarm=_truth(table.value(row, "memory_alarm") if row >= 0 else math.nan),
             disk_alarm=_truth(table.value(row, "disk_alarm") if row >= 0 else math.nan),
@@ -310,7 +310,7 @@ def _facts(
             started_ms=None if math.isnan(node.uptime_s) else at_ms - int(node.uptime_s * 1000),
             said_ms=at_ms,
         )
-    return PolledBroker(version, found, listed)
+    return PolledBroker(version, polled, listed)
 
 
 def _table(kind: Kind, rows: Mapping[int, Mapping[str, float]]) -> Table:

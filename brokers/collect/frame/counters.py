@@ -45,8 +45,10 @@ def remembering(now: Parts, base: Parts | None) -> Parts:
     """Return the parts with what nodes had counted that were there at the base, or before, and are away now."""
     if base is None or base.source != now.source:
         return now
-    known = base.away | {node: base.counts[node] for node in base.nodes}
-    return msgspec.structs.replace(now, away={node: counts for node, counts in known.items() if node not in now.counts})
+    before = base.away | {node: base.counts[node] for node in base.nodes}
+    return msgspec.structs.replace(
+        now, away={node: counts for node, counts in before.items() if node not in now.counts}
+    )
 
 
 def growth(now: float, base: float | None, *, shared: bool = False) -> float:
@@ -109,9 +111,10 @@ def grown(now: NDArray[np.float64], base: NDArray[np.float64], in_base: NDArray[
 def encode(parts: Parts) -> bytes:
     """Return the parts as JSON; unknown counts are left out."""
 
-    def known(told: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
+    def known(by_part: dict[str, dict[str, float]]) -> dict[str, dict[str, float]]:
         return {
-            part: {name: one for name, one in counts.items() if not math.isnan(one)} for part, counts in told.items()
+            part: {name: count for name, count in counts.items() if not math.isnan(count)}
+            for part, counts in by_part.items()
         }
 
     return msgspec.json.encode(Parts(parts.source, known(parts.counts), known(parts.away)))

@@ -77,21 +77,21 @@ class Event:
 
 def changes(before: PolledBroker | None, after: PolledBroker) -> list[Event]:
     """Return what happened between two polls; on the first sight (`before` is None) what is wrong already."""
-    found: list[Event] = []
+    events: list[Event] = []
     if before and before.version and after.version and before.version != after.version:
         says = f"RabbitMQ changed from {before.version} to {after.version}."
-        found.append(Event(EventKind.VERSION, EventSeverity.NOTICE, says))
-    known = before.nodes if before else {}
+        events.append(Event(EventKind.VERSION, EventSeverity.NOTICE, says))
+    nodes_before = before.nodes if before else {}
     for name, node in after.nodes.items():
-        if before is not None and before.listed and name not in known:
-            found.append(Event(EventKind.NODE_JOINED, EventSeverity.NOTICE, f"Node {name} joined the cluster.", name))
-        found += _node_changes(name, known.get(name, PolledNode()), node)
-    found += [
+        if before is not None and before.listed and name not in nodes_before:
+            events.append(Event(EventKind.NODE_JOINED, EventSeverity.NOTICE, f"Node {name} joined the cluster.", name))
+        events += _node_changes(name, nodes_before.get(name, PolledNode()), node)
+    events += [
         Event(EventKind.NODE_LEFT, EventSeverity.NOTICE, f"Node {name} left the cluster.", name)
-        for name in known
+        for name in nodes_before
         if after.listed and name not in after.nodes
     ]
-    return found
+    return events
 
 
 def reachability(name: str, failures_before: int, failures_after: int, sentence: str, failing_ms: int) -> list[Event]:
@@ -156,22 +156,22 @@ _ALARMS: Mapping[str, tuple[EventKind, str, EventKind, str]] = {
 
 
 def _node_changes(name: str, before: PolledNode, after: PolledNode) -> list[Event]:
-    found: list[Event] = []
+    events: list[Event] = []
     if after.running is False and before.running is not False:
-        found.append(Event(EventKind.NODE_DOWN, EventSeverity.CRITICAL, f"Node {name} is down.", name))
+        events.append(Event(EventKind.NODE_DOWN, EventSeverity.CRITICAL, f"Node {name} is down.", name))
     if _restarted(before, after):
-        found.append(Event(EventKind.NODE_RESTARTED, EventSeverity.NOTICE, f"Node {name} restarted.", name))
+        events.append(Event(EventKind.NODE_RESTARTED, EventSeverity.NOTICE, f"Node {name} restarted.", name))
     elif after.running is True and before.running is False:
-        found.append(Event(EventKind.NODE_UP, EventSeverity.OK, f"Node {name} runs again.", name))
+        events.append(Event(EventKind.NODE_UP, EventSeverity.OK, f"Node {name} runs again.", name))
     for alarm, (up, up_says, over, over_says) in _ALARMS.items():
         was, now = getattr(before, alarm), getattr(after, alarm)
         if now is True and was is not True:
-            found.append(Event(up, EventSeverity.CRITICAL, up_says.format(node=name), name))
+            events.append(Event(up, EventSeverity.CRITICAL, up_says.format(node=name), name))
         if now is False and was is True:
-            found.append(Event(over, EventSeverity.OK, over_says.format(node=name), name))
+            events.append(Event(over, EventSeverity.OK, over_says.format(node=name), name))
     lost = sorted(set(after.partitions or ()) - set(before.partitions or ()))
     if lost:
-        found.append(
+        events.append(
             Event(
                 EventKind.PARTITION,
                 EventSeverity.CRITICAL,
@@ -180,10 +180,10 @@ def _node_changes(name: str, before: PolledNode, after: PolledNode) -> list[Even
             )
         )
     if before.partitions and after.partitions == ():
-        found.append(
+        events.append(
             Event(EventKind.PARTITION_HEALED, EventSeverity.OK, f"Node {name} sees every other node again.", name)
         )
-    return found
+    return events
 
 
 def _restarted(before: PolledNode, after: PolledNode) -> bool:

@@ -17,8 +17,10 @@ from brokers.series.metrics import Kind
 
 def exchange_table(scrape: Scrape, labels: LabelCache, reading: CounterSource) -> Table:
     """Return the table of exchanges that are there; counters as the broker counts them, so that they may fall."""
-    known = labels.directory.by_slot.get(Kind.EXCHANGE, {})
-    slots = labels.placing.ascending(frozenset(slot for slot, found in known.items() if found.gone_ms is None))
+    exchanges = labels.directory.by_slot.get(Kind.EXCHANGE, {})
+    slots = labels.placing.ascending(
+        frozenset(slot for slot, exchange in exchanges.items() if exchange.gone_ms is None)
+    )
     columns: dict[str, NDArray[np.float64]] = {}
     if reading.counters_exposed and scrape.exposed is not None and scrape.asked_counters:
         for name, family in EXCHANGE_COUNTERS.items():

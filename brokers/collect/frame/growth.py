@@ -104,8 +104,8 @@ def _apart(
     slots, families = labels.placing.wide(table.slots), _FAMILIES[kind][name]
     exposed = scrape.exposed or {}
 
-    def counted(told: _Exposed, which: frozenset[str]) -> NDArray[np.float64]:
-        chosen = {node: told[node] for node in which if node in told}
+    def counted(by_node: _Exposed, which: frozenset[str]) -> NDArray[np.float64]:
+        chosen = {node: by_node[node] for node in which if node in by_node}
         return np.nan_to_num(node_sum(chosen, labels, kind, families, slots))
 
     if not nodes.lost:
@@ -120,13 +120,13 @@ def _apart(
 
 def _at_base(table: Table, kind: Kind, name: str, base: Base) -> tuple[NDArray[np.float64], NDArray[np.bool_]]:
     """Return what each object had counted at the base, and whether that has it."""
-    found = np.full(len(table.slots), np.nan)
-    held = base.frame.table(kind) if base.frame is not None else None
-    if held is None or not len(held.slots):
-        return found, np.zeros(len(table.slots), dtype=np.bool_)
-    if held.slots is table.slots:
-        return held.column(name), np.ones(len(table.slots), dtype=np.bool_)
-    position = np.minimum(np.searchsorted(held.slots, table.slots), len(held.slots) - 1)
-    there = held.slots[position] == table.slots
-    found[there] = held.column(name)[position[there]]
-    return found, there
+    counts = np.full(len(table.slots), np.nan)
+    before = base.frame.table(kind) if base.frame is not None else None
+    if before is None or not len(before.slots):
+        return counts, np.zeros(len(table.slots), dtype=np.bool_)
+    if before.slots is table.slots:
+        return before.column(name), np.ones(len(table.slots), dtype=np.bool_)
+    position = np.minimum(np.searchsorted(before.slots, table.slots), len(before.slots) - 1)
+    in_base = before.slots[position] == table.slots
+    counts[in_base] = before.column(name)[position[in_base]]
+    return counts, in_base

@@ -109,30 +109,30 @@ class LabelCache:
 
     def slots(self, kind: Kind, labels: Sequence[bytes]) -> NDArray[np.int64]:
         """Return the slot of each label, -1 where it names nothing that has one."""
-        seen = self._seen(kind, labels)
-        if seen is not None:
-            return seen
+        cached = self._seen(kind, labels)
+        if cached is not None:
+            return cached
         cache = self._slots.setdefault(kind, {})
-        found = np.fromiter(map(cache.get, labels, itertools.repeat(-2)), dtype=np.int64, count=len(labels))
-        if (found == -2).any():  # the memory was emptied since they were looked up
+        slots = np.fromiter(map(cache.get, labels, itertools.repeat(-2)), dtype=np.int64, count=len(labels))
+        if (slots == -2).any():  # the memory was emptied since they were looked up
             self.unknown(kind, labels)
             return np.fromiter(map(cache.get, labels, itertools.repeat(-1)), dtype=np.int64, count=len(labels))
-        found.setflags(write=False)
-        self._note(kind, labels, found)
-        return found
+        slots.setflags(write=False)
+        self._note(kind, labels, slots)
+        return slots
 
     def _seen(self, kind: Kind, labels: Sequence[bytes]) -> NDArray[np.int64] | None:
         """Return the slots of labels that were looked up before, the same array for all that are the same."""
         lists = self._same.get(kind, ())
         if isinstance(labels, Labels) and isinstance(labels.memo, _Memo) and labels.memo.of == (self._number, kind):
-            found: NDArray[np.int64] | None = labels.memo.slots
-            if not any(slots is found for _, slots in lists):
+            cached: NDArray[np.int64] | None = labels.memo.slots
+            if not any(slots is cached for _, slots in lists):
                 self._note(kind, labels, labels.memo.slots)
-            return found
-        found = next((slots for held, slots in lists if held == labels), None)
-        if found is not None:
-            self._note(kind, labels, found)
-        return found
+            return cached
+        cached = next((slots for earlier, slots in lists if earlier == labels), None)
+        if cached is not None:
+            self._note(kind, labels, cached)
+        return cached
 
     def _note(self, kind: Kind, labels: Sequence[bytes], slots: NDArray[np.int64]) -> None:
         self._same.setdefault(kind, deque(maxlen=_LISTS)).append((labels, slots))
@@ -163,9 +163,9 @@ class LabelCache:
 
     def stale(self, now_ms: int) -> NDArray[np.int64]:
         """Return the slots of queues that the definitions lately found gone."""
-        known = self.directory.by_slot.get(Kind.QUEUE, {})
+        queues = self.directory.by_slot.get(Kind.QUEUE, {})
         lately = [
-            slot for slot in self.directory.gone.get(Kind.QUEUE, ()) if now_ms - (known[slot].gone_ms or 0) < _STALE_MS
+            slot for slot in self.directory.gone.get(Kind.QUEUE, ()) if now_ms - (queues[slot].gone_ms or 0) < _STALE_MS
         ]
         return np.array(sorted(lately), dtype=np.int64)
 
@@ -181,15 +181,15 @@ class LabelCache:
         revision, declared, quorum = self._declared
         if revision != self.directory.revision:
             deleted = {
-                one.name for one in self.directory.by_slot.get(Kind.VHOST, {}).values() if one.gone_ms is not None
+                vhost.name for vhost in self.directory.by_slot.get(Kind.VHOST, {}).values() if vhost.gone_ms is not None
             }
-            there = sorted(
-                (slot, _QUORUM in one.detail)
-                for slot, one in self.directory.by_slot.get(Kind.QUEUE, {}).items()
-                if one.gone_ms is None and one.detail != UNDEFINED and one.vhost not in deleted
+            existing = sorted(
+                (slot, _QUORUM in queue.detail)
+                for slot, queue in self.directory.by_slot.get(Kind.QUEUE, {}).items()
+                if queue.gone_ms is None and queue.detail != UNDEFINED and queue.vhost not in deleted
             )
-            declared = np.array([slot for slot, _ in there], dtype=np.int64)
-            quorum = np.array([slot for slot, is_quorum in there if is_quorum], dtype=np.int64)
+            declared = np.array([slot for slot, _ in existing], dtype=np.int64)
+            quorum = np.array([slot for slot, is_quorum in existing if is_quorum], dtype=np.int64)
             self._declared = self.directory.revision, declared, quorum
         return declared, quorum
 
@@ -202,23 +202,23 @@ class LabelCache:
         revision, homes = self._vhosts.get(kind, (-1, NOBODY))
         if revision != directory.revision:
             by_name = {name.name: slot for name, slot in directory.by_name.get(Kind.VHOST, {}).items()}
-            known = directory.by_slot.get(kind, {})
-            homes = BySlot.of(known, [by_name.get(one.vhost, -1) for one in known.values()], np.int64)
+            objects = directory.by_slot.get(kind, {})
+            homes = BySlot.of(objects, [by_name.get(entry.vhost, -1) for entry in objects.values()], np.int64)
             self._vhosts[kind] = directory.revision, homes
-        asked = self._homes.get(kind)
-        if asked is None or asked[0] is not slots or asked[1] is not homes:
-            asked = self._homes[kind] = slots, homes, homes.at(slots, -1)
-        return asked[2]
+        cached = self._homes.get(kind)
+        if cached is None or cached[0] is not slots or cached[1] is not homes:
+            cached = self._homes[kind] = slots, homes, homes.at(slots, -1)
+        return cached[2]
 
     def prefetch_of(self, queues: NDArray[np.int64]) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
         """Return by queue slot what its consumers may hold, and how many consumers that was; NaN where unknown."""
         directory = self.directory
         revision, limits, consumers = self._prefetch
         if revision != directory.revision:
-            known = directory.by_slot.get(Kind.QUEUE, {})
-            told = [_prefetch(one.detail) for one in known.values()]
-            limits = BySlot.of(known, [one[0] for one in told], np.float64)
-            consumers = BySlot.of(known, [one[1] for one in told], np.float64)
+            registered = directory.by_slot.get(Kind.QUEUE, {})
+            pairs = [_prefetch(queue.detail) for queue in registered.values()]
+            limits = BySlot.of(registered, [pair[0] for pair in pairs], np.float64)
+            consumers = BySlot.of(registered, [pair[1] for pair in pairs], np.float64)
             self._prefetch = directory.revision, limits, consumers
         return limits.at(queues, np.nan), consumers.at(queues, np.nan)
 
@@ -236,10 +236,10 @@ _prefetch_decoder = msgspec.json.Decoder(_Prefetch)
 def _prefetch(detail: bytes) -> tuple[float, float]:
     if b'"prefetch"' not in detail:  # spares most queues the decoding
         return math.nan, math.nan
-    found = _prefetch_decoder.decode(detail)
-    if found.prefetch is None or found.prefetch_consumers is None:
+    fields = _prefetch_decoder.decode(detail)
+    if fields.prefetch is None or fields.prefetch_consumers is None:
         return math.nan, math.nan
-    return found.prefetch, found.prefetch_consumers
+    return fields.prefetch, fields.prefetch_consumers
 
 
 _caches = ByBroker(lambda broker_id: LabelCache(Directory(broker_id)))

@@ -12,7 +12,7 @@ from brokers.series.metrics import Kind
 
 def names_in(scrape: Scrape, labels: LabelCache) -> dict[Kind, set[ObjectName]]:
     """Return the names that can be kept by kind; of queues and exchanges also the vhosts that they are in."""
-    found: dict[Kind, set[ObjectName]] = {
+    new: dict[Kind, set[ObjectName]] = {
         Kind.NODE: {ObjectName("", node.name) for node in scrape.nodes or ()}
         | {ObjectName("", name) for name in (*(scrape.exposed or {}), *scrape.silent)},
         Kind.VHOST: _named(scrape.vhosts),
@@ -20,16 +20,16 @@ def names_in(scrape: Scrape, labels: LabelCache) -> dict[Kind, set[ObjectName]]:
         Kind.QUEUE: _named(scrape.queues),
     }
     for kind in (Kind.NODE, Kind.VHOST, Kind.EXCHANGE, Kind.QUEUE):
-        known = labels.directory.by_name.get(kind, {})
-        found[kind] = {name for name in found[kind] if name not in known}
+        by_name = labels.directory.by_name.get(kind, {})
+        new[kind] = {name for name in new[kind] if name not in by_name}
     for families in (scrape.exposed or {}).values():
         for family, (raw, _) in families.items():
             labelled = kind_of(family)
             if labelled is not None:
-                found[labelled] |= labels.unknown(labelled, raw)
-    homes = {ObjectName("", name.vhost) for kind in (Kind.EXCHANGE, Kind.QUEUE) for name in found[kind]}
-    found[Kind.VHOST] |= homes - labels.directory.by_name.get(Kind.VHOST, {}).keys()
-    return {kind: set(filter(fits, names)) for kind, names in found.items()}
+                new[labelled] |= labels.unknown(labelled, raw)
+    homes = {ObjectName("", name.vhost) for kind in (Kind.EXCHANGE, Kind.QUEUE) for name in new[kind]}
+    new[Kind.VHOST] |= homes - labels.directory.by_name.get(Kind.VHOST, {}).keys()
+    return {kind: set(filter(fits, names)) for kind, names in new.items()}
 
 
 def kind_of(family: str) -> Kind | None:

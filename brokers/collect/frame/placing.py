@@ -50,17 +50,17 @@ class Placing:
     def __init__(self) -> None:
         self._kept: dict[Hashable, _Kept] = {}
 
-    def place(self, given: Slots, wanted: Slots) -> Place:
-        """Return where `given` (-1: none) stand among `wanted`, which ascend."""
-        return self._of("place", (given, wanted), lambda: _place(given, wanted))
+    def place(self, slots: Slots, among: Slots) -> Place:
+        """Return where `slots` (-1: none) stand among `among`, which ascend."""
+        return self._of("place", (slots, among), lambda: _place(slots, among))
 
-    def told(self, given: Sequence[Slots]) -> tuple[Slots, Slots]:
+    def told(self, arrays: Sequence[Slots]) -> tuple[Slots, Slots]:
         """Return the slots that any of several arrays has, ascending, and those that more than one has."""
-        return self._of("told", tuple(given), lambda: _told(given))
+        return self._of("told", tuple(arrays), lambda: _told(arrays))
 
-    def either(self, one: Slots, other: Slots) -> Slots:
-        """Return the slots that are in one array or the other, both ascending; `one` itself where it has them all."""
-        return self._of("either", (one, other), lambda: _either(one, other))
+    def either(self, first: Slots, other: Slots) -> Slots:
+        """Return the slots that are in one array or the other, both ascending; `first` itself where it has them all."""
+        return self._of("either", (first, other), lambda: _either(first, other))
 
     def narrow(self, slots: Slots) -> NDArray[np.uint32]:
         """Return slots as a table has them."""
@@ -88,13 +88,13 @@ class Placing:
             if kept.unasked <= (_UNASKED if kept.asked_again else _UNASKED_YET)
         }
 
-    def _of(self, what: str, asked: tuple[object, ...], compute: Callable[[], T]) -> T:
-        return self._by((what, *map(id, asked)), asked, compute)
+    def _of(self, what: str, arrays: tuple[object, ...], compute: Callable[[], T]) -> T:
+        return self._by((what, *map(id, arrays)), arrays, compute)
 
-    def _by(self, key: Hashable, asked: tuple[object, ...], compute: Callable[[], T]) -> T:
+    def _by(self, key: Hashable, arrays: tuple[object, ...], compute: Callable[[], T]) -> T:
         kept = self._kept.get(key)
         if kept is None:
-            kept = self._kept[key] = _Kept(asked, compute())
+            kept = self._kept[key] = _Kept(arrays, compute())
         else:
             kept.unasked, kept.asked_again = 0, True
         return cast("T", kept.found)
@@ -110,20 +110,20 @@ class BySlot:
     @classmethod
     def of(cls, slots: Collection[int], values: Sequence[float], kind: type[np.generic]) -> BySlot:
         """Return the values of slots that are in any order."""
-        known = np.fromiter(slots, dtype=np.int64, count=len(slots))
-        order = np.argsort(known)
-        return cls(known[order], np.array(values, dtype=kind)[order])
+        unsorted = np.fromiter(slots, dtype=np.int64, count=len(slots))
+        order = np.argsort(unsorted)
+        return cls(unsorted[order], np.array(values, dtype=kind)[order])
 
     def at(self, slots: Slots, missing: float) -> NDArray[Any]:
         """Return the values of some slots, `missing` where there is none. Not to be written into."""
         if np.array_equal(slots, self.slots):
             return self.values
-        found = np.full(len(slots), missing)
+        values = np.full(len(slots), missing)
         if len(self.slots):
             place = np.minimum(np.searchsorted(self.slots, slots), len(self.slots) - 1)
-            there = self.slots[place] == slots
-            found[there] = self.values[place[there]]
-        return found
+            is_present = self.slots[place] == slots
+            values[is_present] = self.values[place[is_present]]
+        return values
 
 
 NOBODY = BySlot(np.empty(0, dtype=np.int64), np.empty(0))
@@ -132,37 +132,37 @@ NOBODY = BySlot(np.empty(0, dtype=np.int64), np.empty(0))
 def summed(slots: Slots, parts: Iterable[tuple[Slots, Floats]], placing: Placing, *, unsaid: float = np.nan) -> Floats:
     """Add up what several parts say of the same slots; `unsaid` where none says anything."""
     total = np.zeros(len(slots))
-    said = np.zeros(len(slots), dtype=np.int64)
-    for given, all_values in parts:
-        if len(given) == 0 or len(slots) == 0:
+    mentions = np.zeros(len(slots), dtype=np.int64)
+    for part_slots, all_values in parts:
+        if len(part_slots) == 0 or len(slots) == 0:
             continue
-        place = placing.place(given, slots)
+        place = placing.place(part_slots, slots)
         values = all_values if place.which is None else all_values[place.which]
         if place.once:
             total[place.position] += values
         else:
             total += np.bincount(place.position, weights=values, minlength=len(slots))
-        said += place.said
-    return np.where(said > 0, total, unsaid)
+        mentions += place.said
+    return np.where(mentions > 0, total, unsaid)
 
 
-def _place(given: Slots, wanted: Slots) -> Place:
-    if len(wanted) == 0:
-        return Place(np.empty(0, dtype=np.intp), np.zeros(len(given), dtype=np.bool_), np.empty(0, dtype=np.intp), True)
-    position = np.minimum(np.searchsorted(wanted, given), len(wanted) - 1)
-    there = (wanted[position] == given) & (given >= 0)
-    everywhere = bool(there.all())
-    position = position if everywhere else position[there]
-    said = np.bincount(position, minlength=len(wanted))
-    return Place(position, None if everywhere else there, said, bool((said <= 1).all()))
+def _place(slots: Slots, among: Slots) -> Place:
+    if len(among) == 0:
+        return Place(np.empty(0, dtype=np.intp), np.zeros(len(slots), dtype=np.bool_), np.empty(0, dtype=np.intp), True)
+    position = np.minimum(np.searchsorted(among, slots), len(among) - 1)
+    is_present = (among[position] == slots) & (slots >= 0)
+    everywhere = bool(is_present.all())
+    position = position if everywhere else position[is_present]
+    mentions = np.bincount(position, minlength=len(among))
+    return Place(position, None if everywhere else is_present, mentions, bool((mentions <= 1).all()))
 
 
-def _either(one: Slots, other: Slots) -> Slots:
-    found = np.union1d(one, other)
-    return one if len(found) == len(one) else found
+def _either(first: Slots, other: Slots) -> Slots:
+    union = np.union1d(first, other)
+    return first if len(union) == len(first) else union
 
 
-def _told(given: Sequence[Slots]) -> tuple[Slots, Slots]:
-    everyone = np.concatenate(given) if given else np.empty(0, dtype=np.int64)
-    found, claims = np.unique(everyone[everyone >= 0], return_counts=True)
-    return found, found[claims > 1]
+def _told(arrays: Sequence[Slots]) -> tuple[Slots, Slots]:
+    everyone = np.concatenate(arrays) if arrays else np.empty(0, dtype=np.int64)
+    distinct, claims = np.unique(everyone[everyone >= 0], return_counts=True)
+    return distinct, distinct[claims > 1]

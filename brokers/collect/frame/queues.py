@@ -53,68 +53,70 @@ def queue_table(
     labels: LabelCache,
     last: Frame | None,
     *,
-    whole: bool,
+    all_answered: bool,
     counted: bool,
     counters_exposed: bool,
     release: tuple[int, ...] = (),
 ) -> QueueTable:
     """Return the table of queues: those that were told of, and those that the definitions have, unknown.
 
-    `whole`: every node of the cluster answered, so a queue that neither the nodes nor the definitions have is gone.
+    `all_answered`: every node answered, so a queue that neither the nodes nor the definitions have is gone.
     `counted`: the broker counts per queue, so a queue without a count has none, and zero is true.
     `counters_exposed`: counters come from Prometheus; else from the management API, where it was asked.
     """
-    found = _told(scrape, labels, last, whole=whole, counted=counted, counters_exposed=counters_exposed)
-    slots, columns = found.table.slots, dict(found.table.columns)
+    queues = _told(scrape, labels, last, all_answered=all_answered, counted=counted, counters_exposed=counters_exposed)
+    slots, columns = queues.table.slots, dict(queues.table.columns)
     if release >= _NO_CAPACITY and "capacity" in columns:
         nothing = (columns["capacity"] == 0) & np.isin(slots, labels.quorum_queues())
         columns["capacity"] = np.where(nothing, np.nan, columns["capacity"])
-    return replace(found, table=Table(slots, columns), missing=found.missing or _missing(found, last))
+    return replace(queues, table=Table(slots, columns), missing=queues.missing or _missing(queues, last))
 
 
-def _missing(found: QueueTable, last: Frame | None) -> bool:
-    if last is None or found.seen.all():
+def _missing(queues: QueueTable, last: Frame | None) -> bool:
+    if last is None or queues.seen.all():
         return False
-    return not np.isnan(aligned(last.table(Kind.QUEUE), found.table.slots[~found.seen], "ready")).all()
+    return not np.isnan(aligned(last.table(Kind.QUEUE), queues.table.slots[~queues.seen], "ready")).all()
 
 
 def _told(
-    scrape: Scrape, labels: LabelCache, last: Frame | None, *, whole: bool, counted: bool, counters_exposed: bool
+    scrape: Scrape, labels: LabelCache, last: Frame | None, *, all_answered: bool, counted: bool, counters_exposed: bool
 ) -> QueueTable:
     if scrape.exposed is None:
         return _from_figures(scrape.queues, labels, last)
-    gauges, told, contested, led = _gauges(scrape.exposed, labels)
+    gauges, reported, contested, led = _gauges(scrape.exposed, labels)
     if "consumers" in gauges:
-        gauges["prefetch"] = _prefetch(labels, told, gauges["consumers"])
-    slots = labels.placing.either(told, labels.declared())
+        gauges["prefetch"] = _prefetch(labels, reported, gauges["consumers"])
+    slots = labels.placing.either(reported, labels.declared())
     figures = scrape.queues or scrape.listed
     listed = _from_figures(figures, labels, None) if figures is not None else None
     if listed is not None and scrape.partial:
         slots = labels.placing.either(slots, listed.table.slots.astype(np.int64))
-    if not whole:
-        slots = labels.placing.either(slots, _kept(labels, last, told))
+    if not all_answered:
+        slots = labels.placing.either(slots, _kept(labels, last, reported))
     stale = labels.stale(scrape.at_ms)
     deleted = np.intersect1d(slots, stale) if len(stale) else stale
     if len(deleted):
         slots = np.setdiff1d(slots, deleted)
-    columns = {name: _spread(told, values, slots) for name, values in gauges.items()}
+    columns = {name: _spread(reported, values, slots) for name, values in gauges.items()}
     if _asked(scrape.exposed, STREAM_LAG):
         columns["stream_lag"] = _highest(slots, scrape.exposed, labels, STREAM_LAG)
-    seen = np.ones(len(slots), dtype=np.bool_) if slots is told else np.isin(slots, told)
+    is_reported = np.ones(len(slots), dtype=np.bool_) if slots is reported else np.isin(slots, reported)
     if counters_exposed and scrape.asked_counters:
         for name, families in QUEUE_COUNTERS.items():
-            found = node_sum(scrape.exposed, labels, Kind.QUEUE, families, slots)
+            counts = node_sum(scrape.exposed, labels, Kind.QUEUE, families, slots)
             # Any node may hold a share of any queue's count.
-            columns[name] = np.full(len(slots), np.nan) if scrape.silent else _counted(found, seen if counted else None)
+            columns[name] = (
+                np.full(len(slots), np.nan) if scrape.silent else _counted(counts, is_reported if counted else None)
+            )
     elif listed is not None:
-        seen = _add_listed(columns, seen, listed.table, slots, scrape)
+        is_reported = _add_listed(columns, is_reported, listed.table, slots, scrape)
     leaders = {node: len(own) - int(np.isin(own, deleted).sum()) for node, own in led.items()}
-    return QueueTable(Table(labels.placing.narrow(slots), columns), seen, contested, bool(len(deleted)), leaders)
+    return QueueTable(Table(labels.placing.narrow(slots), columns), is_reported, contested, bool(len(deleted)), leaders)
 
 
 def _add_listed(
     columns: dict[str, NDArray[np.float64]],
-    seen: NDArray[np.bool_],
+    is_reported: NDArray[np.bool_],
     listed: Table,
     slots: NDArray[np.int64],
     scrape: Scrape,
@@ -125,20 +127,20 @@ def _add_listed(
     reading.
     """
     their = listed.slots.astype(np.int64)
-    told = {name: _spread(their, values, slots) for name, values in listed.columns.items()}
+    from_list = {name: _spread(their, values, slots) for name, values in listed.columns.items()}
     if scrape.queues is not None:
-        columns |= {name: told[name] for name in QUEUE_COUNTERS}
+        columns |= {name: from_list[name] for name in QUEUE_COUNTERS}
     if not scrape.partial:
-        return seen
+        return is_reported
     nothing = np.full(len(slots), np.nan)
-    for name in told.keys() - set(QUEUE_COUNTERS):
-        columns[name] = np.where(seen, columns.get(name, nothing), told[name])
-    return seen | ~np.isnan(columns["ready"])
+    for name in from_list.keys() - set(QUEUE_COUNTERS):
+        columns[name] = np.where(is_reported, columns.get(name, nothing), from_list[name])
+    return is_reported | ~np.isnan(columns["ready"])
 
 
-def _counted(found: NDArray[np.float64], seen: NDArray[np.bool_] | None) -> NDArray[np.float64]:
-    """Return counts with zero where a queue that was `seen` has none; None: the broker may not count."""
-    return found if seen is None else np.where(np.isnan(found) & seen, 0.0, found)
+def _counted(counts: NDArray[np.float64], is_reported: NDArray[np.bool_] | None) -> NDArray[np.float64]:
+    """Return counts with zero where a queue that was `is_reported` has none; None: the broker may not count."""
+    return counts if is_reported is None else np.where(np.isnan(counts) & is_reported, 0.0, counts)
 
 
 def _gauges(
@@ -146,12 +148,12 @@ def _gauges(
 ) -> tuple[dict[str, NDArray[np.float64]], NDArray[np.int64], tuple[int, ...], dict[str, NDArray[np.int64]]]:
     """Return gauges by name, the slots that they are of, those that several nodes claim, and those that each leads."""
     by_node = {node: labels.slots(Kind.QUEUE, families.get(READY, NO_SAMPLES)[0]) for node, families in exposed.items()}
-    told, contested = labels.placing.told(list(by_node.values()))
+    reported, contested = labels.placing.told(list(by_node.values()))
     columns: dict[str, NDArray[np.float64]] = {}
     owners = _owners(labels, contested, by_node)
-    asked = {**QUEUE_GAUGES, "messages": MESSAGES, **QUEUE_SELDOM}
-    wanted = {name: family for name, family in asked.items() if _asked(exposed, family)}
-    for metric, family in wanted.items():
+    gauges = {**QUEUE_GAUGES, "messages": MESSAGES, **QUEUE_SELDOM}
+    present = {name: family for name, family in gauges.items() if _asked(exposed, family)}
+    for metric, family in present.items():
         parts = []
         for node, families in exposed.items():
             raw, values = families.get(family, NO_SAMPLES)
@@ -160,13 +162,13 @@ def _gauges(
                 elsewhere = np.setdiff1d(contested, owners[node])
                 where = np.where(np.isin(where, elsewhere), -1, where)
             parts.append((where, values))
-        columns[metric] = summed(told, parts, labels.placing)
+        columns[metric] = summed(reported, parts, labels.placing)
     if "messages" in columns:
         columns["held_back"] = held_back(columns.pop("messages"), columns["ready"], columns["unacked"])
     if not len(contested):
-        return columns, told, (), by_node
+        return columns, reported, (), by_node
     led = {node: np.setdiff1d(own, np.setdiff1d(contested, owners[node])) for node, own in by_node.items()}
-    return columns, told, tuple(contested.tolist()), led
+    return columns, reported, tuple(contested.tolist()), led
 
 
 def _asked(exposed: Mapping[str, Mapping[str, Samples]], family: str) -> bool:
@@ -185,15 +187,15 @@ def head_timestamps(scrape: Scrape, labels: LabelCache) -> dict[int, float]:
 
     Only classic queues tell it, and only where publishers set it; empty in a tick that did not ask.
     """
-    found: dict[int, float] = {}
+    timestamps: dict[int, float] = {}
     for families in (scrape.exposed or {}).values():
         raw, values = families.get(QUEUE_HEAD, NO_SAMPLES)
         good = np.isfinite(values) & (values > 0)
         if good.any():
             slots = labels.slots(Kind.QUEUE, raw)
             good &= slots >= 0
-            found |= dict(zip(slots[good].tolist(), values[good].tolist(), strict=True))
-    return found
+            timestamps |= dict(zip(slots[good].tolist(), values[good].tolist(), strict=True))
+    return timestamps
 
 
 def _highest(
@@ -203,10 +205,10 @@ def _highest(
     most = np.full(len(slots), np.nan)
     for families in exposed.values():
         raw, values = families.get(family, NO_SAMPLES)
-        for slot, told in zip(labels.slots(Kind.QUEUE, raw).tolist(), values.tolist(), strict=True):
+        for slot, value in zip(labels.slots(Kind.QUEUE, raw).tolist(), values.tolist(), strict=True):
             at = int(np.searchsorted(slots, slot))
             if at < len(slots) and slots[at] == slot:
-                most[at] = np.fmax(most[at], told)
+                most[at] = np.fmax(most[at], value)
     return most
 
 
@@ -223,8 +225,8 @@ def _owners(
     """
     owned: dict[str, list[int]] = {node: [] for node in by_node}
     for slot in contested.tolist():
-        known = labels.directory.known(Kind.QUEUE, slot)
-        leader = msgspec.json.decode(known.detail, type=QueueDetail).node if known else None
+        queue = labels.directory.known(Kind.QUEUE, slot)
+        leader = msgspec.json.decode(queue.detail, type=QueueDetail).node if queue else None
         if leader in owned and slot in by_node[leader]:
             owned[leader].append(slot)
     return {node: np.array(slots, dtype=np.int64) for node, slots in owned.items()}
@@ -246,13 +248,13 @@ def node_sum(
     return summed(slots, parts, labels.placing)
 
 
-def _kept(labels: LabelCache, last: Frame | None, told: NDArray[np.int64]) -> NDArray[np.int64]:
+def _kept(labels: LabelCache, last: Frame | None, reported: NDArray[np.int64]) -> NDArray[np.int64]:
     """Return the queues of the last snapshot that nobody told of now and that are not known to be gone."""
     if last is None:
         return _NONE
-    absent = np.setdiff1d(last.table(Kind.QUEUE).slots.astype(np.int64), told)
-    known = labels.directory.by_slot.get(Kind.QUEUE, {})
-    kept = [slot for slot in absent.tolist() if slot in known and known[slot].gone_ms is None]
+    absent = np.setdiff1d(last.table(Kind.QUEUE).slots.astype(np.int64), reported)
+    queues = labels.directory.by_slot.get(Kind.QUEUE, {})
+    kept = [slot for slot in absent.tolist() if slot in queues and queues[slot].gone_ms is None]
     return np.array(kept, dtype=np.int64)
 
 
@@ -260,15 +262,15 @@ def _from_figures(figures: Figures | None, labels: LabelCache, last: Frame | Non
     if figures is None:
         slots = _kept(labels, last, _NONE)
         return QueueTable(Table(slots.astype(np.uint32), {}), np.zeros(len(slots), dtype=np.bool_))
-    found = figure_slots(figures, labels, Kind.QUEUE)
+    row_slots = figure_slots(figures, labels, Kind.QUEUE)
     # Pages of a list that changes meanwhile can repeat a name.
-    told, order = np.unique(found, return_index=True)
-    told, order = told[told >= 0], order[told >= 0]
-    slots = labels.placing.either(told, labels.declared())
-    columns = {name: _spread(told, values[order], slots) for name, values in figures.columns.items()}
+    reported, order = np.unique(row_slots, return_index=True)
+    reported, order = reported[reported >= 0], order[reported >= 0]
+    slots = labels.placing.either(reported, labels.declared())
+    columns = {name: _spread(reported, values[order], slots) for name, values in figures.columns.items()}
     if "consumers" in columns:
         columns["prefetch"] = _prefetch(labels, slots, columns["consumers"])
-    return QueueTable(Table(slots.astype(np.uint32), columns), np.isin(slots, told))
+    return QueueTable(Table(slots.astype(np.uint32), columns), np.isin(slots, reported))
 
 
 def figure_slots(figures: Figures, labels: LabelCache, kind: Kind) -> NDArray[np.int64]:
@@ -279,12 +281,12 @@ def figure_slots(figures: Figures, labels: LabelCache, kind: Kind) -> NDArray[np
     )
 
 
-def _spread(told: NDArray[np.int64], values: NDArray[np.float64], slots: NDArray[np.int64]) -> NDArray[np.float64]:
-    if told is slots or np.array_equal(told, slots):
+def _spread(reported: NDArray[np.int64], values: NDArray[np.float64], slots: NDArray[np.int64]) -> NDArray[np.float64]:
+    if reported is slots or np.array_equal(reported, slots):
         return values
     spread = np.full(len(slots), np.nan)
     if len(slots):
-        position = np.minimum(np.searchsorted(slots, told), len(slots) - 1)
-        there = slots[position] == told
-        spread[position[there]] = values[there]
+        position = np.minimum(np.searchsorted(slots, reported), len(slots) - 1)
+        is_present = slots[position] == reported
+        spread[position[is_present]] = values[is_present]
     return spread

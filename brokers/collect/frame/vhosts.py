@@ -37,11 +37,11 @@ def vhost_table(
     restarted: frozenset[str] = frozenset(),
 ) -> Table:
     """Return the table of the vhosts that are there, or in which a queue is. `restarted`: nodes, since the base."""
-    known = labels.directory.by_slot.get(Kind.VHOST, {})
+    vhosts = labels.directory.by_slot.get(Kind.VHOST, {})
     placing = labels.placing
     home = labels.vhosts_of(placing.wide(queues.table.slots))
-    there = {slot for slot, vhost in known.items() if vhost.gone_ms is None} | placing.distinct(home)
-    slots = placing.ascending(frozenset(there))
+    existing = {slot for slot, vhost in vhosts.items() if vhost.gone_ms is None} | placing.distinct(home)
+    slots = placing.ascending(frozenset(existing))
     columns = {"queues": _counted(slots, home, scrape, placing)}
     # What only the management API tells, and did not now, may be served all the same.
     served = home if queues.seen.all() or scrape.partial else np.where(queues.seen, home, -1)
@@ -53,7 +53,7 @@ def vhost_table(
             continue  # what is not asked for in this tick holds from the last one
         columns[name] = _added(slots, where, queues.table.column(name), scrape, placing)
     if scrape.exposed is None:
-        blind = np.array([_unreadable(known[slot].detail) for slot in slots.tolist()], dtype=np.bool_)
+        blind = np.array([_unreadable(vhosts[slot].detail) for slot in slots.tolist()], dtype=np.bool_)
         columns = {name: np.where(blind, np.nan, values) for name, values in columns.items()}
     if reading.counters_exposed:
         for names, table, kind, where in (
@@ -76,7 +76,7 @@ def vhost_table(
             before = _before(slots, base, name)
             columns[name] = np.array(
                 [
-                    _told(known[slot].name, name, parts, base.parts, before[i], labels.nodes, anew=bool(restarted))
+                    _told(vhosts[slot].name, name, parts, base.parts, before[i], labels.nodes, anew=bool(restarted))
                     for i, slot in enumerate(slots.tolist())
                 ],
                 dtype=np.float64,
@@ -88,8 +88,8 @@ def _before(slots: NDArray[np.int64], base: Base, name: str) -> NDArray[np.float
     """Return the sums at the base, 0 where it has none."""
     if base.frame is None:
         return np.zeros(len(slots))
-    held = base.frame.table(Kind.VHOST)
-    before = np.array([held.value(slot, name) for slot in slots.tolist()], dtype=np.float64)
+    table = base.frame.table(Kind.VHOST)
+    before = np.array([table.value(slot, name) for slot in slots.tolist()], dtype=np.float64)
     return np.where(np.isnan(before), 0.0, before)
 
 
@@ -103,12 +103,12 @@ def _told(
     now = parts.counts.get(f"{counters.VHOST}{vhost}", {}).get(counter, math.nan)
     if base is not None and base.source != parts.source:
         return math.nan if math.isnan(now) else before
-    held = base.counts.get(f"{counters.VHOST}{vhost}") if base else None
-    if anew and nodes == 1 and held is not None:
+    at_base = base.counts.get(f"{counters.VHOST}{vhost}") if base else None
+    if anew and nodes == 1 and at_base is not None:
         return before + now
-    if held is None:  # first seen: its past is as long as its count
+    if at_base is None:  # first seen: its past is as long as its count
         return before + now
-    return before + counters.growth(now, held.get(counter), shared=nodes > 1)
+    return before + counters.growth(now, at_base.get(counter), shared=nodes > 1)
 
 
 def _counted(

@@ -43,12 +43,12 @@ def signs(built: Built, answers: Scrape, labels: LabelCache) -> Signs:
 
 def _deleted(answers: Scrape, labels: LabelCache) -> tuple[int, ...]:
     """Return the slots of vhosts that the definitions have and the nodes have no more."""
-    told = [families[VHOST_STATUS][0] for families in (answers.exposed or {}).values() if VHOST_STATUS in families]
-    if not any(told):  # no version is without vhosts: it does not tell
+    by_node = [families[VHOST_STATUS][0] for families in (answers.exposed or {}).values() if VHOST_STATUS in families]
+    if not any(by_node):  # no version is without vhosts: it does not tell
         return ()
-    there = set(labels.slots(Kind.VHOST, max(told, key=len)).tolist())
-    known = labels.directory.by_slot.get(Kind.VHOST, {})
-    return tuple(sorted(slot for slot, vhost in known.items() if vhost.gone_ms is None and slot not in there))
+    existing = set(labels.slots(Kind.VHOST, max(by_node, key=len)).tolist())
+    vhosts = labels.directory.by_slot.get(Kind.VHOST, {})
+    return tuple(sorted(slot for slot, vhost in vhosts.items() if vhost.gone_ms is None and slot not in existing))
 
 
 class RefreshUrgency(StrEnum):

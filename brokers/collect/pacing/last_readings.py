@@ -49,19 +49,19 @@ _LATE_AGAIN_MS = 60_000
 def due_tiers(chosen: PollPlan, last: LastReadings, at_ms: int) -> frozenset[Tier]:
     """Return the tiers that are asked in a tick at a moment; depth always is."""
     depth_ms = chosen.every_ms[Tier.DEPTH]
-    found = {Tier.DEPTH}
+    tiers = {Tier.DEPTH}
     for tier, every_ms in chosen.every_ms.items():
         before = last.of(tier)
         wait_ms = max(every_ms, _LATE_AGAIN_MS) if before.timed_out else every_ms
         if due(before.asked_ms, wait_ms, depth_ms, at_ms):
-            found.add(tier)
-    return frozenset(found)
+            tiers.add(tier)
+    return frozenset(tiers)
 
 
 def after(
     chosen: PollPlan,
     last: LastReadings,
-    asked: Collection[Tier],
+    tiers_read: Collection[Tier],
     measures: Iterable[CallMeasure],
     at_ms: int,
     channels: float,
@@ -73,7 +73,7 @@ def after(
     tiers = {
         # Details have the consumers with them.
         str(tier): _read(calls.get(tier) or calls.get(Tier.DETAILS, []), every_ms, at_ms)
-        if tier in asked
+        if tier in tiers_read
         else msgspec.structs.replace(last.of(tier), every_ms=every_ms)
         for tier, every_ms in chosen.every_ms.items()
     }

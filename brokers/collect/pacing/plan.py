@@ -118,7 +118,7 @@ def plan(
     partial = exposed and bool(abilities.unexposed)
     source = source_of(abilities)
     managed = source is not CountedBy.PROMETHEUS
-    found = PollPlan(
+    draft = PollPlan(
         source=source,
         prometheus=dict(abilities.prometheus),
         families=_families(source),
@@ -137,8 +137,8 @@ def plan(
         home=abilities.home,
         packed=packed,
     )
-    when = schedule(found.tiers, objects, asked_ms, factor, channels=channels, depth_by_list=found.queues is Tier.DEPTH)
-    return replace(found, every_ms=when.every_ms, definitions_every_ms=when.definitions_every_ms, share=when.share)
+    when = schedule(draft.tiers, objects, asked_ms, factor, channels=channels, depth_by_list=draft.queues is Tier.DEPTH)
+    return replace(draft, every_ms=when.every_ms, definitions_every_ms=when.definitions_every_ms, share=when.share)
 
 
 def _counted(abilities: Abilities, source: CountedBy) -> bool:

@@ -46,7 +46,7 @@ def explained(chosen: PollPlan, abilities: Abilities, *, streams: bool | None = 
         unknown |= {f"{Kind.VHOST}.{name}": reason for name in VHOST_COUNTERS}
     if chosen.unexposed:
         reason = " ".join(f"{why.rstrip('.')}." for why in abilities.unexposed.values())
-        unknown |= {name: f"{said} {reason}" for name, said in unknown.items() if name in _DEPTHS}
+        unknown |= {name: f"{sentence} {reason}" for name, sentence in unknown.items() if name in _DEPTHS}
         unknown = dict.fromkeys(_DEPTHS, reason) | unknown
     exposed = bool(chosen.prometheus)
     for path, reason in abilities.refused.items():
@@ -54,17 +54,21 @@ def explained(chosen: PollPlan, abilities: Abilities, *, streams: bool | None = 
             unknown |= dict.fromkeys(without(path, exposed=exposed), reason)
     if streams is False:
         unknown[f"{Kind.QUEUE}.stream_lag"] = "The broker has no streams."
-    said = [*_asked(chosen, abilities), *(abilities.unexposed.values() if chosen.unexposed else ()), *abilities.remarks]
-    said.append(f"Definitions, policies and bindings every {_span(chosen.definitions_every_ms)}.")
-    return replace(chosen, sentences=tuple(sentence for sentence in said if sentence), unknown=unknown)
+    sentences = [
+        *_asked(chosen, abilities),
+        *(abilities.unexposed.values() if chosen.unexposed else ()),
+        *abilities.remarks,
+    ]
+    sentences.append(f"Definitions, policies and bindings every {_span(chosen.definitions_every_ms)}.")
+    return replace(chosen, sentences=tuple(sentence for sentence in sentences if sentence), unknown=unknown)
 
 
 def told_by(chosen: PollPlan, tier: Tier) -> frozenset[str]:
     """Return the figures, as `kind.metric`, that only a tier of this plan tells."""
     if tier is Tier.CONSUMERS:
         # Details have them too, but seldomer.
-        told = {f"{kind}.consumers" for kind in (Kind.QUEUE, Kind.VHOST, Kind.BROKER)}
-        return frozenset(told | {f"{Kind.QUEUE}.prefetch"})
+        consumers = {f"{kind}.consumers" for kind in (Kind.QUEUE, Kind.VHOST, Kind.BROKER)}
+        return frozenset(consumers | {f"{Kind.QUEUE}.prefetch"})
     if tier is Tier.DETAILS:
         return frozenset(f"{Kind.QUEUE}.{name}" for name in QUEUE_SELDOM)
     if tier is Tier.CHANNELS:
@@ -170,15 +174,15 @@ def _counters_by_management(chosen: PollPlan, abilities: Abilities, unknown: dic
     elif chosen.unexposed:
         older = "Where a node's Prometheus is not there counters come from the management API"
     if mixed:
-        told = f"RabbitMQ {abilities.version} doesn't export this to Prometheus."
-        unknown[f"{Kind.QUEUE}.stream_lag"] = told
+        no_lag = f"RabbitMQ {abilities.version} doesn't export this to Prometheus."
+        unknown[f"{Kind.QUEUE}.stream_lag"] = no_lag
     for name in ("confirmed", "returned", "dropped"):
         unknown[f"{Kind.EXCHANGE}.{name}"] = f"The management API does not count this by exchange. {older}."
     if chosen.queues is None:
         reason = abilities.refused.get(QUEUES, "The broker refuses its list of queues.")
         unknown |= dict.fromkeys(_COUNTERS, reason)
     elif mixed:
-        unknown |= {name: f"{older}. {said}" for name, said in unknown.items() if name in _COUNTERS}
+        unknown |= {name: f"{older}. {sentence}" for name, sentence in unknown.items() if name in _COUNTERS}
     if chosen.exchanges is None:
         unknown[f"{Kind.EXCHANGE}.published"] = abilities.refused.get(EXCHANGES, "The broker refuses this list.")
     if chosen.vhosts is None:

@@ -37,9 +37,9 @@ def without(path: str, *, exposed: bool) -> frozenset[str]:
 def now(untold: Mapping[str, str], silent: Iterable[str], *, exposed: bool) -> dict[str, str]:
     """Return what one tick lacks: `untold` has the sentence of each call that failed, `silent` the nodes that did not
     answer and should have."""
-    found: dict[str, str] = {}
+    sentences: dict[str, str] = {}
     for path, sentence in untold.items():
-        found |= dict.fromkeys(without(path, exposed=exposed), sentence)
+        sentences |= dict.fromkeys(without(path, exposed=exposed), sentence)
     missing = tuple(silent)
     if missing:
         who = missing[0] if len(missing) == 1 else f"{', '.join(missing[:-1])} and {missing[-1]}"
@@ -47,9 +47,9 @@ def now(untold: Mapping[str, str], silent: Iterable[str], *, exposed: bool) -> d
         if len(missing) > 1:
             sentence = f"{who} didn't respond, so cluster totals are incomplete."
         sums = {f"{kind}.{metric.name}" for kind in (Kind.BROKER, Kind.VHOST) for metric in METRICS[kind]}
-        told = {f"{Kind.BROKER}.{name}" for name in ("vhosts", "exchanges", "nodes", "nodes_running")}
-        found |= dict.fromkeys(sums - told, sentence)
-    return found
+        unaffected = {f"{Kind.BROKER}.{name}" for name in ("vhosts", "exchanges", "nodes", "nodes_running")}
+        sentences |= dict.fromkeys(sums - unaffected, sentence)
+    return sentences
 
 
 def by_size(frame: Frame) -> dict[str, str]:

@@ -37,23 +37,23 @@ def ask(tick: PollContext) -> Asked:
     """
     failover.go_back(tick.broker, tick.hold, tick.began_ms)
     try:
-        asked = _ask_node(tick)
+        responses = _ask_node(tick)
     except BrokerError as error:
         if not _moved(tick, error):
             raise
-        asked = _ask_node(tick)
+        responses = _ask_node(tick)
     else:
-        if _moved(tick, asked.answers.untold.get(reasons.NODES)):
-            asked = _ask_node(tick)
-    uptimes = {node.name: node.uptime_s * 1000 for node in asked.answers.nodes or ()}
+        if _moved(tick, responses.answers.untold.get(reasons.NODES)):
+            responses = _ask_node(tick)
+    uptimes = {node.name: node.uptime_s * 1000 for node in responses.answers.nodes or ()}
     same_cluster.check(tick.broker, tick.broker.poll_state, uptimes, tick.began_ms)
-    if uptimes and asked.plan.prometheus and not asked.plan.prometheus.keys() & uptimes.keys():
+    if uptimes and responses.plan.prometheus and not responses.plan.prometheus.keys() & uptimes.keys():
         # Other nodes have taken the place of those whose Prometheus is known.
         tick.broker.poll_state.capabilities = b""
-        asked = _ask_node(tick)
-    if reasons.NODES not in asked.answers.untold:
+        responses = _ask_node(tick)
+    if reasons.NODES not in responses.answers.untold:
         failover.answered(tick.broker)
-    return asked
+    return responses
 
 
 def _moved(tick: PollContext, error: BrokerError | None) -> bool:
@@ -67,31 +67,31 @@ def _moved(tick: PollContext, error: BrokerError | None) -> bool:
 
 def _ask_node(tick: PollContext) -> Asked:
     clients = clients_of(tick.broker)
-    found = _find_out(tick, clients)
+    check = _find_out(tick, clients)
     cache_of(tick.broker.id).directory.refresh()
-    chosen = _plan(tick, found, packed=not clients.local)
+    chosen = _plan(tick, check, packed=not clients.local)
     # A long answer may take longer than a tick: it is waited for, and the ticks meanwhile are left out.
     answers = scrape(clients, chosen, tick.due, lambda: tick.hold(int(SLOW_DEADLINE_S * 1000) + 5000 - TICK_SPAN_MS))
     tick.calls += answers.measures
     tick.cpu_elsewhere_s += answers.cpu_s
-    return Asked(found, chosen, answers)
+    return Asked(check, chosen, answers)
 
 
 def _find_out(tick: PollContext, clients: Clients) -> CapabilityCheck:
     """Return what the broker can be asked: as it is remembered, or asked anew where that is due."""
     asking_ms = int(LONGEST_S * 1000)
-    tick.found = found = find(clients, tick.broker, tick.broker.poll_state, tick.began_ms, lambda: tick.hold(asking_ms))
-    tick.calls += found.measures
-    if found.measures:
+    tick.found = check = find(clients, tick.broker, tick.broker.poll_state, tick.began_ms, lambda: tick.hold(asking_ms))
+    tick.calls += check.measures
+    if check.measures:
         tick.hold()
-    return found
+    return check
 
 
-def _plan(tick: PollContext, found: CapabilityCheck, *, packed: bool) -> PollPlan:
+def _plan(tick: PollContext, check: CapabilityCheck, *, packed: bool) -> PollPlan:
     """Choose what to ask, and note what of it is due."""
     channels = tick.last.channels
-    chosen = plan(found.abilities, tick.objects, tick.interval_ms, tick.factor, channels=channels, packed=packed)
+    chosen = plan(check.abilities, tick.objects, tick.interval_ms, tick.factor, channels=channels, packed=packed)
     tick.due = due_tiers(chosen, tick.last, tick.began_ms)
     # The page of the collector shows it, also where the broker does not answer.
-    tick.plan = chosen = explained(chosen, found.abilities, streams=tick.streams)
+    tick.plan = chosen = explained(chosen, check.abilities, streams=tick.streams)
     return chosen

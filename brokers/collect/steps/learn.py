@@ -12,11 +12,11 @@ from brokers.collect.steps.ask import Asked
 _COUNTED = frozenset({reasons.OVERVIEW, reasons.VHOSTS})
 
 
-def learn(tick: PollContext, asked: Asked) -> None:
+def learn(tick: PollContext, responses: Asked) -> None:
     """Note in `tick` what is known of the broker from now on, and whether all was counted."""
-    found, answers = asked.found, asked.answers
+    check, answers = responses.found, responses.answers
     tick.counted = Tier.COUNTERS in tick.due and answers.asked_counters and not _COUNTED & answers.untold.keys()
-    unfit = astray(found.known, answers.measures)
+    unfit = astray(check.known, answers.measures)
     tick.known = after_answers(
-        found.known, found.looked_ms, tick.began_ms, answers.nodes, answers.unanswered, answers.untold, unfit
+        check.known, check.looked_ms, tick.began_ms, answers.nodes, answers.unanswered, answers.untold, unfit
     )

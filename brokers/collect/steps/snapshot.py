@@ -27,22 +27,22 @@ from brokers.series.current import aligned
 from brokers.series.metrics import Kind
 
 
-def snapshot(tick: PollContext, asked: Asked) -> Built:
+def snapshot(tick: PollContext, responses: Asked) -> Built:
     """Return the snapshot. `tick` notes why figures are unknown, and whether definitions are to be read soon."""
-    broker, reading, every_ms = tick.broker, asked.plan.reading, asked.plan.every_ms
+    broker, reading, every_ms = tick.broker, responses.plan.reading, responses.plan.every_ms
     # A list of queues holds until the next but one is due.
     holds_ms = 2 * every_ms.get(Tier.LISTS, 0) + every_ms[Tier.DEPTH]
-    answers = previous_snapshots.with_list(broker.id, asked.answers, holds_ms)
+    answers = previous_snapshots.with_list(broker.id, responses.answers, holds_ms)
     labels = cache_of(broker.id)
     _give_slots(tick, labels, answers)
     base = previous_snapshots.base_of(broker.id, broker.poll_state.base_snapshot, broker.poll_state.base_parts)
-    built = build(answers, labels, base, reading, asked.found.known.version)
+    built = build(answers, labels, base, reading, responses.found.known.version)
     tick.tallies = growth.tallies(answers, base.tallies)
     tick.refresh = refresh_urgency(broker.id, signs(built, answers, labels), tick.began_ms)
     tick.consumers_changed = _consumers_changed(base.last, built.frame)
     facts = at_tick.TickFacts(reading.counters_exposed, built.heads, base.last, by_protocol(answers))
     built = replace(built, frame=_with_probe(broker.id, at_tick.add(broker.id, built.frame, labels.directory, facts)))
-    tick.unknown = _unknown(tick, asked) | reasons.by_size(built.frame) | untold(built.frame)
+    tick.unknown = _unknown(tick, responses) | reasons.by_size(built.frame) | untold(built.frame)
     return built
 
 
@@ -52,8 +52,8 @@ def _with_probe(broker_id: int, frame: Frame) -> Frame:
     table = frame.table(Kind.BROKER)
     if not figures or len(table.slots) != 1:
         return frame
-    whole = Table(table.slots, {**table.columns, **figures})
-    return Frame(frame.at_ms, {**frame.tables, Kind.BROKER: whole}, frame.complete)
+    with_probe = Table(table.slots, {**table.columns, **figures})
+    return Frame(frame.at_ms, {**frame.tables, Kind.BROKER: with_probe}, frame.complete)
 
 
 def _give_slots(tick: PollContext, labels: LabelCache, answers: Scrape) -> None:
@@ -77,13 +77,13 @@ def _consumers_changed(last: Frame | None, now: Frame) -> bool:
     return bool((~np.isnan(earlier) & ~np.isnan(consumers) & (earlier != consumers)).any())
 
 
-def _unknown(tick: PollContext, asked: Asked) -> dict[str, str]:
+def _unknown(tick: PollContext, responses: Asked) -> dict[str, str]:
     """Return why figures can't be had now, by `kind.metric`."""
-    answers = asked.answers
+    answers = responses.answers
     planned = dict(tick.plan.unknown) if tick.plan else {}
     failed_calls = {path: error.sentence for path, error in answers.untold.items()}
     return (
         planned
-        | not_told(asked.plan, answers.measures)
+        | not_told(responses.plan, answers.measures)
         | reasons.now(failed_calls, answers.silent, exposed=answers.exposed is not None)
     )
