@@ -13,7 +13,7 @@ _MOST = 32
 def newest_rounds(broker_id: int, at_ms: int) -> list[ProbeRound]:
     """Return the newest round through each node, none where the last one is too old."""
     rounds = list(ProbeRound.objects.filter(broker=broker_id, at_ms__gt=at_ms - HOLDS_MS).order_by("-at_ms")[:_MOST])
-    return [one for one in rounds if one.at_ms == rounds[0].at_ms]
+    return [row for row in rounds if row.at_ms == rounds[0].at_ms]
 
 
 def last_figures(broker_id: int, at_ms: int) -> dict[str, float]:
@@ -21,6 +21,6 @@ def last_figures(broker_id: int, at_ms: int) -> dict[str, float]:
     rounds = newest_rounds(broker_id, at_ms)
     if not rounds:
         return {}
-    if any(one.failed for one in rounds):
+    if any(row.failed for row in rounds):
         return {"probe_failed": 1.0}
-    return {"probe_failed": 0.0, "probe_time": max(one.took_ms for one in rounds) / 1000}
+    return {"probe_failed": 0.0, "probe_time": max(row.took_ms for row in rounds) / 1000}

@@ -32,32 +32,34 @@ class Probe:
     tls: bool = False
 
 
-def probe(broker: Broker, asked: Probe) -> list[ProbeRound]:
+def probe(broker: Broker, request: Probe) -> list[ProbeRound]:
     """Send a message through each node, keep how that went, and return it. That it can't be asked is kept too."""
     at_ms = now_ms()
     try:
-        addresses, down = listeners(broker, asked.vhost, tls=asked.tls)
+        addresses, down = listeners(broker, request.vhost, tls=request.tls)
     except BrokerError as error:
-        rows = [_row(broker, at_ms, asked, "", _unreached(error.sentence, error.remedy))]
+        rows = [_row(broker, at_ms, request, "", _unreached(error.sentence, error.remedy))]
     else:
         remedy = "Start the node, or check its network. Its log says why it stopped."
         rows = [
-            _row(broker, at_ms, asked, node, _unreached(f"The cluster reports {node} as down.", remedy))
+            _row(broker, at_ms, request, node, _unreached(f"The cluster reports {node} as down.", remedy))
             for node in down
         ]
         with ThreadPoolExecutor(_AT_ONCE, thread_name_prefix="probe") as pool:
-            rounds = pool.map(lambda address: flow.run(address, asked.queue_type, protocol=asked.protocol), addresses)
+            rounds = pool.map(
+                lambda address: flow.run(address, request.queue_type, protocol=request.protocol), addresses
+            )
         rows += [
-            _row(broker, at_ms, replace(asked, tls=address.tls is not None), address.where, result)
+            _row(broker, at_ms, replace(request, tls=address.tls is not None), address.where, result)
             for address, result in zip(addresses, rounds, strict=True)
         ]
     # At once, so that no poll sees only the nodes that passed.
     return ProbeRound.objects.bulk_create(rows)
 
 
-def plan(broker: Broker, asked: Probe) -> None:
+def plan(broker: Broker, request: Probe) -> None:
     """Probe a broker every minute from now on."""
-    ProbePlan.objects.update_or_create(broker=broker, defaults={**asdict(asked), "due_ms": now_ms()})
+    ProbePlan.objects.update_or_create(broker=broker, defaults={**asdict(request), "due_ms": now_ms()})
 
 
 def unplan(broker: Broker) -> bool:
@@ -95,15 +97,15 @@ def _unreached(sentence: str, remedy: str) -> flow.Round:
     return flow.Round((), 0.0, flow.Step.CONNECT, sentence, remedy)
 
 
-def _row(broker: Broker, at_ms: int, asked: Probe, address: str, one: flow.Round) -> ProbeRound:
+def _row(broker: Broker, at_ms: int, request: Probe, address: str, result: flow.Round) -> ProbeRound:
     return ProbeRound(
         broker=broker,
         at_ms=at_ms,
-        **asdict(asked),
+        **asdict(request),
         address=address[:300],
-        steps=[[step.step.value, round(step.began_ms, 3), round(step.took_ms, 3)] for step in one.steps],
-        took_ms=one.took_ms,
-        failed=one.failed or "",
-        sentence=one.sentence,
-        remedy=one.remedy,
+        steps=[[step.step.value, round(step.began_ms, 3), round(step.took_ms, 3)] for step in result.steps],
+        took_ms=result.took_ms,
+        failed=result.failed or "",
+        sentence=result.sentence,
+        remedy=result.remedy,
     )

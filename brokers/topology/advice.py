@@ -85,8 +85,8 @@ def _endless(topology: Topology) -> Iterator[Advised]:
     try:
         for name, dying in sorted(topology.dying.items()):
             on = {queue for queue, _ in ways.first(dying)}
-            back = {queue for one in on for queue, _ in ways.first(ways.queues[one])}
-            waits = all(ways.queues[one].expires for one in on)
+            back = {queue for target in on for queue, _ in ways.first(ways.queues[target])}
+            waits = all(ways.queues[target].expires for target in on)
             if back == {name} and name not in on and waits and not dying.expires:
                 yield Advised(Advice.ENDLESS, (name, *sorted(on)))
     except BudgetSpentError:
@@ -94,15 +94,15 @@ def _endless(topology: Topology) -> Iterator[Advised]:
 
 
 def _idle_arguments(topology: Topology) -> Iterator[Advised]:
-    found: dict[tuple[str, str], list[str]] = {}
+    queues_by_reason: dict[tuple[str, str], list[str]] = {}
     for name, queue in sorted(topology.queues.items()):
         if queue.declared:
-            for one in effective(
+            for setting in effective(
                 queue.declared, None, None, queue.type, topology.version, told=topology.in_force(queue)
             ):
-                if one.remark and one.source == ARGUMENT:
-                    found.setdefault((f"x-{one.name}", one.remark), []).append(name)
-    for (argument, remark), queues in found.items():
+                if setting.remark and setting.source == ARGUMENT:
+                    queues_by_reason.setdefault((f"x-{setting.name}", setting.remark), []).append(name)
+    for (argument, remark), queues in queues_by_reason.items():
         yield Advised(Advice.IDLE_ARGUMENT, tuple(queues), name=argument, says=remark)
 
 

@@ -32,14 +32,14 @@ _AT_MS: Final = 2 * 3_600_000
 
 def whole_definitions(broker: Broker) -> dict[str, Any]:
     """Return the definitions of a whole broker with its users. Raises BrokerError."""
-    found = Calls(acting_client(broker)).read("definitions")
-    if not isinstance(found, dict) or not found.get("users"):
+    definitions = Calls(acting_client(broker)).read("definitions")
+    if not isinstance(definitions, dict) or not definitions.get("users"):
         raise ForbiddenError(
             f"{broker.name} tells its users and permissions only to a user with the tag administrator.",
             "Enter one as “User for messages” in the broker's settings.",
             missing_tag="administrator",
         )
-    return found
+    return definitions
 
 
 def copy_due() -> int:
@@ -56,10 +56,10 @@ def copy_due() -> int:
     return done
 
 
-def keep(broker: Broker, found: Mapping[str, Any]) -> DefinitionsCopy:
+def keep(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCopy:
     """Keep definitions as a copy. Where nothing changed the newest copy holds for now, too."""
     now = leases.now_ms()
-    packed = _packed(found)
+    packed = _packed(definitions)
     digest = hashlib.sha256(packed).hexdigest()
     last = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").first()
     if last is not None and last.digest == digest:
@@ -70,8 +70,8 @@ def keep(broker: Broker, found: Mapping[str, Any]) -> DefinitionsCopy:
     if last is not None:
         # One that can't be opened any more leaves it unknown.
         with suppress(SealedError):
-            changes = len(compare(found, opened(last), None).differing)
-    made = DefinitionsCopy.objects.create(
+            changes = len(compare(definitions, opened(last), None).differing)
+    copy = DefinitionsCopy.objects.create(
         broker=broker,
         made_ms=now,
         checked_ms=now,
@@ -81,16 +81,16 @@ def keep(broker: Broker, found: Mapping[str, Any]) -> DefinitionsCopy:
     )
     kept = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").values_list("pk", flat=True)[:MOST]
     DefinitionsCopy.objects.filter(broker=broker).exclude(pk__in=list(kept)).delete()
-    return made
+    return copy
 
 
 def opened(copy: DefinitionsCopy) -> dict[str, Any]:
     """Return what a copy holds. Raises SealedError."""
     try:
-        found = json.loads(zstandard.decompress(fernet().decrypt(bytes(copy.sealed))))
+        definitions = json.loads(zstandard.decompress(fernet().decrypt(bytes(copy.sealed))))
     except InvalidToken as error:
         raise SealedError("This copy was stored under a key that is not in the key list any more.") from error
-    return dict(found)
+    return dict(definitions)
 
 
 def reseal_all() -> list[str]:
@@ -106,10 +106,10 @@ def reseal_all() -> list[str]:
     return sorted(set(lost))
 
 
-def _packed(found: Mapping[str, Any]) -> bytes:
+def _packed(definitions: Mapping[str, Any]) -> bytes:
     """Return definitions as text that is the same whenever they are: brokers tell them in any order."""
     ordered = {
-        name: sorted(value, key=lambda one: json.dumps(one, sort_keys=True)) if isinstance(value, list) else value
-        for name, value in found.items()
+        name: sorted(value, key=lambda entry: json.dumps(entry, sort_keys=True)) if isinstance(value, list) else value
+        for name, value in definitions.items()
     }
     return json.dumps(ordered, sort_keys=True).encode()

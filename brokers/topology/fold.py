@@ -18,10 +18,10 @@ class Group:
     rest: bool = False
 
 
-def fold(names: Iterable[str], most: int, opened: Collection[str] = ()) -> Mapping[str, Group | None]:
+def fold(names: Iterable[str], most: int, open_groups: Collection[str] = ()) -> Mapping[str, Group | None]:
     """Return for each name the group that it stands in, None where it stands alone; about `most` things in all.
 
-    Groups in `opened` are opened first. Then the smallest are, as long as there is room.
+    Groups in `open_groups` are opened first. Then the smallest are, as long as there is room.
     """
     everything = sorted(set(names))
     if len(everything) <= most:
@@ -32,8 +32,8 @@ def fold(names: Iterable[str], most: int, opened: Collection[str] = ()) -> Mappi
     def open_up(prefix: str, members: list[str], room: int) -> None:
         parts = _parts(prefix, members)
         ordered = sorted(parts.items(), key=lambda part: (-len(part[1]), part[0]))
-        shown, left = (ordered, []) if len(ordered) <= room else (ordered[: room - 1], ordered[room - 1 :])
-        for beginning, several in shown:
+        separate, left = (ordered, []) if len(ordered) <= room else (ordered[: room - 1], ordered[room - 1 :])
+        for beginning, several in separate:
             if len(several) == 1:
                 alone.append(several[0])
             else:
@@ -45,10 +45,10 @@ def fold(names: Iterable[str], most: int, opened: Collection[str] = ()) -> Mappi
     open_up("", everything, most)
     while True:
         able = [group for group in groups if not group.rest]
-        wanted = [group for group in able if group.prefix in opened]
+        to_open = [group for group in able if group.prefix in open_groups]
         small = min(able, key=lambda group: group.count, default=None)
-        if wanted:
-            chosen = wanted[0]
+        if to_open:
+            chosen = to_open[0]
         elif small is not None and len(groups) + len(alone) + small.count - 1 <= most:
             chosen = small
         else:
@@ -62,8 +62,10 @@ def _parts(prefix: str, members: list[str]) -> dict[str, list[str]]:
     while True:
         parts: dict[str, list[str]] = {}
         for name in members:
-            found = _BOUNDARY.search(name, len(prefix) + 1) if len(name) > len(prefix) + 1 else None
-            parts.setdefault(name[: found.end() if found and found.end() > len(prefix) else len(name)], []).append(name)
+            boundary = _BOUNDARY.search(name, len(prefix) + 1) if len(name) > len(prefix) + 1 else None
+            parts.setdefault(
+                name[: boundary.end() if boundary and boundary.end() > len(prefix) else len(name)], []
+            ).append(name)
         if len(parts) > 1 or len(members) == 1:
             return parts
         [(prefix, _)] = parts.items()

@@ -118,7 +118,7 @@ def draw(
     linked |= {(Kind.EXCHANGE, name) for name in topology.exchanges if name and not name.startswith("amq.")} - inside
     kept = _around(links, linked, around) if around else linked
     named: dict[tuple[Kind, str], Node] = {}
-    parts = [(kind, _EXCHANGES, {name for one, name in kept if one is kind}) for kind in Kind]
+    parts = [(kind, _EXCHANGES, {name for its_kind, name in kept if its_kind is kind}) for kind in Kind]
     queues = {name for kind, name in kept if kind is Kind.QUEUE}
     parts = [part for part in parts if part[0] is not Kind.QUEUE]
     parts += [(Kind.QUEUE, _QUEUES, queues - unbound), (Kind.QUEUE, _UNBOUND, queues & unbound)]
@@ -135,7 +135,7 @@ def draw(
             edges.setdefault((named[source], named[target], way), {}).update(keys)
     dead = {(Kind.QUEUE, name) for name in letters.dead_letter_queues}
     dead |= {(Kind.EXCHANGE, name) for name in _of_letters(topology, letters.dead_letter_queues)}
-    alive = {node for one, node in named.items() if one not in dead}
+    alive = {node for end, node in named.items() if end not in dead}
     return Graph(
         tuple(members),
         tuple(Edge(*ends, tuple(filter(None, keys))) for ends, keys in edges.items()),
@@ -179,21 +179,21 @@ def _deaths(topology: Topology, links: _Links, waiting: Collection[str]) -> None
         if dying.exchange is None:
             continue
         way = Way.RETRY if name in waiting else Way.DEAD
-        said = str(dying.ttl_ms) if way is Way.RETRY and dying.ttl_ms is not None else ""
+        wait = str(dying.ttl_ms) if way is Way.RETRY and dying.ttl_ms is not None else ""
         if dying.exchange != DEFAULT_EXCHANGE:
             kind = Kind.EXCHANGE if dying.exchange in topology.exchanges else Kind.MISSING
-            links.add((Kind.QUEUE, name), (kind, dying.exchange), way, said)
+            links.add((Kind.QUEUE, name), (kind, dying.exchange), way, wait)
         elif dying.key is not None and dying.key in topology.queues:
-            links.add((Kind.QUEUE, name), (Kind.QUEUE, dying.key), way, said)
+            links.add((Kind.QUEUE, name), (Kind.QUEUE, dying.key), way, wait)
 
 
 def _shovels(topology: Topology, links: _Links, shovels: Iterable[Link]) -> None:
-    for one in shovels:
-        begins = one.begins or (Kind.ELSEWHERE, one.source_uri or "another vhost")
-        ends = one.ends or (Kind.ELSEWHERE, one.target_uri or "another vhost")
+    for shovel in shovels:
+        begins = shovel.begins or (Kind.ELSEWHERE, shovel.source_uri or "another vhost")
+        ends = shovel.ends or (Kind.ELSEWHERE, shovel.target_uri or "another vhost")
         places = [(Kind(kind), name) for kind, name in (begins, ends)]
         if all(kind is Kind.ELSEWHERE or name in _names(topology, kind) for kind, name in places):
-            links.add(places[0], places[1], Way.SHOVEL, one.name)
+            links.add(places[0], places[1], Way.SHOVEL, shovel.name)
 
 
 def _names(topology: Topology, kind: Kind) -> Collection[str]:
@@ -204,24 +204,24 @@ def _with_retries(
     topology: Topology, links: _Links, retries: Mapping[str, ExistingRetry]
 ) -> tuple[_Links, set[tuple[Kind, str]]]:
     """Return the edges with each retry as one end, and what is inside of them."""
-    parts = {(Kind.EXCHANGE, part): name for name, one in retries.items() for part in one.exchanges}
-    parts |= {(Kind.QUEUE, part): name for name, one in retries.items() for part in one.rooms}
+    parts = {(Kind.EXCHANGE, part): name for name, retry in retries.items() for part in retry.exchanges}
+    parts |= {(Kind.QUEUE, part): name for name, retry in retries.items() for part in retry.rooms}
     if not parts:
         return links, set()
-    found = _Links()
+    folded = _Links()
     for (source, target, way), keys in links.found.items():
         ends = [(Kind.RETRY, parts[end]) if end in parts else end for end in (source, target)]
         if source in parts and ends[0] == ends[1]:
             continue
         if source in parts and retries[parts[source]].queue in {"", target[1]}:
             for wait in sorted(topology.dying[room].ttl_ms or 0 for room in retries[parts[source]].rooms):
-                found.add(ends[0], ends[1], Way.RETRY, str(wait))
+                folded.add(ends[0], ends[1], Way.RETRY, str(wait))
         elif source in parts:
-            found.add(ends[0], ends[1], Way.DEAD)
+            folded.add(ends[0], ends[1], Way.DEAD)
         else:
             for key in keys:
-                found.add(ends[0], ends[1], way, key)
-    return found, set(parts)
+                folded.add(ends[0], ends[1], way, key)
+    return folded, set(parts)
 
 
 def _of_letters(topology: Topology, dead: Collection[str]) -> Iterable[str]:
@@ -234,19 +234,19 @@ def _of_letters(topology: Topology, dead: Collection[str]) -> Iterable[str]:
 
 def _around(links: _Links, everything: Collection[tuple[Kind, str]], text: str) -> set[tuple[Kind, str]]:
     """Return what has the text in its name, what leads there, and where it leads."""
-    found = {one for one in everything if text.lower() in one[1].lower()}
+    matches = {end for end in everything if text.lower() in end[1].lower()}
     onward: dict[tuple[Kind, str], list[tuple[Kind, str]]] = {}
     back: dict[tuple[Kind, str], list[tuple[Kind, str]]] = {}
     for source, target, _ in links.found:
         onward.setdefault(source, []).append(target)
         back.setdefault(target, []).append(source)
-    kept = set(found)
+    kept = set(matches)
     for ways in (onward, back):
-        stack, seen = list(found), set(found)
+        stack, visited = list(matches), set(matches)
         while stack:
             for following in ways.get(stack.pop(), ()):
-                if following not in seen:
-                    seen.add(following)
+                if following not in visited:
+                    visited.add(following)
                     stack.append(following)
-        kept |= seen
+        kept |= visited
     return kept

@@ -46,26 +46,26 @@ def inflow(topology: Topology, queue: str) -> Inflow:
         beside = router.alternate_of(exchange)
         if beside:
             into.setdefault((beside, False), []).append((exchange, Place(beside, False), True))
-    found: list[Inlet] = []
+    inlets: list[Inlet] = []
     waiting: list[tuple[str, bool, tuple[str, ...]]] = [(queue, True, ())]
-    seen = set()
+    visited = set()
     for name, is_queue, via in waiting:
         for exchange, place, alternate in into.get((name, is_queue), ()):
-            found.append(Inlet(exchange, place, via, alternate, router.is_internal(exchange)))
-            if exchange not in seen:
-                seen.add(exchange)
+            inlets.append(Inlet(exchange, place, via, alternate, router.is_internal(exchange)))
+            if exchange not in visited:
+                visited.add(exchange)
                 waiting.append((exchange, False, (exchange, *via)))
-    letters, whole = _letters(topology, queue)
-    return Inflow(tuple(found[:_MOST]), letters[:_MOST], whole and len(found) <= _MOST and len(letters) <= _MOST)
+    letters, complete = _letters(topology, queue)
+    return Inflow(tuple(inlets[:_MOST]), letters[:_MOST], complete and len(inlets) <= _MOST and len(letters) <= _MOST)
 
 
 def _letters(topology: Topology, queue: str) -> tuple[tuple[str, ...], bool]:
     ways = Ways(topology.dying.values(), topology.router, StepBudget())
-    found: list[str] = []
+    sources: list[str] = []
     try:
         for name, dying in sorted(topology.dying.items()):
             if any(reached == queue for reached, _ in ways.first(dying)):
-                found.append(name)
+                sources.append(name)
     except BudgetSpentError:
-        return tuple(found), False
-    return tuple(found), True
+        return tuple(sources), False
+    return tuple(sources), True

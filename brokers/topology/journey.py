@@ -89,22 +89,22 @@ def _queues(hops: Iterable[Hop]) -> tuple[str, ...]:
 
 
 def _deaths(topology: Topology, queues: Iterable[str], keys: tuple[str, ...], headers: Table) -> tuple[Death, ...]:
-    found: list[Death] = []
+    deaths: list[Death] = []
     waiting = [(queue, keys, headers, frozenset({queue})) for queue in queues]
-    seen = {(queue, keys) for queue in queues}
+    visited = {(queue, keys) for queue in queues}
     for queue, own, head, before in waiting:
-        if len(found) == _MOST_DEATHS:
+        if len(deaths) == _MOST_DEATHS:
             break
         dying = topology.dying[queue]
         onward = own if dying.key is None else (dying.key,)
         marked = head if dying.exchange is None else _marked(head, dying, topology.router.old)
         death = _death(topology, dying, own[0], onward, marked, before)
-        found.append(death)
+        deaths.append(death)
         for name in death.queues:
-            if (name, onward) not in seen:
-                seen.add((name, onward))
+            if (name, onward) not in visited:
+                visited.add((name, onward))
                 waiting.append((name, onward, marked, before | {name}))
-    return tuple(found)
+    return tuple(deaths)
 
 
 def _death(
@@ -136,9 +136,9 @@ def _death(
 def _marked(headers: Table, dying: Dying, old: bool) -> Table:
     """Return the headers with those that the broker adds to a dead letter and a headers exchange can compare."""
     reason = dying.reasons[0] if dying.reasons else Reason.REJECTED
-    told = {b"queue": dying.name.encode(), b"reason": reason.encode()}
-    known = {name for name, _ in headers}
-    first = tuple((b"x-first-death-" + name, Field("S", value)) for name, value in told.items())
-    last = () if old else tuple((b"x-last-death-" + name, Field("S", value)) for name, value in told.items())
+    death_fields = {b"queue": dying.name.encode(), b"reason": reason.encode()}
+    present = {name for name, _ in headers}
+    first = tuple((b"x-first-death-" + name, Field("S", value)) for name, value in death_fields.items())
+    last = () if old else tuple((b"x-last-death-" + name, Field("S", value)) for name, value in death_fields.items())
     kept = tuple(entry for entry in headers if not entry[0].startswith(b"x-last-death-"))
-    return (*kept, *(entry for entry in first if entry[0] not in known), *last)
+    return (*kept, *(entry for entry in first if entry[0] not in present), *last)

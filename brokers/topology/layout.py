@@ -29,17 +29,17 @@ class Layout(Generic[N]):
 
 def lay_out(nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]:
     """Return a place for every node. Edges that close a circle run back."""
-    wanted = [(source, target) for source, target in edges if source != target]
-    linked = dict.fromkeys(end for edge in wanted for end in edge)
+    links = [(source, target) for source, target in edges if source != target]
+    linked = dict.fromkeys(end for edge in links for end in edge)
     numbers = {node: number for number, node in enumerate(linked)}
     # The library ends the whole process over a graph with a circle.
-    onward = _without_circles(len(linked), sorted({(numbers[one], numbers[other]) for one, other in wanted}))
-    found = from_edges(sorted(onward), vertex_spacing=1, dummy_vertices=True, dummy_size=0.6) if onward else []
+    onward = _without_circles(len(linked), sorted({(numbers[source], numbers[target]) for source, target in links}))
+    components = from_edges(sorted(onward), vertex_spacing=1, dummy_vertices=True, dummy_size=0.6) if onward else []
     places: dict[int, Place] = {}
     paths: dict[tuple[int, int], tuple[Place, ...]] = {}
     top = 0.0
     # One after the other: the parts of the graph that nothing connects.
-    for positions, _, _, drawn in sorted(found, key=lambda part: (-len(part[0]), min(part[0])[0])):
+    for positions, _, _, drawn in sorted(components, key=lambda part: (-len(part[0]), min(part[0])[0])):
         first, last = (edge(x for _, (x, _) in positions) for edge in (min, max))
         highest = max(y for _, (_, y) in positions)
         here = {int(node): Place(round(highest - y), top + x - first) for node, (x, y) in positions}
@@ -62,7 +62,7 @@ def _paths(
     following: dict[int, list[int]] = {}
     for source, target in drawn:
         following.setdefault(source, []).append(target)
-    found = {}
+    paths = {}
     for source, targets in following.items():
         for passing in targets if source < nodes else ():
             passed, at = [], passing
@@ -70,8 +70,8 @@ def _paths(
                 passed.append(here[at])
                 [at] = following[at]
             if passed:
-                found[source, at] = tuple(passed)
-    return found
+                paths[source, at] = tuple(passed)
+    return paths
 
 
 def _without_circles(count: int, edges: Iterable[tuple[int, int]]) -> set[tuple[int, int]]:
@@ -81,7 +81,7 @@ def _without_circles(count: int, edges: Iterable[tuple[int, int]]) -> set[tuple[
     for source, target in edges:
         onward.setdefault(source, []).append(target)
         entered.add(target)
-    found: set[tuple[int, int]] = set()
+    acyclic: set[tuple[int, int]] = set()
     done: set[int] = set()
     # From where nothing leads to, so that as few as possible run back.
     for start in sorted(range(count), key=lambda number: number in entered):
@@ -96,10 +96,10 @@ def _without_circles(count: int, edges: Iterable[tuple[int, int]]) -> set[tuple[
                 path.discard(node)
                 done.add(node)
             elif target in path:
-                found.add((target, node))
+                acyclic.add((target, node))
             else:
-                found.add((node, target))
+                acyclic.add((node, target))
                 if target not in done:
                     path.add(target)
                     stack.append((target, iter(onward.get(target, ()))))
-    return found
+    return acyclic

@@ -70,8 +70,8 @@ def _of_queues(topology: Topology, evidence: Evidence) -> Iterator[Advised]:
 
 
 def _of_broker(topology: Topology, evidence: Evidence) -> Iterator[Advised]:
-    opened = evidence.connection_open_rate
-    if opened >= 1 and opened / 2 <= evidence.publish_rate <= opened * 2:
-        yield Advised(Advice.CONNECTION_CHURN, (), figure=opened)
+    open_rate = evidence.connection_open_rate
+    if open_rate >= 1 and open_rate / 2 <= evidence.publish_rate <= open_rate * 2:
+        yield Advised(Advice.CONNECTION_CHURN, (), figure=open_rate)
     if evidence.nodes and (3,) <= topology.release < _OLDEST_SUPPORTED:
         yield Advised(Advice.UNSUPPORTED, (), topology.version)

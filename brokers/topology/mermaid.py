@@ -28,8 +28,8 @@ def mermaid(graph: Graph) -> str:
     lines = ["flowchart LR", *(f"  {numbers[node]}{_box(node)}" for node in graph.nodes)]
     for edge in graph.edges:
         keys = ", ".join(edge.keys[:3]) + (", …" if len(edge.keys) > 3 else "") if edge.way is Way.BINDING else ""
-        said = _SAID[edge.way] or (keys if edge.source.name else "")
-        label = f'|"{_text(said)}"|' if said else ""
+        caption = _SAID[edge.way] or (keys if edge.source.name else "")
+        label = f'|"{_text(caption)}"|' if caption else ""
         lines.append(f"  {numbers[edge.source]} {_ARROWS[edge.way]}{label} {numbers[edge.target]}")
     return "\n".join(lines) + "\n"
 

@@ -36,7 +36,7 @@ def misses(
     router = topology.router
     reached = {hop.place.name for hop in hops}
     sent = told(headers, old=router.old)
-    found: list[tuple[int, str, Miss]] = []
+    candidates: list[tuple[int, str, Miss]] = []
     for exchange in exchanges:
         kind = router.type_of(exchange)
         places = router.bound(exchange) if exchange else [Place(name, True, name) for name in topology.queues]
@@ -49,15 +49,15 @@ def misses(
                 lacks, why = _words(place.key, keys[0])
             else:
                 lacks, why = 1, f"The message's key is {keys[0] or 'empty'}."
-            found.append((lacks, why, Miss(exchange, place, why)))
-    nearest = heapq.nsmallest(_COMPARED, found, key=lambda one: one[0])
+            candidates.append((lacks, why, Miss(exchange, place, why)))
+    nearest = heapq.nsmallest(_COMPARED, candidates, key=lambda candidate: candidate[0])
     alike = SequenceMatcher(None, "", keys[0].lower(), autojunk=False)
 
-    def far(one: tuple[int, str, Miss]) -> tuple[int, float]:
-        alike.set_seq1(one[2].place.key.lower())
-        return one[0], -alike.ratio()
+    def far(candidate: tuple[int, str, Miss]) -> tuple[int, float]:
+        alike.set_seq1(candidate[2].place.key.lower())
+        return candidate[0], -alike.ratio()
 
-    return tuple(one[2] for one in sorted(nearest, key=far)[:_SHOWN])
+    return tuple(candidate[2] for candidate in sorted(nearest, key=far)[:_SHOWN])
 
 
 def _words(pattern: str, key: str) -> tuple[int, str]:

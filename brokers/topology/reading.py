@@ -84,7 +84,10 @@ def topology(
 ) -> Topology:
     """Return the topology of what is given."""
     return Topology(
-        {one.name: one for one in queues}, {one.name: one for one in exchanges}, tuple(bindings), version=version
+        {queue.name: queue for queue in queues},
+        {exchange.name: exchange for exchange in exchanges},
+        tuple(bindings),
+        version=version,
     )
 
 
@@ -100,7 +103,7 @@ def read_topology(broker: Broker, vhost: str) -> Topology:
         {queue.name: queue for queue in queues},
         {exchange.name: exchange for exchange in exchanges},
         tuple(bindings.result()),
-        {one.name: one for one in management.policies(vhost)},
+        {rule.name: rule for rule in management.policies(vhost)},
         tuple(management.operator_policies(vhost)),
         management.overview().rabbitmq_version or "",
         time.time_ns() // 1_000_000,
@@ -124,23 +127,23 @@ def _kept_s(kept: Topology, *, unattended: bool) -> float:
 
 def recent_topology(broker: Broker, vhost: str, *, unattended: bool = False) -> Topology:
     """Return the topology of some seconds ago; a large one may be older if `unattended`. Raises BrokerError."""
-    held = _held[broker.pk]
-    with held.lock:
-        at, revision, found = held.by_vhost.get(vhost, (0.0, -1, None))
+    cache = _held[broker.pk]
+    with cache.lock:
+        at, revision, cached = cache.by_vhost.get(vhost, (0.0, -1, None))
         if (
-            found is None
+            cached is None
             or revision != broker.revision
-            or time.monotonic() - at > _kept_s(found, unattended=unattended)
+            or time.monotonic() - at > _kept_s(cached, unattended=unattended)
         ):
-            found = read_topology(broker, vhost)
+            cached = read_topology(broker, vhost)
             # Of others, which nobody looks at any more, nothing is kept.
-            held.by_vhost = {
-                name: one
-                for name, one in held.by_vhost.items()
-                if time.monotonic() - one[0] < _kept_s(one[2], unattended=True)
+            cache.by_vhost = {
+                name: entry
+                for name, entry in cache.by_vhost.items()
+                if time.monotonic() - entry[0] < _kept_s(entry[2], unattended=True)
             }
-            held.by_vhost[vhost] = (time.monotonic(), broker.revision, found)
-        return found
+            cache.by_vhost[vhost] = (time.monotonic(), broker.revision, cached)
+        return cached
 
 
 def forget(broker: Broker) -> None:

@@ -118,8 +118,8 @@ def plan_retry(
     _check_policies(topology, vhost, queues)
     policy = queue_policy(topology, name, "retry", {_DLX: entry, _KEY: None})
     declared = [
-        *(("exchange.declare", {"name": one, "type": kind, "arguments": a}) for one, (kind, a) in exchanges.items()),
-        *(("queue.declare", {"name": one, "arguments": arguments}) for one, arguments in queues.items()),
+        *(("exchange.declare", {"name": name, "type": kind, "arguments": a}) for name, (kind, a) in exchanges.items()),
+        *(("queue.declare", {"name": name, "arguments": arguments}) for name, arguments in queues.items()),
         *(
             (
                 "binding.add",
@@ -184,7 +184,7 @@ def _able(topology: Topology, name: str, tries: int, *, sets_limit: bool) -> Que
         raise RetryRefusedError(f"{name} is a stream, and nothing can be rejected there.")
     if queue.auto_delete or queue.exclusive:
         raise RetryRefusedError(f"{name} is deleted with its consumers. Messages that wait then would be lost.")
-    argument = next((one for one in (f"x-{_DLX}", f"x-{_KEY}") if one in queue.declared), None)
+    argument = next((key for key in (f"x-{_DLX}", f"x-{_KEY}") if key in queue.declared), None)
     if argument is not None:
         raise RetryRefusedError(
             f"{name} was declared with {argument}, which goes before a policy. Declare it without that argument first."
@@ -216,13 +216,13 @@ def _check_names(
 ) -> None:
     """Raise RetryRefusedError where there is something else of one of the names."""
     for name, (kind, arguments) in exchanges.items():
-        there = topology.exchanges.get(name)
-        if there is not None and (there.type, there.declared) != (kind, arguments):
+        existing = topology.exchanges.get(name)
+        if existing is not None and (existing.type, existing.declared) != (kind, arguments):
             raise RetryRefusedError(f"There is another exchange {name}. Delete it first if nothing uses it.")
         # A binding that is left from before would copy messages.
-        wanted = {way[:4] for way in ways}
+        needed = {way[:4] for way in ways}
         for place in topology.router.bound(name):
-            if (name, "queue" if place.is_queue else "exchange", place.name, place.key) not in wanted:
+            if (name, "queue" if place.is_queue else "exchange", place.name, place.key) not in needed:
                 raise RetryRefusedError(f"The exchange {name} has another binding, to {place.name}. Unbind that first.")
     for name, arguments in queues.items():
         found = topology.queues.get(name)
@@ -256,13 +256,13 @@ def _after(
     definition: dict[str, Any],
 ) -> Topology:
     changed = Queue(name=queue.name, type=queue.type, arguments=queue.arguments, effective_policy_definition=definition)
-    made = {name: Queue(name=name, type=one["x-queue-type"], arguments=one) for name, one in queues.items()}
+    new_queues = {name: Queue(name=name, type=args["x-queue-type"], arguments=args) for name, args in queues.items()}
     return replace(
         topology,
-        queues={**topology.queues, **made, queue.name: changed},
+        queues={**topology.queues, **new_queues, queue.name: changed},
         exchanges={
             **topology.exchanges,
-            **{name: Exchange(name=name, type=kind, arguments=one) for name, (kind, one) in exchanges.items()},
+            **{name: Exchange(name=name, type=kind, arguments=args) for name, (kind, args) in exchanges.items()},
         },
         bindings=(
             *topology.bindings,

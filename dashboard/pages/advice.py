@@ -43,19 +43,19 @@ class Dismissed:
 
 
 def notes_on(
-    broker: Broker, vhost: str, topology: Topology, found: Iterable[Advised]
+    broker: Broker, vhost: str, topology: Topology, advice_list: Iterable[Advised]
 ) -> tuple[list[Note], list[Dismissed]]:
     """Return the advice that is open, and that which somebody dismissed."""
     rows = DismissedAdvice.objects.filter(broker=broker, vhost=vhost, until_ms__gt=leases.now_ms())
     hidden = {row.key: row for row in rows}
-    notes = [note(advised, tuple(fixes(broker.pk, vhost, topology, advised))) for advised in found]
-    notes.sort(key=lambda shown: shown.tone != "warning")
+    notes = [note(advised, tuple(fixes(broker.pk, vhost, topology, advised))) for advised in advice_list]
+    notes.sort(key=lambda entry: entry.tone != "warning")
     dismissed = [
-        Dismissed(one.title, row.reason, row.by_whom, dt.datetime.fromtimestamp(row.until_ms / 1000, dt.UTC), row.key)
-        for one in notes
-        if (row := hidden.get(one.key)) is not None
+        Dismissed(entry.title, row.reason, row.by_whom, dt.datetime.fromtimestamp(row.until_ms / 1000, dt.UTC), row.key)
+        for entry in notes
+        if (row := hidden.get(entry.key)) is not None
     ]
-    return [one for one in notes if one.key not in hidden], dismissed
+    return [entry for entry in notes if entry.key not in hidden], dismissed
 
 
 @require_POST
@@ -70,8 +70,8 @@ def advice(request: HttpRequest, broker_id: int) -> HttpResponse:
     elif not reason.strip():
         messages.warning(request, "Say why. Nothing was dismissed.")
     else:
-        given = request.POST.get("days", "")
-        days = int(given) if given in map(str, DAYS) else DAYS[1]
+        typed_days = request.POST.get("days", "")
+        days = int(typed_days) if typed_days in map(str, DAYS) else DAYS[1]
         title = request.POST.get("title", "")[:_LONGEST]
         acting.dismiss(by_request(request), broker, vhost, key[:64], title, reason.strip()[:_LONGEST], days)
     return redirect(f"{reverse('pages:topology', args=[broker.pk])}?{urlencode({'vhost': vhost})}")

@@ -35,18 +35,18 @@ def flow_probe(request: HttpRequest, broker_id: int) -> HttpResponse:
     if request.method == "GET":
         return _page(request, broker)
     form = request.POST
-    asked = Probe(form.get("vhost", ""), form.get("queue_type", ""), form.get("protocol", PROTOCOLS[0]), "tls" in form)
+    probe = Probe(form.get("vhost", ""), form.get("queue_type", ""), form.get("protocol", PROTOCOLS[0]), "tls" in form)
     try:
         if request.POST.get("act") == "stop":
             acting.unplan(by_request(request), broker)
             messages.success(request, f"{broker.name} is no longer probed every minute.")
             return redirect(request.path)
-        check_vhost(rights, broker, asked.vhost)
+        check_vhost(rights, broker, probe.vhost)
         if request.POST.get("act") == "plan":
-            acting.plan(by_request(request), broker, asked)
+            acting.plan(by_request(request), broker, probe)
             messages.success(request, f"{broker.name} is probed every minute from now on.")
         else:
-            acting.probe(by_request(request), broker, asked)
+            acting.probe(by_request(request), broker, probe)
     except ActRefusedError as error:
         return _page(request, broker, problem=str(error))
     return redirect(request.path)
@@ -61,7 +61,7 @@ def _page(request: HttpRequest, broker: Broker, problem: str = "") -> HttpRespon
         "broker": broker,
         "rights": rights,
         "rounds": rounds,
-        "worst": min((one.verdict for one in rounds), key=lambda said: _ORDER.index(said[0]), default=None),
+        "worst": min((row.verdict for row in rounds), key=lambda verdict: _ORDER.index(verdict[0]), default=None),
         "day": day(rights, broker, now_ms),
         "vhosts": vhosts,
         "vhost": rounds[0].vhost if rounds else next(iter(vhosts), ""),

@@ -37,14 +37,14 @@ from dashboard.queries.topology.picture import picture
 def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the retry that the fields describe; after a POST, test or build it."""
     rights = rights_for(request)
-    broker, given = broker_or_404(rights, broker_id), request.POST or request.GET
-    vhost, queue = given.get("vhost"), given.get("queue", "").strip()
+    broker, form = broker_or_404(rights, broker_id), request.POST or request.GET
+    vhost, queue = form.get("vhost"), form.get("queue", "").strip()
     if vhost is None:
         raise Http404("This address names no vhost. Open the page from the topology.")
     check_vhost(rights, broker, vhost)
-    waits, letters = given.get("waits", "5s, 30s, 5m"), given.get("letters", "").strip() or (f"{queue}.dlq")
+    waits, letters = form.get("waits", "5s, 30s, 5m"), form.get("letters", "").strip() or (f"{queue}.dlq")
     able = may(rights, OPERATIONS["policy.set"], broker_id, vhost)
-    delayed = given.get("way") == "delayed"
+    delayed = form.get("way") == "delayed"
     retry, trial, problem = None, None, ""
     try:
         if queue:
@@ -66,7 +66,7 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "queue": queue,
         "queues": queue_names(broker_id, vhost),
         "waits": waits,
-        "letters": given.get("letters", ""),
+        "letters": form.get("letters", ""),
         "delayed": delayed,
         "retry": retry,
         "trial": trial,
@@ -78,8 +78,8 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         looks = Looks(rights, facts, vhost, retry.after, {})
         context["picture"] = picture(retry.outline(), looks)
         context["definitions"] = [
-            (OPERATIONS[one.operation].title, json.dumps(_without(one.values), ensure_ascii=False))
-            for one in retry.steps
+            (OPERATIONS[step.operation].title, json.dumps(_without(step.values), ensure_ascii=False))
+            for step in retry.steps
         ]
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem and request.method == "POST" else HTTPStatus.OK
     return render(request, "topology/retry.html", context, status=status)

@@ -42,7 +42,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = broker_or_404(rights, broker_id)
     [facts] = facts_of(rights, leases.now_ms(), [broker_id])
     vhost = request.GET.get("vhost", busiest_vhost(facts))
-    context = {"broker": broker, "facts": facts, "vhost": vhost, "vhosts": [one.name for one in facts.vhosts]}
+    context = {"broker": broker, "facts": facts, "vhost": vhost, "vhosts": [row.name for row in facts.vhosts]}
     if vhost is None:
         return render(request, "topology/page.html", context)
     check_vhost(rights, broker, vhost)
@@ -65,14 +65,14 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
     if address.get("format") == "mermaid":
         return HttpResponse(mermaid(graph), content_type="text/plain; charset=utf-8")
-    found = answers(topology, asked_of(address))
+    answered = answers(topology, asked_of(address))
     advice: tuple[Advised, ...] = ()
     if request.headers.get("HX-Target") not in _PARTS:
         advice = advise(topology) + advise_live(topology, evidence_of(rights, facts, vhost, clients or ()))
     notes, dismissed = notes_on(broker, vhost, topology, advice)
     looks = Looks(rights, facts, vhost, topology, address, clients or ())
     context |= {
-        "picture": picture(graph, looks, steps_of(found.route), looks.into),
+        "picture": picture(graph, looks, steps_of(answered.route), looks.into),
         "legend": (
             ("binding", "binding"),
             ("on", "this message’s path"),
@@ -86,7 +86,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "unreported": any(node.kind is Kind.UNREPORTED for node in graph.nodes),
         "topology": topology,
         "problem": problem,
-        "answers": found,
+        "answers": answered,
         "notes": notes,
         "dismissed": dismissed,
         "dismissed_days": DAYS,

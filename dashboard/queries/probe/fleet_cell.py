@@ -19,7 +19,7 @@ def probe_cell(facts: BrokerFacts) -> Cell:
         return Cell(hidden=True)
     url = reverse("pages:flow_probe", args=[facts.id])
     if failed:
-        steps = [one.failed for one in newest_rounds(facts.id, facts.at_ms or 0) if one.failed]
+        steps = [row.failed for row in newest_rounds(facts.id, facts.at_ms or 0) if row.failed]
         return Cell(text=f"stops at {steps[0]}" if steps else "messages don’t pass", url=url)
     took_ms = facts.total("probe_time") * 1000
     took = f"{took_ms:.0f} ms" if 1 <= took_ms < 1000 else milliseconds(took_ms)

@@ -77,10 +77,10 @@ class RoundShown:
     @property
     def verdict(self) -> tuple[str, str]:
         """Tone and words of the badge."""
-        wrong = next((one for one in self.steps if one.failed), None)
+        wrong = next((step for step in self.steps if step.failed), None)
         if wrong:
             return "critical", f"{wrong.title} fails"
-        slow = max((one for one in self.steps if one.slow), key=lambda step: step.width, default=None)
+        slow = max((step for step in self.steps if step.slow), key=lambda step: step.width, default=None)
         return ("warning", f"Slow {slow.title.lower()}") if slow else ("ok", "Goes all the way")
 
 
@@ -105,28 +105,28 @@ def last_rounds(rights: Rights, broker: Broker, now_ms: int) -> list[RoundShown]
     if not rounds:
         return []
     newest = rounds[-1].at_ms
-    return [_shown(one, rounds) for one in rounds if one.at_ms == newest]
+    return [_shown(row, rounds) for row in rounds if row.at_ms == newest]
 
 
 def day(rights: Rights, broker: Broker, now_ms: int) -> Day | None:
     """Return what the last 24 hours were like; None before a round went all the way."""
     rounds = _day(rights, broker, now_ms)
-    whole = sorted(one.took_ms for one in rounds if not one.failed)
-    if not whole:
+    totals_ms = sorted(row.took_ms for row in rounds if not row.failed)
+    if not totals_ms:
         return None
     buckets: defaultdict[int, list[float]] = defaultdict(list)
-    for one in rounds:
-        if not one.failed:
-            buckets[one.at_ms // _BUCKET_MS].append(one.took_ms)
+    for row in rounds:
+        if not row.failed:
+            buckets[row.at_ms // _BUCKET_MS].append(row.took_ms)
     last = now_ms // _BUCKET_MS
     high = {place: percentile(sorted(took), 0.99) for place, took in buckets.items()}
     top = max(high.values()) * 1.1 or 1.0
     return Day(
         rounds=len(rounds),
-        failed=sum(bool(one.failed) for one in rounds),
-        median=milliseconds(median(whole)),
-        p95=milliseconds(percentile(whole, 0.95)),
-        p99=milliseconds(percentile(whole, 0.99)),
+        failed=sum(bool(row.failed) for row in rounds),
+        median=milliseconds(median(totals_ms)),
+        p95=milliseconds(percentile(totals_ms, 0.95)),
+        p99=milliseconds(percentile(totals_ms, 0.99)),
         top=milliseconds(top) if len(buckets) > 1 else "",
         line_median=_line({place: median(took) for place, took in buckets.items()}, last, top),
         line_p99=_line(high, last, top),
@@ -137,11 +137,11 @@ def as_seen(rights: Rights, row: ProbeRound) -> ProbeRound:
     """Return a round without hosts and nodes, unless the person sees the whole broker."""
     if rights.sees_whole(row.broker_id):
         return row
-    seen = copy(row)
-    seen.address = ""
+    redacted = copy(row)
+    redacted.address = ""
     if row.failed:
-        seen.sentence, seen.remedy = "This step failed.", "A person who sees the whole broker can read why."
-    return seen
+        redacted.sentence, redacted.remedy = "This step failed.", "A person who sees the whole broker can read why."
+    return redacted
 
 
 def vhosts_seen(rights: Rights, broker: Broker) -> list[str]:
@@ -161,50 +161,50 @@ def milliseconds(value: float) -> str:
 def _day(rights: Rights, broker: Broker, now_ms: int) -> list[ProbeRound]:
     rounds = ProbeRound.objects.filter(broker=broker, at_ms__gt=now_ms - DAY_MS).order_by("at_ms", "pk")
     sees = rights.vhost_test(broker.pk)
-    return [as_seen(rights, one) for one in rounds if sees(one.vhost)]
+    return [as_seen(rights, row) for row in rounds if sees(row.vhost)]
 
 
-def _shown(one: ProbeRound, rounds: Sequence[ProbeRound]) -> RoundShown:
+def _shown(row: ProbeRound, rounds: Sequence[ProbeRound]) -> RoundShown:
     alike = [
         [(step, began, took) for step, began, took in other.steps]
         for other in rounds
-        if not other.failed and other.at_ms < one.at_ms and _kind(other) == _kind(one)
+        if not other.failed and other.at_ms < row.at_ms and _kind(other) == _kind(row)
     ]
     usually = usual(alike)
-    whole = max(one.took_ms, 0.001)
+    total_ms = max(row.took_ms, 0.001)
     steps = [
-        _step(Step(step), one, (began / whole * 100, took / whole * 100), took, usually.get(step))
-        for step, began, took in one.steps
+        _step(Step(step), row, (began / total_ms * 100, took / total_ms * 100), took, usually.get(step))
+        for step, began, took in row.steps
     ]
-    if one.failed:
-        began = sum(took for _, _, took in one.steps)
-        steps.append(_failure(one, began / whole * 100))
+    if row.failed:
+        began = sum(took for _, _, took in row.steps)
+        steps.append(_failure(row, began / total_ms * 100))
     return RoundShown(
-        one.address,
-        dt.datetime.fromtimestamp(one.at_ms / 1000, dt.UTC),
-        one.queue_type,
-        one.protocol,
-        one.tls,
-        one.vhost,
-        milliseconds(one.took_ms) if one.steps else "No connection",
+        row.address,
+        dt.datetime.fromtimestamp(row.at_ms / 1000, dt.UTC),
+        row.queue_type,
+        row.protocol,
+        row.tls,
+        row.vhost,
+        milliseconds(row.took_ms) if row.steps else "No connection",
         tuple(steps),
     )
 
 
-def _kind(one: ProbeRound) -> tuple[str, str, str]:
-    return one.address, one.queue_type, one.protocol
+def _kind(row: ProbeRound) -> tuple[str, str, str]:
+    return row.address, row.queue_type, row.protocol
 
 
-def _step(step: Step, one: ProbeRound, place: tuple[float, float], took_ms: float, usual_ms: float | None) -> StepShown:
+def _step(step: Step, row: ProbeRound, place: tuple[float, float], took_ms: float, usual_ms: float | None) -> StepShown:
     slow, because = is_slow(took_ms, usual_ms), ""
     if slow and usual_ms:
-        waits = _CONFIRMS[one.queue_type] if step is Step.CONFIRM else _WAITS.get(step, "")
+        waits = _CONFIRMS[row.queue_type] if step is Step.CONFIRM else _WAITS.get(step, "")
         because = (
             f"{formats.count(round(took_ms / usual_ms))} times its usual {milliseconds(usual_ms)}. {waits}".strip()
         )
     return StepShown(
         title=_TITLES[step],
-        detail=_detail(step, one),
+        detail=_detail(step, row),
         detail_x=_detail_x(step),
         took=milliseconds(took_ms),
         usually="" if usual_ms is None else milliseconds(usual_ms),
@@ -216,30 +216,30 @@ def _step(step: Step, one: ProbeRound, place: tuple[float, float], took_ms: floa
     )
 
 
-def _failure(one: ProbeRound, left: float) -> StepShown:
-    step = Step(one.failed)
+def _failure(row: ProbeRound, left: float) -> StepShown:
+    step = Step(row.failed)
     return StepShown(
         title=_TITLES[step],
-        detail=_detail(step, one),
+        detail=_detail(step, row),
         detail_x=_detail_x(step),
-        took=milliseconds(one.took_ms * (100 - left) / 100) if one.took_ms else "",
+        took=milliseconds(row.took_ms * (100 - left) / 100) if row.took_ms else "",
         usually="",
         paths=_PATHS.get(step, _ASKED),
         left=round(left, 1),
         width=round(max(100 - left, 0.5), 1),
         failed=True,
-        because=one.sentence,
-        remedy=one.remedy,
+        because=row.sentence,
+        remedy=row.remedy,
     )
 
 
-def _detail(step: Step, one: ProbeRound) -> str:
+def _detail(step: Step, row: ProbeRound) -> str:
     if step is Step.CONNECT:
-        return "TCP, TLS" if one.tls else "TCP"
-    if step is Step.CHANNEL and one.protocol == "1.0":
+        return "TCP, TLS" if row.tls else "TCP"
+    if step is Step.CHANNEL and row.protocol == "1.0":
         return "session"
     if step is Step.DECLARE:
-        return one.queue_type
+        return row.queue_type
     return formats.size(SIZE) if step in {Step.PUBLISH, Step.DELIVER} else ""
 
 

@@ -60,8 +60,8 @@ def evidence_of(rights: Rights, facts: BrokerFacts, vhost: str, clients: Sequenc
     evidence = Evidence(clients, ready, consumers)
     if not facts.whole:
         return evidence
-    opened, published = _medians(facts.id, ("connection_open_rate", "publish_rate"))
-    return replace(evidence, nodes=len(facts.nodes), connection_open_rate=opened, publish_rate=published)
+    open_rate, published = _medians(facts.id, ("connection_open_rate", "publish_rate"))
+    return replace(evidence, nodes=len(facts.nodes), connection_open_rate=open_rate, publish_rate=published)
 
 
 def _medians(broker_id: int, measures: Sequence[str]) -> list[float]:

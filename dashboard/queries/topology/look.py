@@ -113,10 +113,10 @@ class Looks:
     def _group(self, node: Node, members: tuple[str, ...]) -> Look:
         of_queues = node.kind is Kind.QUEUE
         detail = f"{formats.count(len(members))} {_PLURALS.get(node.kind, 'exchanges')}"
-        told = [SAYINGS[self._queues[name][2]].edge for name in members if of_queues and name in self._queues]
-        worst = max(told, key=_TONES.__getitem__, default="")
+        tones = [SAYINGS[self._queues[name][2]].edge for name in members if of_queues and name in self._queues]
+        worst = max(tones, key=_TONES.__getitem__, default="")
         if worst:
-            detail += f", {told.count(worst)} {worst}"
+            detail += f", {tones.count(worst)} {worst}"
         if node.group is not None and node.group.rest:
             return Look(detail, queues_url(self._id, vhost=self._vhost, name=node.name) if of_queues else "", worst)
         return Look(detail, _opened(self._address, node.name), worst)
@@ -124,13 +124,15 @@ class Looks:
 
 def _opened(address: Mapping[str, str], prefix: str) -> str:
     """Return the address of the page with one more group opened."""
-    opened = dict.fromkeys([*filter(None, address.get("open", "").split("\n")), prefix])
-    return f"?{urlencode({**address, 'open': chr(10).join(opened)})}"
+    prefixes = dict.fromkeys([*filter(None, address.get("open", "").split("\n")), prefix])
+    return f"?{urlencode({**address, 'open': chr(10).join(prefixes)})}"
 
 
 def _publish_rates(facts: BrokerFacts, vhost: str) -> dict[str, float]:
     if facts.shown is None or not facts.fresh:
         return {}
     rates = column(facts.shown, Series.EXCHANGE, "publish_rate")
-    known = facts.shown.table(Series.EXCHANGE).objects
-    return {one.name: float(rate) for one, rate in zip(known, rates, strict=True) if one.vhost == vhost}
+    exchanges = facts.shown.table(Series.EXCHANGE).objects
+    return {
+        exchange.name: float(rate) for exchange, rate in zip(exchanges, rates, strict=True) if exchange.vhost == vhost
+    }

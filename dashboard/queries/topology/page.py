@@ -41,29 +41,29 @@ class Answers:
     whole: bool = True
 
 
-def asked_of(given: Mapping[str, str]) -> Asked:
+def asked_of(query: Mapping[str, str]) -> Asked:
     """Return what an address asks."""
-    return Asked(given.get("exchange"), given.get("key", ""), given.get("headers", ""), given.get("queue", ""))
+    return Asked(query.get("exchange"), query.get("key", ""), query.get("headers", ""), query.get("queue", ""))
 
 
-def answers(topology: Topology, asked: Asked) -> Answers:
+def answers(topology: Topology, question: Asked) -> Answers:
     """Answer what is asked."""
     errors: dict[str, str] = {}
     try:
-        headers = headers_from(asked.headers)
+        headers = headers_from(question.headers)
     except LetterError as error:
         headers, errors["headers"] = (), str(error)
-    if asked.exchange and asked.exchange not in topology.router:
-        errors["exchange"] = f"There is no exchange {asked.exchange}."
-    if asked.queue and asked.queue not in topology.queues:
-        errors["queue"] = f"There is no queue {asked.queue}."
-    found = None
-    if asked.exchange is not None and not {"headers", "exchange"} & errors.keys():
-        found = route(topology, follow(topology, asked.exchange, asked.key, headers))
-    if not asked.queue or "queue" in errors:
-        return Answers(asked, errors, found)
-    into = inflow(topology, asked.queue)
-    return Answers(asked, errors, found, sources(topology, into), into.letters_of, into.whole)
+    if question.exchange and question.exchange not in topology.router:
+        errors["exchange"] = f"There is no exchange {question.exchange}."
+    if question.queue and question.queue not in topology.queues:
+        errors["queue"] = f"There is no queue {question.queue}."
+    message_route = None
+    if question.exchange is not None and not {"headers", "exchange"} & errors.keys():
+        message_route = route(topology, follow(topology, question.exchange, question.key, headers))
+    if not question.queue or "queue" in errors:
+        return Answers(question, errors, message_route)
+    into = inflow(topology, question.queue)
+    return Answers(question, errors, message_route, sources(topology, into), into.letters_of, into.whole)
 
 
 def headers_from(text: str) -> Table:
@@ -76,16 +76,18 @@ def headers_from(text: str) -> Table:
         raise LetterError('Enter a JSON object, such as {"x-attempt": 3}.') from error
 
 
-def steps_of(found: Route | None) -> list[tuple[Kind, str, str]]:
+def steps_of(message_route: Route | None) -> list[tuple[Kind, str, str]]:
     """Return the steps of a message as a picture draws them bold."""
-    hops = found.journey.hops if found else ()
+    hops = message_route.journey.hops if message_route else ()
     return [(Kind.QUEUE if hop.place.is_queue else Kind.EXCHANGE, hop.exchange, hop.place.name) for hop in hops]
 
 
 def busiest_vhost(facts: BrokerFacts) -> str | None:
     """Return the vhost with the most queues among those that the person sees, None where there is none."""
-    found = max(facts.vhosts, key=lambda one: (one.queues if one.queues == one.queues else -1, one.name), default=None)
-    return None if found is None else found.name
+    busiest = max(
+        facts.vhosts, key=lambda vhost: (vhost.queues if vhost.queues == vhost.queues else -1, vhost.name), default=None
+    )
+    return None if busiest is None else busiest.name
 
 
 def suggested(topology: Topology) -> tuple[list[str], list[str]]:

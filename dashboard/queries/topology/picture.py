@@ -134,16 +134,16 @@ def picture(
     widths, gaps = [_NARROWEST] * columns, [60] * columns
     looks = {node: look(node, graph.members[node]) for node in graph.nodes}
     for node, place in layout.places.items():
-        wanted = max(_LETTER * len(names[node]), _SMALL_LETTER * len(looks[node].detail))
-        widths[place.column] = max(widths[place.column], min(_WIDEST, 50 + round(wanted)))
+        text_width = max(_LETTER * len(names[node]), _SMALL_LETTER * len(looks[node].detail))
+        widths[place.column] = max(widths[place.column], min(_WIDEST, 50 + round(text_width)))
     lines_in = Counter(edge.target for edge in graph.edges if edge.way in {Way.BINDING, Way.SHOVEL})
     keys = {
         edge: _with_rate(edge, _key(edge), into) if lines_in[edge.target] == 1 else _key(edge) for edge in graph.edges
     }
     left = _MARGIN
     for edge, (label, _) in keys.items():
-        here, there = layout.places[edge.source].column, layout.places[edge.target].column
-        column = there if here > there else there - 1
+        here, target_column = layout.places[edge.source].column, layout.places[edge.target].column
+        column = target_column if here > target_column else target_column - 1
         if label and column >= 0:
             gaps[column] = max(gaps[column], 56 + round(_KEY_LETTER * len(label)))
         elif label:
@@ -240,12 +240,12 @@ def _key(edge: Edge) -> tuple[str, str]:
 
 def _with_rate(edge: Edge, key: tuple[str, str], into: Callable[[str], float]) -> tuple[str, str]:
     """Add the rate of a line that alone leads to a queue."""
-    one = edge.way is Way.BINDING and edge.target.kind is Kind.QUEUE and edge.target.group is None
-    rate = into(edge.target.name) if one else math.nan
+    to_queue = edge.way is Way.BINDING and edge.target.kind is Kind.QUEUE and edge.target.group is None
+    rate = into(edge.target.name) if to_queue else math.nan
     if not rate > 0:
         return key
-    said = f"{formats.rate(rate)}/s"
-    return f"{key[0]} {said}".strip(), f"{key[1]}\n{said}".strip()
+    rate_text = f"{formats.rate(rate)}/s"
+    return f"{key[0]} {rate_text}".strip(), f"{key[1]}\n{rate_text}".strip()
 
 
 def _line(

@@ -67,19 +67,19 @@ def route(topology: Topology, journey: Journey) -> Route:
     into: dict[tuple[str, bool], Hop] = {}
     for hop in journey.hops:
         into.setdefault((hop.place.name, hop.place.is_queue), hop)
-    deaths = {(one.queue, one.key): one for one in reversed(journey.deaths)}
+    deaths = {(death.queue, death.key): death for death in reversed(journey.deaths)}
 
     def step(hop: Hop) -> Step:
-        asked = "" if hop.alternate else words.binding_text(hop.place, router.type_of(hop.exchange))
-        return Step(hop.exchange, asked, hop.alternate)
+        binding = "" if hop.alternate else words.binding_text(hop.place, router.type_of(hop.exchange))
+        return Step(hop.exchange, binding, hop.alternate)
 
     def way(queue: str) -> tuple[Step, ...]:
-        found: list[Step] = []
+        steps: list[Step] = []
         hop = into.get((queue, True))
-        while hop is not None and len(found) < _STEPS:
-            found.append(step(hop))
+        while hop is not None and len(steps) < _STEPS:
+            steps.append(step(hop))
             hop = into.get((hop.exchange, False)) if hop.exchange != journey.exchange else None
-        return tuple(reversed(found))
+        return tuple(reversed(steps))
 
     return Route(
         journey,
@@ -87,13 +87,13 @@ def route(topology: Topology, journey: Journey) -> Route:
         tuple(Reached(name, way(name), _after(deaths, name, journey.key)) for name in journey.queues[:_SHOWN]),
         tuple(
             Missed(
-                one.exchange,
-                one.place.name,
-                one.place.is_queue,
-                words.binding_text(one.place, router.type_of(one.exchange)),
-                one.why,
+                miss.exchange,
+                miss.place.name,
+                miss.place.is_queue,
+                words.binding_text(miss.place, router.type_of(miss.exchange)),
+                miss.why,
             )
-            for one in journey.near
+            for miss in journey.near
         ),
         router.is_internal(journey.exchange),
     )
@@ -101,19 +101,19 @@ def route(topology: Topology, journey: Journey) -> Route:
 
 def _after(deaths: dict[tuple[str, str], Death], queue: str, key: str) -> tuple[tuple[str, str], ...]:
     """Return what becomes of a message that dies in a queue, step by step to the end."""
-    found: list[tuple[str, str]] = []
+    fates: list[tuple[str, str]] = []
     waiting = [(queue, key, False)]
-    seen = {(queue, key)}
+    visited = {(queue, key)}
     for name, own, letter in waiting:
-        one = deaths.get((name, own))
-        if one is None or len(found) == _STEPS:
+        death = deaths.get((name, own))
+        if death is None or len(fates) == _STEPS:
             break
-        found.append(words.death(one, letter=letter))
-        for following in one.queues:
-            if (following, one.onward_key) not in seen:
-                seen.add((following, one.onward_key))
-                waiting.append((following, one.onward_key, True))
-    return tuple(found)
+        fates.append(words.death(death, letter=letter))
+        for following in death.queues:
+            if (following, death.onward_key) not in visited:
+                visited.add((following, death.onward_key))
+                waiting.append((following, death.onward_key, True))
+    return tuple(fates)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,11 +127,13 @@ class Source:
     closed: bool
 
 
-def sources(topology: Topology, found: Inflow) -> tuple[Source, ...]:
+def sources(topology: Topology, into: Inflow) -> tuple[Source, ...]:
     """Return the ways into a queue, as far as a page shows them."""
 
-    def source(one: Inlet) -> Source:
-        asked = "" if one.alternate else words.binding_text(one.place, topology.router.type_of(one.exchange))
-        return Source(one.exchange, asked, words.names(one.via) if one.via else "", one.alternate, one.closed)
+    def source(inlet: Inlet) -> Source:
+        binding = "" if inlet.alternate else words.binding_text(inlet.place, topology.router.type_of(inlet.exchange))
+        return Source(
+            inlet.exchange, binding, words.names(inlet.via) if inlet.via else "", inlet.alternate, inlet.closed
+        )
 
-    return tuple(map(source, found.inlets[:_SHOWN]))
+    return tuple(map(source, into.inlets[:_SHOWN]))
