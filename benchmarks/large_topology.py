@@ -70,19 +70,21 @@ def _declare(broker: brokers.TestBroker, vhost: str) -> None:
 
 
 def _measure(page: Page, url: str) -> None:
-    for what, pause_s in (("the broker is asked", PAUSE_S), ("the topology is kept", 0)):
+    # An address with `queue` makes Warren wait for the broker, as on the very first visit.
+    for what, query in (("the broker is asked first", "&queue="), ("from the last copy", "")):
         seconds = []
         for _ in range(5):
             page.goto("about:blank")
-            time.sleep(pause_s)
+            time.sleep(PAUSE_S)
             began = time.monotonic()
-            page.goto(url, wait_until="commit")
+            page.goto(url + query, wait_until="commit")
             page.wait_for_selector(".graph [data-node], #main .callout")
             seconds.append(time.monotonic() - began)
             if not page.locator(".graph").count():
                 seconds[-1] = float("inf")
                 print(f"  no picture: {page.inner_text('#main .callout')}")
-        print(f"  first picture, {what}: median {statistics.median(seconds):.2f} s, most {max(seconds):.2f} s")
+        each = ", ".join(f"{took:.2f}" for took in seconds)
+        print(f"  first picture, {what}: median {statistics.median(seconds):.2f} s ({each})")
     frames = sorted(page.evaluate(_FRAMES))
     print(f"  a frame while moving: median {statistics.median(frames):.1f} ms, 95 % {frames[-6]:.1f} ms", flush=True)
 

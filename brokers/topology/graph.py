@@ -78,16 +78,16 @@ class Graph:
 class _Links:
     """All edges between single objects, named by (kind, name)."""
 
-    found: dict[tuple[tuple[Kind, str], tuple[Kind, str], Way], dict[str, None]] = field(default_factory=dict)
+    keys: dict[tuple[tuple[Kind, str], tuple[Kind, str], Way], dict[str, None]] = field(default_factory=dict)
 
     def add(self, source: tuple[Kind, str], target: tuple[Kind, str], way: Way, key: str = "") -> None:
-        self.found.setdefault((source, target, way), {})[key] = None
+        self.keys.setdefault((source, target, way), {})[key] = None
 
 
 def draw(
     topology: Topology,
     around: str = "",
-    opened: Collection[str] = (),
+    open_groups: Collection[str] = (),
     *,
     folded: bool = True,
     shovels: Iterable[Link] = (),
@@ -95,7 +95,7 @@ def draw(
 ) -> Graph:
     """Return the graph, `folded` to a size that can be read: a retry is then one node.
 
-    `around`: only what is connected with exchanges and queues in whose names this text is. `opened`: beginnings of
+    `around`: only what is connected with exchanges and queues in whose names this text is. `open_groups`: beginnings of
     names whose groups are opened.
     """
     links, letters = _Links(), topology.letter_routes
@@ -103,9 +103,9 @@ def draw(
     _deaths(topology, links, letters.waiting)
     _shovels(topology, links, shovels)
     _publishers(topology, links, clients)
-    retries = {name: retry for name, retry in existing_retries(topology).items() if folded and name not in opened}
+    retries = {name: retry for name, retry in existing_retries(topology).items() if folded and name not in open_groups}
     links, inside = _with_retries(topology, links, retries)
-    linked = {end for source, target, _ in links.found for end in (source, target)}
+    linked = {end for source, target, _ in links.keys for end in (source, target)}
     unbound = topology.queues.keys() - {name for kind, name in linked | inside if kind is Kind.QUEUE}
     for name in sorted(unbound):
         links.add((Kind.EXCHANGE, DEFAULT_EXCHANGE), (Kind.QUEUE, name), Way.BINDING, name)
@@ -113,7 +113,7 @@ def draw(
         for name in sorted(client.queues):
             if name in topology.queues and (Kind.QUEUE, name) not in inside:
                 links.add((Kind.QUEUE, name), (Kind.CONSUMER, client.name), Way.CLIENT)
-    linked |= {end for source, target, _ in links.found for end in (source, target)}
+    linked |= {end for source, target, _ in links.keys for end in (source, target)}
     # Each vhost has exchanges of its own that most leave alone.
     linked |= {(Kind.EXCHANGE, name) for name in topology.exchanges if name and not name.startswith("amq.")} - inside
     kept = _around(links, linked, around) if around else linked
@@ -122,15 +122,15 @@ def draw(
     queues = {name for kind, name in kept if kind is Kind.QUEUE}
     parts = [part for part in parts if part[0] is not Kind.QUEUE]
     parts += [(Kind.QUEUE, _QUEUES, queues - unbound), (Kind.QUEUE, _UNBOUND, queues & unbound)]
-    for kind, most, found in parts:
-        names = sorted(found)
-        for name, group in fold(names, most if folded else len(names), opened).items():
+    for kind, most, unsorted in parts:
+        names = sorted(unsorted)
+        for name, group in fold(names, most if folded else len(names), open_groups).items():
             named[kind, name] = Node(kind, group.prefix if group else name, group)
     members: dict[Node, list[str]] = {}
     for (_, name), node in sorted(named.items()):
         members.setdefault(node, []).append(name)
     edges: dict[tuple[Node, Node, Way], dict[str, None]] = {}
-    for (source, target, way), keys in links.found.items():
+    for (source, target, way), keys in links.keys.items():
         if source in named and target in named:
             edges.setdefault((named[source], named[target], way), {}).update(keys)
     dead = {(Kind.QUEUE, name) for name in letters.dead_letter_queues}
@@ -209,7 +209,7 @@ def _with_retries(
     if not parts:
         return links, set()
     folded = _Links()
-    for (source, target, way), keys in links.found.items():
+    for (source, target, way), keys in links.keys.items():
         ends = [(Kind.RETRY, parts[end]) if end in parts else end for end in (source, target)]
         if source in parts and ends[0] == ends[1]:
             continue
@@ -237,7 +237,7 @@ def _around(links: _Links, everything: Collection[tuple[Kind, str]], text: str) 
     matches = {end for end in everything if text.lower() in end[1].lower()}
     onward: dict[tuple[Kind, str], list[tuple[Kind, str]]] = {}
     back: dict[tuple[Kind, str], list[tuple[Kind, str]]] = {}
-    for source, target, _ in links.found:
+    for source, target, _ in links.keys:
         onward.setdefault(source, []).append(target)
         back.setdefault(target, []).append(source)
     kept = set(matches)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from brokers import leases
 from brokers.by_broker import ByBroker
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_routes import Dying
@@ -20,9 +20,11 @@ from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
 
 # An answer is shared for so long, seconds: a person who tries keys asks the broker once.
-_KEPT_S = 10.0
+FRESH_S = 10.0
 # A page that refreshes itself must cost the broker little: it keeps a topology for so long for each binding.
 _UNATTENDED_S = 0.01
+# A broker needs a noticeable time to list so many bindings. Such a topology is kept for a day.
+_LARGE, _LARGE_KEPT_S = 2_000, 86_400.0
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,11 @@ class Topology:
     def letter_routes(self) -> dead_letters.LetterRoutes:
         """Where dead letters go, and what is wrong with that."""
         return dead_letters.find(self.dying.values(), self.router, version=self.version)
+
+    @property
+    def age_s(self) -> float:
+        """Seconds since it was read."""
+        return abs(leases.now_ms() - self.read_ms) / 1000
 
     @property
     def release(self) -> tuple[int, ...]:
@@ -95,57 +102,54 @@ def read_topology(broker: Broker, vhost: str) -> Topology:
     """Ask a broker for the topology of a vhost. Raises BrokerError."""
     client = acting_client(broker)
     management = Management(client.endpoint, client=client)
-    # The two long lists are read side by side.
+    # The bindings take longest: the rest is read meanwhile.
     with ThreadPoolExecutor(1) as pool:
         bindings = pool.submit(management.bindings, vhost)
-        queues, exchanges = management.queue_definitions(vhost), management.exchanges(vhost)
-    return Topology(
-        {queue.name: queue for queue in queues},
-        {exchange.name: exchange for exchange in exchanges},
-        tuple(bindings.result()),
-        {rule.name: rule for rule in management.policies(vhost)},
-        tuple(management.operator_policies(vhost)),
-        management.overview().rabbitmq_version or "",
-        time.time_ns() // 1_000_000,
-    )
+        queues = {queue.name: queue for queue in management.queue_definitions(vhost)}
+        exchanges = {exchange.name: exchange for exchange in management.exchanges(vhost)}
+        policies = {rule.name: rule for rule in management.policies(vhost)}
+        operator_policies = tuple(management.operator_policies(vhost))
+        version = management.overview().rabbitmq_version or ""
+    return Topology(queues, exchanges, tuple(bindings.result()), policies, operator_policies, version, leases.now_ms())
 
 
-class _Held:
-    """What one broker told, by vhost, and since when; one person at a time asks it."""
+class _Cache:
+    """The last topology of each vhost, with the revision of the broker's settings. One request at a time reads one."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
-        self.by_vhost: dict[str, tuple[float, int, Topology]] = {}
+        self.by_vhost: dict[str, tuple[int, Topology]] = {}
+
+    def get(self, broker: Broker, vhost: str) -> Topology | None:
+        revision, cached = self.by_vhost.get(vhost, (-1, None))
+        return cached if revision == broker.revision else None
 
 
-_held: ByBroker[_Held] = ByBroker(lambda _: _Held())
-
-
-def _kept_s(kept: Topology, *, unattended: bool) -> float:
-    return _KEPT_S + (len(kept.bindings) * _UNATTENDED_S if unattended else 0)
+_caches: ByBroker[_Cache] = ByBroker(lambda _: _Cache())
 
 
 def recent_topology(broker: Broker, vhost: str, *, unattended: bool = False) -> Topology:
     """Return the topology of some seconds ago; a large one may be older if `unattended`. Raises BrokerError."""
-    cache = _held[broker.pk]
+    cache = _caches[broker.pk]
     with cache.lock:
-        at, revision, cached = cache.by_vhost.get(vhost, (0.0, -1, None))
-        if (
-            cached is None
-            or revision != broker.revision
-            or time.monotonic() - at > _kept_s(cached, unattended=unattended)
-        ):
+        cached = cache.get(broker, vhost)
+        if cached is None or cached.age_s > FRESH_S + (len(cached.bindings) * _UNATTENDED_S if unattended else 0):
             cached = read_topology(broker, vhost)
-            # Of others, which nobody looks at any more, nothing is kept.
-            cache.by_vhost = {
-                name: entry
-                for name, entry in cache.by_vhost.items()
-                if time.monotonic() - entry[0] < _kept_s(entry[2], unattended=True)
-            }
-            cache.by_vhost[vhost] = (time.monotonic(), broker.revision, cached)
+            others = {name: entry for name, entry in cache.by_vhost.items() if _is_kept(entry[1])}
+            cache.by_vhost = others | {vhost: (broker.revision, cached)}
         return cached
+
+
+def last_topology(broker: Broker, vhost: str) -> Topology:
+    """Return the last topology of a large vhost without asking the broker, else a recent one. Raises BrokerError."""
+    cached = _caches[broker.pk].get(broker, vhost)
+    return cached if cached is not None and _is_kept(cached) else recent_topology(broker, vhost)
+
+
+def _is_kept(cached: Topology) -> bool:
+    return cached.age_s <= (_LARGE_KEPT_S if len(cached.bindings) >= _LARGE else FRESH_S)
 
 
 def forget(broker: Broker) -> None:
     """Have the broker asked anew: something was changed."""
-    _held.forget(broker.pk)
+    _caches.forget(broker.pk)

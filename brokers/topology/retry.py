@@ -225,8 +225,8 @@ def _check_names(
             if (name, "queue" if place.is_queue else "exchange", place.name, place.key) not in needed:
                 raise RetryRefusedError(f"The exchange {name} has another binding, to {place.name}. Unbind that first.")
     for name, arguments in queues.items():
-        found = topology.queues.get(name)
-        if found is not None and found.declared != arguments:
+        same_name = topology.queues.get(name)
+        if same_name is not None and same_name.declared != arguments:
             raise RetryRefusedError(f"There is another queue {name}. Delete it first, once it is empty.")
 
 

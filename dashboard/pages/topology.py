@@ -14,11 +14,13 @@ from django.views.decorators.http import require_safe
 
 from brokers import leases
 from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
 from brokers.topology.advice import Advised, advise
 from brokers.topology.graph import Kind, Way, draw
 from brokers.topology.live_advice import advise_live
 from brokers.topology.mermaid import mermaid
-from brokers.topology.reading import Topology, recent_topology
+from brokers.topology.reading import FRESH_S, Topology, last_topology, recent_topology
+from dashboard import formats
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting.failures import told
@@ -50,7 +52,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     clients_of(broker, vhost, patience_s=0)
     topology, problem = Topology({}, {}, ()), ""
     try:
-        topology = recent_topology(broker, vhost, unattended="X-Refresh" in request.headers)
+        topology = _topology_for(request, broker, vhost)
     except BrokerError as error:
         problem = told(rights, broker, error)
     exchanges, queues = suggested(topology)
@@ -85,6 +87,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "clients_unknown": clients is None,
         "unreported": any(node.kind is Kind.UNREPORTED for node in graph.nodes),
         "topology": topology,
+        "age": formats.duration(topology.age_s) if topology.age_s > FRESH_S else "",
         "problem": problem,
         "answers": answered,
         "notes": notes,
@@ -95,6 +98,14 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "queues": queues,
     }
     return render(request, "topology/page.html", context)
+
+
+def _topology_for(request: HttpRequest, broker: Broker, vhost: str) -> Topology:
+    """Return a topology that is as new as the request needs. A picture alone doesn't wait: its page asks again."""
+    refresh = request.headers.get("X-Refresh")
+    if refresh or request.GET.keys() & {"exchange", "queue", "format"}:
+        return recent_topology(broker, vhost, unattended=refresh == "1")
+    return last_topology(broker, vhost)
 
 
 urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/topology", topology_page, name="topology")]

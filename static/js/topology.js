@@ -49,17 +49,33 @@ document.addEventListener("pointermove", (event) => {
   event.target.closest(".graph > svg")?.parentElement.scrollBy(-event.movementX, -event.movementY);
 });
 
-scale();
-document.addEventListener("htmx:afterSettle", scale);
+// A small view would begin at an empty corner: it moves to the topmost box that it can show.
+function showFirstBox() {
+  const view = drawing()?.parentElement;
+  if (!view || view.scrollTop || view.scrollLeft) return;
+  const { top, right } = view.getBoundingClientRect();
+  const boxes = [...view.querySelectorAll("[data-node]")].map((node) => node.getBoundingClientRect());
+  const gap = Math.min(...boxes.filter((box) => box.right <= right).map((box) => box.top - top));
+  if (Number.isFinite(gap) && gap > view.clientHeight / 3) view.scrollTop = gap - 20;
+}
 
-async function refresh() {
+function show() {
+  scale();
+  showFirstBox();
+}
+
+show();
+document.addEventListener("htmx:afterSettle", show);
+
+// `first`: the page was drawn from Warren's last copy, so the broker is asked whatever it costs.
+async function refresh(first) {
   const address = location.href;
-  const answer = await fetch(address, { headers: { "X-Refresh": "1" }, cache: "no-store" });
+  const answer = await fetch(address, { headers: { "X-Refresh": first ? "first" : "1" }, cache: "no-store" });
   const page = new DOMParser().parseFromString(await answer.text(), "text/html");
   if (address !== location.href) return;
   if (!page.getElementById("graph")) throw new Error("The answer has no graph.");
   const { scrollLeft, scrollTop } = drawing()?.parentElement ?? {};
-  for (const id of ["graph", "advice"]) {
+  for (const id of ["graph", "advice", "topology-size"]) {
     const part = document.getElementById(id);
     // Somebody may be typing a reason there.
     if (!part.querySelector("details[open]")) morph(part, page.getElementById(id), () => false);
@@ -68,15 +84,16 @@ async function refresh() {
   drawing()?.parentElement.scrollTo(scrollLeft, scrollTop);
 }
 
-async function keepFresh() {
+async function keepFresh(first = false) {
   if (!document.hidden && document.getElementById("graph")) {
-    const failed = await refresh().then(() => false, () => true);
+    const failed = await refresh(first).then(() => false, () => true);
     document.getElementById("graph-stale")?.toggleAttribute("hidden", !failed);
   }
   setTimeout(keepFresh, REFRESH_MS);
 }
 
-setTimeout(keepFresh, REFRESH_MS);
+if (document.getElementById("graph-age")) keepFresh(true);
+else setTimeout(keepFresh, REFRESH_MS);
 
 function place(node) {
   const box = node.querySelector("rect");

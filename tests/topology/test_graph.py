@@ -80,7 +80,7 @@ def test_a_retry_that_was_built_is_one_thing_until_it_is_opened() -> None:
         ("work.retry", "work", Way.RETRY, ("5000", "30000")),
         ("work.retry", "work.dlq", Way.DEAD, ()),
     }
-    assert len(draw(built, opened=["work.retry"]).nodes) == 8
+    assert len(draw(built, open_groups=["work.retry"]).nodes) == 8
 
 
 def test_a_shovel_leads_from_queue_to_queue_or_elsewhere() -> None:
