@@ -44,15 +44,15 @@ class Scheduler(beat.Scheduler):
 
     def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
         """Send an entry's task, where it may find anything to do."""
-        asked = _ASKED_BEFORE.get(entry.task or "")
-        if asked is None or _may_be(asked):
+        has_work = _ASKED_BEFORE.get(entry.task or "")
+        if has_work is None or _may_be(has_work):
             super().apply_entry(entry, producer=producer)
 
 
-def _may_be(asked: Callable[[int], bool]) -> bool:
+def _may_be(has_work: Callable[[int], bool]) -> bool:
     close_old_connections()
     try:
-        return asked(now_ms())
+        return has_work(now_ms())
     except DatabaseError as error:
         # The worker says what is the matter, and what it means.
         logger.debug("Whether there is anything to do can't be told: %s", error)

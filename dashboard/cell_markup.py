@@ -126,12 +126,12 @@ def _text(cell: Cell) -> str:
 def _meter(share: float, tone: str, text: str) -> str:
     tenths = int(min(1.0, max(0.0, share)) * 1000 + 0.5)
     filled = f"bar-v bar-v--{TONES[tone]}" if tone in TONES else "bar-v"
-    said = escape(text)
+    label = escape(text)
     return (
-        f'<svg class="bar" height="6" role="img" aria-label="{said}">'
+        f'<svg class="bar" height="6" role="img" aria-label="{label}">'
         '<rect class="bar-bg" width="100%" height="6" rx="3"></rect>'
         f'<rect class="{filled}" x="0%" width="{tenths // 10}.{tenths % 10}%" height="6" rx="2"></rect></svg>'
-        f'<span class="t2 small">{said}</span>'
+        f'<span class="t2 small">{label}</span>'
     )
 
 

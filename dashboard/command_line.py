@@ -22,20 +22,20 @@ _NO_DRIVER = (
 def main() -> None:
     """Run one management command."""
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
-    given = sys.argv[1:]
-    if "--version" in given or given == ["version"]:
+    arguments = sys.argv[1:]
+    if "--version" in arguments or arguments == ["version"]:
         sys.stdout.write(f"{release()}\n")
         return
-    if given in ([], ["help"], ["--help"], ["-h"]):
+    if arguments in ([], ["help"], ["--help"], ["-h"]):
         sys.stdout.write(f"{overview()}\n")
         return
-    if given[0] == "help" or {"-h", "--help"} & {*given}:
+    if arguments[0] == "help" or {"-h", "--help"} & {*arguments}:
         # The settings make a data folder: one that goes again.
         with TemporaryDirectory() as folder:
             os.environ["WARREN_DATA_DIR"] = folder
             execute_from_command_line(sys.argv)
         return
-    if given[0] == "make_key":
+    if arguments[0] == "make_key":
         # A broken key list must not keep anybody from making a new key, nor must asking for one make a key file.
         os.environ["WARREN_SECRET_KEYS"] = Fernet.generate_key().decode()
     try:

@@ -67,7 +67,7 @@ def nothing_stored(arguments: Sequence[str], environment: Mapping[str, str] = os
     command = arguments[0] if arguments else ""
     if command not in _ABOUT_WHAT_IS_STORED and not command.startswith("axes_"):
         return ""
-    if any(one.startswith("--definitions") for one in arguments):
+    if any(argument.startswith("--definitions") for argument in arguments):
         return ""  # a definitions file is judged without a database
     folder = data_dir(environment)
     if environment.get("WARREN_DATABASE_URL") or {"-h", "--help"} & {*arguments} or (folder / DATABASE).is_file():
@@ -77,10 +77,11 @@ def nothing_stored(arguments: Sequence[str], environment: Mapping[str, str] = os
         if environment.get("WARREN_DATA_DIR")
         else "that is taken since WARREN_DATA_DIR is not set"
     )
-    there = [one for one in (default_data_dir(), default_data_dir() / "demo") if (one / DATABASE).is_file()]
-    known = f" There is one in {' and in '.join(map(str, there))}." if there else ""
+    candidates = [place for place in (default_data_dir(), default_data_dir() / "demo") if (place / DATABASE).is_file()]
+    hint = f" There is one in {' and in '.join(map(str, candidates))}." if candidates else ""
+    example = candidates[0] if candidates else "/srv/warren"
     return (
-        f"There is no database of Warren's in {folder}, the folder {named}.{known} Set WARREN_DATA_DIR to the folder "
-        f"that Warren runs on, as in WARREN_DATA_DIR={there[0] if there else '/srv/warren'} {COMMAND} {command} …, or "
+        f"There is no database of Warren's in {folder}, the folder {named}.{hint} Set WARREN_DATA_DIR to the folder "
+        f"that Warren runs on, as in WARREN_DATA_DIR={example} {COMMAND} {command} …, or "
         f"WARREN_DATABASE_URL to its database. `{COMMAND} up` makes a new one when it starts."
     )

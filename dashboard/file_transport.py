@@ -38,10 +38,10 @@ class Channel(filesystem.Channel):
         folder, end = self.data_folder_in, f".{queue}.msg"
         # A worker looks ten times a second, and mostly there is nothing: `Path.glob` takes ten times as long to see it.
         try:
-            there = os.listdir(folder)  # noqa: PTH208
+            names = os.listdir(folder)  # noqa: PTH208
         except OSError as error:
             raise Empty from error
-        for name in sorted(name for name in there if name.endswith(end) and name[0] != "."):
+        for name in sorted(name for name in names if name.endswith(end) and name[0] != "."):
             taken = Path(folder, f".{name}.taken")
             try:
                 Path(folder, name).rename(taken)

@@ -48,14 +48,14 @@ def rate(value: float) -> str:
     """Three digits, a second: `0.4`, `42.1`, `118`, `1,180`; below a tenth `0.04`, below a hundredth `<0.01`."""
     if not math.isfinite(value):
         return UNKNOWN
-    size_of = abs(value)
-    if size_of == 0:
+    magnitude = abs(value)
+    if magnitude == 0:
         return "0"
-    if size_of >= 1e7:
+    if magnitude >= 1e7:
         return count(value)
-    if size_of < 0.01:
+    if magnitude < 0.01:
         return "<0.01"
-    return _signed(f"{value:.2f}") if size_of < 0.095 else _three_digits(value)
+    return _signed(f"{value:.2f}") if magnitude < 0.095 else _three_digits(value)
 
 
 def exact_rate(value: float) -> str:
@@ -108,8 +108,8 @@ def lag(seconds_behind: float) -> str:
         return "<0.1 s"
     if behind < 9.95:
         return f"{behind:.1f} s"
-    whole = round(behind)
-    return f"{whole:,} s" if whole < 10 * _HOUR else f"{whole // _HOUR:,} h"
+    rounded = round(behind)
+    return f"{rounded:,} s" if rounded < 10 * _HOUR else f"{rounded // _HOUR:,} h"
 
 
 def drain(seconds_left: float) -> str:
@@ -135,23 +135,23 @@ def change(value: float) -> str:
 
 def exact_change(value: float) -> str:
     """Return the whole change where `change` shortens it to millions, else nothing: `+12,345,678`."""
-    whole = exact_count(abs(value))
-    return f"{'+' if value > 0 else '−'}{whole}" if whole else ""
+    digits = exact_count(abs(value))
+    return f"{'+' if value > 0 else '−'}{digits}" if digits else ""
 
 
 def duration(seconds_long: float) -> str:
     """A span: `12 s`, `7 min 11 s`, `3 h 06 min`, from 10 h `19 h`, from 2 days `41 d`. Cut, not rounded up."""
     if not math.isfinite(seconds_long):
         return UNKNOWN
-    whole = max(0, int(seconds_long))
-    if whole < _MINUTE:
-        return f"{whole} s"
-    if whole < _HOUR:
-        return f"{whole // _MINUTE} min {whole % _MINUTE} s" if whole % _MINUTE else f"{whole // _MINUTE} min"
-    if whole < 10 * _HOUR:
-        minutes = whole % _HOUR // _MINUTE
-        return f"{whole // _HOUR} h {minutes:02} min" if minutes else f"{whole // _HOUR} h"
-    return f"{whole // _HOUR} h" if whole < 2 * _DAY else f"{whole // _DAY:,} d"
+    span_s = max(0, int(seconds_long))
+    if span_s < _MINUTE:
+        return f"{span_s} s"
+    if span_s < _HOUR:
+        return f"{span_s // _MINUTE} min {span_s % _MINUTE} s" if span_s % _MINUTE else f"{span_s // _MINUTE} min"
+    if span_s < 10 * _HOUR:
+        minutes = span_s % _HOUR // _MINUTE
+        return f"{span_s // _HOUR} h {minutes:02} min" if minutes else f"{span_s // _HOUR} h"
+    return f"{span_s // _HOUR} h" if span_s < 2 * _DAY else f"{span_s // _DAY:,} d"
 
 
 def seconds(value: float) -> str:

@@ -10,8 +10,8 @@ LARGEST_ID = 2**63 - 1
 
 def id_of(text: str) -> int:
     """Return the id that a text is; 0, which no row has, where it is none."""
-    found = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
-    return found if found <= LARGEST_ID else 0
+    number = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
+    return number if number <= LARGEST_ID else 0
 
 
 class IdConverter(IntConverter):

@@ -178,11 +178,11 @@ def role_words(rights: Rights, names: dict[int, str]) -> str:
     everywhere = rights.role_on()
     if everywhere:
         return f"{everywhere.value} on all brokers"
-    known = [scope for scope in rights.scopes if scope.broker_id in names]
-    if len(known) == 1:
-        scope = known[0]
+    scopes = [scope for scope in rights.scopes if scope.broker_id in names]
+    if len(scopes) == 1:
+        scope = scopes[0]
         return f"{scope.role.value} on {scope_words(names[scope.broker_id or 0], scope.vhost_pattern)}"
-    return f"{len(known)} grants" if known else "no grants"
+    return f"{len(scopes)} grants" if scopes else "no grants"
 
 
 def _counted(rights: Rights, rows: Sequence[Broker]) -> dict[int, int]:
@@ -199,16 +199,16 @@ def _counted(rights: Rights, rows: Sequence[Broker]) -> dict[int, int]:
     if limited:
         tests = {broker_id: rights.vhost_test(broker_id) for broker_id in limited}
         counted |= dict.fromkeys(limited, 0)
-        there = BrokerObject.objects.filter(broker_id__in=limited, kind=Kind.QUEUE, gone_ms=None)
-        for broker_id, vhost, number in there.values_list("broker_id", "vhost").annotate(number=Count("id")):
+        queues = BrokerObject.objects.filter(broker_id__in=limited, kind=Kind.QUEUE, gone_ms=None)
+        for broker_id, vhost, number in queues.values_list("broker_id", "vhost").annotate(number=Count("id")):
             if tests[broker_id](vhost):
                 counted[broker_id] += number
     return counted
 
 
 def _everywhere(path: str, brokers: Sequence[Choice], here: Choice | None) -> tuple[Room, ...]:
-    known = [choice.queues for choice in brokers if choice.queues is not None]
-    queues = formats.count(sum(known)) if known else ""
+    counts = [choice.queues for choice in brokers if choice.queues is not None]
+    queues = formats.count(sum(counts)) if counts else ""
     fleet = Room("Fleet", "fleet", reverse("pages:fleet"), "f", formats.count(len(brokers)), path == "/", phone=True)
     address = reverse("pages:queues")
     charts = Room("Charts", "chart", reverse("pages:charts"), "h", current=path == reverse("pages:charts"))

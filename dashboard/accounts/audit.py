@@ -85,12 +85,12 @@ class Act:
         Queue the job in the same transaction: a process that is killed between the two leaves the entry in doubt.
         """
         with transaction.atomic():
-            held = Job.objects.select_for_update().get(pk=job.pk)
-            held.audit_id = job.audit_id = self.entry_id
-            held.save(update_fields=["audit_id"])
-            self._job_id = held.pk
-            if not held.is_live:
-                _close_with_job(held)
+            locked = Job.objects.select_for_update().get(pk=job.pk)
+            locked.audit_id = job.audit_id = self.entry_id
+            locked.save(update_fields=["audit_id"])
+            self._job_id = locked.pk
+            if not locked.is_live:
+                _close_with_job(locked)
 
     def note(self, **more: Any) -> None:
         """Add to the intent what is known only now: call it before anything is changed. Secrets are hidden."""

@@ -36,15 +36,15 @@ def ensure() -> FirstAdmin | None:
     """
     if User.objects.exists():
         return None
-    given = os.environ.get("WARREN_ADMIN_PASSWORD", "")
-    password = given or made_up_password()
+    configured = os.environ.get("WARREN_ADMIN_PASSWORD", "")
+    password = configured or made_up_password()
     intent = {"grant": "administrator on all brokers"}
     try:
         with act(by_start(), "user.add", needs=None, subject=USERNAME, intent=intent):
-            _make(password, should_change=not given or not _strong(given))
+            _make(password, should_change=not configured or not _strong(configured))
     except ActRefusedError:
         return None
-    return FirstAdmin(USERNAME, None if given else password)
+    return FirstAdmin(USERNAME, None if configured else password)
 
 
 def _make(password: str, *, should_change: bool) -> None:

@@ -111,8 +111,8 @@ class TokenForm(forms.Form):
         self.user = user
         super().__init__(data)
         rows = Broker.objects.only("id", "name").order_by("name")
-        seen = rights.broker_ids_seen(rows.values_list("id", flat=True))
-        self.fields["broker"].queryset = rows.filter(pk__in=seen)  # type: ignore[attr-defined]
+        visible_ids = rights.broker_ids_seen(rows.values_list("id", flat=True))
+        self.fields["broker"].queryset = rows.filter(pk__in=visible_ids)  # type: ignore[attr-defined]
 
     def clean_role(self) -> Role:
         """Return the most that the token may do."""

@@ -129,8 +129,8 @@ class ApiToken(models.Model):
     def limit(self) -> str:
         """How the token differs from its person's rights, in words: `read only on shop`; empty where it doesn't."""
         most = {Role.VIEWER.value: "read only", Role.OPERATOR.value: "operator at most"}.get(self.role, "")
-        found = f"{most or 'all'} on {self.broker.name}" if self.broker else most
-        return ", ".join(filter(None, (found, "AI assistants may act" if self.assistants_act else "")))
+        scope = f"{most or 'all'} on {self.broker.name}" if self.broker else most
+        return ", ".join(filter(None, (scope, "AI assistants may act" if self.assistants_act else "")))
 
 
 class AuditEntry(models.Model):

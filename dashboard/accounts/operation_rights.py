@@ -37,4 +37,6 @@ def may(rights: Rights, operation: Operation, broker_id: int, vhost: str = "") -
 
 def offered(rights: Rights, broker_id: int, vhost: str, names: Iterable[str]) -> tuple[Operation, ...]:
     """Return those of some operations that a person may do in a vhost."""
-    return tuple(one for one in map(OPERATIONS.__getitem__, names) if may(rights, one, broker_id, vhost))
+    return tuple(
+        operation for operation in map(OPERATIONS.__getitem__, names) if may(rights, operation, broker_id, vhost)
+    )

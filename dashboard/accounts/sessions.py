@@ -37,6 +37,6 @@ def user_of_session(session_key: str | None) -> User | None:
     user = User.objects.filter(pk=session[SESSION_KEY], is_active=True, must_change_password=False).first()
     if user is None:
         return None
-    kept = session.get(HASH_SESSION_KEY, "")
+    stored = session.get(HASH_SESSION_KEY, "")
     valid = [user.get_session_auth_hash(), *user.get_session_auth_fallback_hash()]
-    return user if any(constant_time_compare(kept, one) for one in valid) else None
+    return user if any(constant_time_compare(stored, auth_hash) for auth_hash in valid) else None

@@ -95,37 +95,37 @@ def visible(rights: Rights) -> QuerySet[AuditEntry]:
         return rows
     if rights.user_id is None:
         return rows.none()
-    seen = Q(user_id=rights.user_id)
+    readable = Q(user_id=rights.user_id)
     for broker_id in sorted({scope.broker_id for scope in rights.scopes if scope.broker_id is not None}):
         if rights.may(Role.ADMINISTRATOR, broker_id):
-            seen |= Q(broker_id=broker_id)
+            readable |= Q(broker_id=broker_id)
         elif any(scope.broker_id == broker_id and scope.role >= Role.ADMINISTRATOR for scope in rights.scopes):
             named = rows.filter(broker_id=broker_id).exclude(vhost="")
             test = rights.vhost_test(broker_id, Role.ADMINISTRATOR)
             vhosts = [name for name in named.order_by().values_list("vhost", flat=True).distinct() if test(name)]
-            seen |= Q(broker_id=broker_id, vhost__in=vhosts)
-    return rows.filter(seen)
+            readable |= Q(broker_id=broker_id, vhost__in=vhosts)
+    return rows.filter(readable)
 
 
-def page(rights: Rights, wanted: Filter) -> Page:
+def page(rights: Rights, filters: Filter) -> Page:
     """Return one page of entries; each has `replay_id`, None where it started no replay."""
-    rows = _narrowed(visible(rights), wanted)
+    rows = _narrowed(visible(rights), filters)
     total = rows.count()
     rows = rows.annotate(has_live_job=_HAS_LIVE_JOB, replay_id=_REPLAY)
-    if wanted.after is not None:
-        found = list(rows.filter(pk__gt=wanted.after).order_by("id")[: PER_PAGE + 1])
-        newer, found = len(found) > PER_PAGE, found[:PER_PAGE][::-1]
-        older = bool(found)
+    if filters.after is not None:
+        entries = list(rows.filter(pk__gt=filters.after).order_by("id")[: PER_PAGE + 1])
+        newer, entries = len(entries) > PER_PAGE, entries[:PER_PAGE][::-1]
+        older = bool(entries)
     else:
-        older_than = rows if wanted.before is None else rows.filter(pk__lt=wanted.before)
-        found = list(older_than.order_by("-id")[: PER_PAGE + 1])
-        older, found = len(found) > PER_PAGE, found[:PER_PAGE]
-        newer = wanted.before is not None
+        older_than = rows if filters.before is None else rows.filter(pk__lt=filters.before)
+        entries = list(older_than.order_by("-id")[: PER_PAGE + 1])
+        older, entries = len(entries) > PER_PAGE, entries[:PER_PAGE]
+        newer = filters.before is not None
     return Page(
-        entries=found,
+        entries=entries,
         total=total,
-        older=found[-1].pk if found and older else None,
-        newer=found[0].pk if found and newer else None,
+        older=entries[-1].pk if entries and older else None,
+        newer=entries[0].pk if entries and newer else None,
     )
 
 
@@ -135,8 +135,8 @@ def told(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], str]:
     if _names_hidden_place(rights, entry):
         return {name: value for name, value in intent.items() if name not in _PLACE} | {"to": HIDDEN_PLACE}, ""
     # What a broker says of a failure names its nodes, which are for those who see the whole broker.
-    whole = all(one is None or rights.sees_whole(one) for one in (entry.broker_id, intent.get("to_broker_id")))
-    return intent, entry.sentence if whole or entry.outcome != ActOutcome.FAILED else ""
+    sees_nodes = all(pk is None or rights.sees_whole(pk) for pk in (entry.broker_id, intent.get("to_broker_id")))
+    return intent, entry.sentence if sees_nodes or entry.outcome != ActOutcome.FAILED else ""
 
 
 def _names_hidden_place(rights: Rights, entry: AuditEntry) -> bool:
@@ -165,18 +165,18 @@ def state_of(entry: AuditEntry) -> str:
     return RUNNING if getattr(entry, "has_live_job", False) or timezone.now() - entry.at < UNDER_WAY_FOR else DOUBT
 
 
-def _narrowed(rows: QuerySet[AuditEntry], wanted: Filter) -> QuerySet[AuditEntry]:
-    if wanted.who:
-        rows = rows.filter(who=wanted.who)
-    if wanted.broker:
-        rows = rows.filter(broker_name=wanted.broker)
-    if wanted.action:
-        rows = rows.filter(action=wanted.action)
-    if wanted.outcome in {RUNNING, DOUBT}:
+def _narrowed(rows: QuerySet[AuditEntry], filters: Filter) -> QuerySet[AuditEntry]:
+    if filters.who:
+        rows = rows.filter(who=filters.who)
+    if filters.broker:
+        rows = rows.filter(broker_name=filters.broker)
+    if filters.action:
+        rows = rows.filter(action=filters.action)
+    if filters.outcome in {RUNNING, DOUBT}:
         under_way = Q(_HAS_LIVE_JOB) | Q(at__gte=timezone.now() - UNDER_WAY_FOR)
-        rows = rows.filter(under_way if wanted.outcome == RUNNING else ~under_way, outcome="")
-    elif wanted.outcome:
-        rows = rows.filter(outcome=wanted.outcome)
+        rows = rows.filter(under_way if filters.outcome == RUNNING else ~under_way, outcome="")
+    elif filters.outcome:
+        rows = rows.filter(outcome=filters.outcome)
     return rows
 
 

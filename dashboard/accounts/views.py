@@ -102,7 +102,7 @@ def own_tokens(request: HttpRequest) -> HttpResponse:
     """List the own tokens, and make one: its text is in the answer to that POST and nowhere else."""
     user, rights = _person(request), rights_for(request)
     form = TokenForm(user, rights, request.POST if request.method == "POST" else None)
-    made = ""
+    token_text = ""
     if request.method == "POST" and form.is_valid():
         name, expires = form.cleaned_data["name"], form.expires()
         role, broker = form.cleaned_data["role"], form.cleaned_data["broker"]
@@ -111,7 +111,7 @@ def own_tokens(request: HttpRequest) -> HttpResponse:
         with act(
             by_request(request), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
-            made, row = tokens.create(user, name, expires, role, broker, assistants_act=acts)
+            token_text, row = tokens.create(user, name, expires, role, broker, assistants_act=acts)
             done.sentence = f"The token begins with {row.prefix}."
         form = TokenForm(user, rights)
     grants = user.grants.select_related("broker").order_by("broker__name", "vhost_pattern")
@@ -120,7 +120,7 @@ def own_tokens(request: HttpRequest) -> HttpResponse:
         "accounts/tokens.html",
         {
             "form": form,
-            "made": made,
+            "made": token_text,
             "rows": ApiToken.objects.filter(user=user).select_related("broker").order_by("-id"),
             "grants": [grant_words(grant) for grant in grants],
             "now": timezone.now(),

@@ -26,23 +26,23 @@ class NoteDocument:
     @property
     def clean_text(self) -> str:
         """The text on one line, without what can't be seen."""
-        seen = "".join(" " if unicodedata.category(letter)[0] == "C" else letter for letter in self.text)
-        return " ".join(seen.split())
+        printable = "".join(" " if unicodedata.category(letter)[0] == "C" else letter for letter in self.text)
+        return " ".join(printable.split())
 
 
-def problems(entered: NoteDocument, now_ms: int) -> dict[str, str]:
+def problems(note: NoteDocument, now_ms: int) -> dict[str, str]:
     """Return a sentence for each field that can't be taken; nothing where the note can be written."""
-    found: dict[str, str] = {}
-    if entered.kind not in Annotation.Kind.values:
-        found["kind"] = f"Choose one of: {', '.join(Annotation.Kind.values)}."
-    if not entered.clean_text:
-        found["text"] = "Describe what happened."
-    elif len(entered.clean_text) > LONGEST:
-        found["text"] = f"A note can have {LONGEST} characters. This one has {len(entered.clean_text)}."
-    if entered.at_ms is None or not EARLIEST_MS <= entered.at_ms <= now_ms + AHEAD_MS:
-        found["at"] = "Enter a time between the year 2000 and one year from now."
-    elif entered.end_ms is not None and not entered.at_ms <= entered.end_ms <= now_ms + AHEAD_MS:
-        found["end"] = "The end must be after the start, or empty."
-    if entered.vhost is not None and entered.broker_id is None:
-        found["vhost"] = "A vhost needs a broker."
-    return found
+    errors: dict[str, str] = {}
+    if note.kind not in Annotation.Kind.values:
+        errors["kind"] = f"Choose one of: {', '.join(Annotation.Kind.values)}."
+    if not note.clean_text:
+        errors["text"] = "Describe what happened."
+    elif len(note.clean_text) > LONGEST:
+        errors["text"] = f"A note can have {LONGEST} characters. This one has {len(note.clean_text)}."
+    if note.at_ms is None or not EARLIEST_MS <= note.at_ms <= now_ms + AHEAD_MS:
+        errors["at"] = "Enter a time between the year 2000 and one year from now."
+    elif note.end_ms is not None and not note.at_ms <= note.end_ms <= now_ms + AHEAD_MS:
+        errors["end"] = "The end must be after the start, or empty."
+    if note.vhost is not None and note.broker_id is None:
+        errors["vhost"] = "A vhost needs a broker."
+    return errors

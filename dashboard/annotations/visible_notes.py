@@ -36,28 +36,28 @@ def of_places(rights: Rights, places: Iterable[Place], most: int, end_ms: int | 
 
     `end_ms` as in `nearest`.
     """
-    wanted = Q(broker=None)
+    in_places = Q(broker=None)
     for broker_id, vhost in places:
         here = Q(broker_id=broker_id)
-        wanted |= here if vhost is None else here & (Q(vhost=None) | Q(vhost=vhost))
-    found = Annotation.objects.filter(wanted)
-    return nearest(found, "at_ms", end_ms, most, lambda notes, most: _seen(rights, notes, most))
+        in_places |= here if vhost is None else here & (Q(vhost=None) | Q(vhost=vhost))
+    candidates = Annotation.objects.filter(in_places)
+    return nearest(candidates, "at_ms", end_ms, most, lambda notes, most: _seen(rights, notes, most))
 
 
-def ids_seen(rights: Rights, found: QuerySet[Annotation]) -> list[int]:
+def ids_seen(rights: Rights, notes: QuerySet[Annotation]) -> list[int]:
     """Return the ids of those notes of a query that the person sees, in its order: there may be very many."""
     if not rights.sees_anything:
         return []
     ids = rights.broker_ids_seen(Broker.objects.values_list("pk", flat=True))
-    rows = found.filter(Q(broker=None) | Q(broker__in=ids)).values_list("pk", "broker_id", "vhost")
+    rows = notes.filter(Q(broker=None) | Q(broker__in=ids)).values_list("pk", "broker_id", "vhost")
     return [pk for pk, broker_id, vhost in rows.iterator() if _sees_place(rights, broker_id, vhost)]
 
 
-def _seen(rights: Rights, found: QuerySet[Annotation], most: int) -> list[Annotation]:
-    shown: list[Annotation] = []
-    for note in found.select_related("broker").iterator(chunk_size=200):
+def _seen(rights: Rights, notes: QuerySet[Annotation], most: int) -> list[Annotation]:
+    visible: list[Annotation] = []
+    for note in notes.select_related("broker").iterator(chunk_size=200):
         if sees(rights, note):
-            shown.append(note)
-            if len(shown) == most:
+            visible.append(note)
+            if len(visible) == most:
                 break
-    return shown
+    return visible

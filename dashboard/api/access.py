@@ -26,7 +26,7 @@ router = Router(tags=["access"])
     operation_id="plan_access",
     summary="Plan edits of access",
 )
-def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, given: PlanGiven) -> Status[PlanItem]:
+def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, body: PlanGiven) -> Status[PlanItem]:
     """Say what edits of users, vhosts, permissions and limits would do. Nothing is changed on the broker yet.
 
     Takes an administrator of the broker.
@@ -34,7 +34,7 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, gi
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     try:
-        edits = edits_of([one.model_dump(exclude_unset=True) for one in given.edits])
+        edits = edits_of([edit.model_dump(exclude_unset=True) for edit in body.edits])
         plan = acting.plan_edits(actor(request), broker, edits)
     except EditError as error:
         place = f"edits.{error.number - 1}" if error.number else "edits"
@@ -62,7 +62,7 @@ def get_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanItem:
     operation_id="apply_access_plan",
     summary="Apply a plan of access",
 )
-def apply_plan(request: HttpRequest, broker_id: int, plan_id: int, given: Confirmation | None = None) -> PlanItem:
+def apply_plan(request: HttpRequest, broker_id: int, plan_id: int, body: Confirmation | None = None) -> PlanItem:
     """Make the plan's changes, or go on with those that are not made yet. Takes an administrator of the broker.
 
     A long plan goes on in the background: ask for it until its state is no longer `applying`. New passwords are in this
@@ -70,7 +70,7 @@ def apply_plan(request: HttpRequest, broker_id: int, plan_id: int, given: Confir
     """
     refuse_unknown(request)
     plan = _plan(request, broker_id, plan_id, Role.ADMINISTRATOR)
-    applied = acting.apply(actor(request), plan, given.confirm if given else "")
+    applied = acting.apply(actor(request), plan, body.confirm if body else "")
     return plan_item(applied.plan, applied.passwords)
 
 

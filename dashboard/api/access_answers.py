@@ -98,20 +98,20 @@ class FindingItem(Schema):
     summary="Ask who may do what",
     openapi_extra=_MAY_FAIL,
 )
-def ask(request: HttpRequest, broker_id: int, given: QuestionsGiven) -> Answers:
+def ask(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> Answers:
     """Answer questions as the broker would. Nothing is tried there. Takes an operator of the broker or of a vhost."""
     refuse_unknown(request)
-    found = _seen(request, broker_id)
-    index = found.index
+    access = _seen(request, broker_id)
+    index = access.index
     answers = []
-    for number, one in enumerate(given.questions):
-        fields: dict[str, Any] = one.model_dump(exclude_none=True, by_alias=True)
+    for number, question in enumerate(body.questions):
+        fields: dict[str, Any] = question.model_dump(exclude_none=True, by_alias=True)
         try:
-            answer = decided(index.access, question_of(fields), found.external, whole=index.whole)
+            answer = decided(index.access, question_of(fields), access.external, whole=index.whole)
         except QuestionError as error:
             raise ProblemError(422, errors={f"questions.{number}": str(error)}) from error
         answers.append(AnswerItem(allowed=answer.allowed, why=" ".join(answer.why)))
-    return Answers(at=moment(found.at_ms) or "", answers=answers)
+    return Answers(at=moment(access.at_ms) or "", answers=answers)
 
 
 @router.get(
@@ -127,30 +127,30 @@ def list_findings(request: HttpRequest, broker_id: int, query: Query[FindingsQue
     Takes an operator of the broker or of a vhost.
     """
     refuse_unknown(request, FindingsQuery)
-    found = _seen(request, broker_id)
-    every = findings_within(found.index, _LONGEST_S)
+    access = _seen(request, broker_id)
+    every = findings_within(access.index, _LONGEST_S)
     if every is None:
         raise ProblemError(503, "The findings of this broker are still being worked out. Ask again in a minute.")
-    still, _ = open_findings(found.broker, every, timezone.now())
-    wanted = matching(still, query.model_dump(include={"kind", "user", "vhost"}))
+    unaccepted, _ = open_findings(access.broker, every, timezone.now())
+    findings = matching(unaccepted, query.model_dump(include={"kind", "user", "vhost"}))
     return Page(
         items=[
             FindingItem(
-                code=one.code,
-                severity=one.severity.value,
-                says=one.says,
-                user=one.user or None,
-                vhost=one.vhost or None,
-                permission=one.permission or None,
-                expression=one.expression or None,
-                fix=one.fix or None,
+                code=finding.code,
+                severity=finding.severity.value,
+                says=finding.says,
+                user=finding.user or None,
+                vhost=finding.vhost or None,
+                permission=finding.permission or None,
+                expression=finding.expression or None,
+                fix=finding.fix or None,
             )
-            for one in cut(wanted, query)
+            for finding in cut(findings, query)
         ],
-        total=len(wanted),
+        total=len(findings),
         page=query.page,
         page_size=query.page_size,
-        next=next_page(request, query, len(wanted)),
+        next=next_page(request, query, len(findings)),
     )
 
 

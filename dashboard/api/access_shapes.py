@@ -172,21 +172,26 @@ def plan_item(plan: Plan, passwords: dict[str, str] | None = None) -> PlanItem:
         ],
         effects=[
             EffectItem(
-                user=one.user,
-                vhost=one.vhost,
-                connects=one.enters,
-                gains=[_touched(some) for some in one.gains],
-                losses=[_touched(some) for some in one.losses],
-                undecided=one.undecided,
+                user=effect.user,
+                vhost=effect.vhost,
+                connects=effect.enters,
+                gains=[_touched(some) for some in effect.gains],
+                losses=[_touched(some) for some in effect.losses],
+                undecided=effect.undecided,
             )
-            for one in preview.effects
+            for effect in preview.effects
         ],
         connections=[
-            ConnectionsItem(user=one.user, vhost=one.vhost, count=one.count, why=one.why, names=list(one.names))
-            for one in preview.connections
+            ConnectionsItem(
+                user=clients.user, vhost=clients.vhost, count=clients.count, why=clients.why, names=list(clients.names)
+            )
+            for clients in preview.connections
         ],
         connections_unknown=preview.unseen or None,
-        warnings=[WarningItem(code=one.code, severity=one.severity.value, says=one.says) for one in preview.warnings],
+        warnings=[
+            WarningItem(code=warning.code, severity=warning.severity.value, says=warning.says)
+            for warning in preview.warnings
+        ],
         solved=list(preview.solved),
         passwords=passwords or None,
     )

@@ -28,23 +28,23 @@ def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
     """All channels by name, with how the last delivery went."""
     refuse_unknown(request, PageQuery)
     require(rights(request), Role.ADMINISTRATOR)
-    found = list(Channel.objects.order_by("name"))
+    channels = list(Channel.objects.order_by("name"))
     return {
-        "items": [_item(one) for one in cut(found, query)],
-        "total": len(found),
+        "items": [_item(channel) for channel in cut(channels, query)],
+        "total": len(channels),
         "page": query.page,
         "page_size": query.page_size,
-        "next": next_page(request, query, len(found)),
+        "next": next_page(request, query, len(channels)),
     }
 
 
 @router.post("/alerts/channels", response={201: ChannelItem}, operation_id="add_channel", summary="Add a channel")
-def add_channel(request: HttpRequest, response: HttpResponse, given: NewChannel) -> Status[ChannelItem]:
+def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[ChannelItem]:
     """Add a channel. Nothing is sent: `/test` does that."""
     refuse_unknown(request)
-    columns = {"enabled": given.enabled, "fallback": given.fallback, "least": str(given.least)}
+    columns = {"enabled": body.enabled, "fallback": body.fallback, "least": str(body.least)}
     try:
-        channel = acting.save_channel(actor(request), given.name, given.kind, given.settings, columns)
+        channel = acting.save_channel(actor(request), body.name, body.kind, body.settings, columns)
     except FormError as error:
         raise ProblemError(422, errors=error.problems) from error
     response.headers["Location"] = f"/api/v1/alerts/channels/{channel.pk}"
@@ -63,14 +63,14 @@ def get_channel(request: HttpRequest, channel_id: int) -> ChannelItem:
 @router.patch(
     "/alerts/channels/{id:channel_id}", response=ChannelItem, operation_id="change_channel", summary="Change a channel"
 )
-def change_channel(request: HttpRequest, channel_id: int, given: ChannelChange) -> ChannelItem:
+def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -> ChannelItem:
     """Change what is given. When the receiver changes, secrets must be entered again."""
     refuse_unknown(request)
     channel = _channel(request, channel_id)
-    columns = given.model_dump(exclude_none=True, exclude={"name", "settings"}, mode="json")
-    name = given.name or channel.name
+    columns = body.model_dump(exclude_none=True, exclude={"name", "settings"}, mode="json")
+    name = body.name or channel.name
     try:
-        return _item(acting.save_channel(actor(request), name, channel.kind, given.settings, columns, channel))
+        return _item(acting.save_channel(actor(request), name, channel.kind, body.settings, columns, channel))
     except FormError as error:
         raise ProblemError(422, errors=error.problems) from error
 
@@ -94,8 +94,8 @@ def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
     """Send a test notification, and say what came back. It takes up to ten seconds."""
     refuse_unknown(request)
-    tried = acting.test_channel(actor(request), _channel(request, channel_id))
-    return ChannelTest(delivered=tried.is_delivered, says=tried.sentence)
+    attempt = acting.test_channel(actor(request), _channel(request, channel_id))
+    return ChannelTest(delivered=attempt.is_delivered, says=attempt.sentence)
 
 
 def _channel(request: HttpRequest, channel_id: int) -> Channel:

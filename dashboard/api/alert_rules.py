@@ -37,23 +37,23 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """All rules by name. Takes a viewer of all brokers."""
     refuse_unknown(request, PageQuery)
     require(rights(request), Role.VIEWER)
-    found = list(Rule.objects.order_by("name"))
+    rules = list(Rule.objects.order_by("name"))
     return {
-        "items": [rule_item(rule) for rule in cut(found, query)],
-        "total": len(found),
+        "items": [rule_item(rule) for rule in cut(rules, query)],
+        "total": len(rules),
         "page": query.page,
         "page_size": query.page_size,
-        "next": next_page(request, query, len(found)),
+        "next": next_page(request, query, len(rules)),
     }
 
 
 @router.post(
     "/alerts/rules", response={201: RuleItem}, by_alias=True, operation_id="add_rule", summary="Add an alert rule"
 )
-def add_rule(request: HttpRequest, response: HttpResponse, given: RuleDocument) -> Status[dict[str, Any]]:
+def add_rule(request: HttpRequest, response: HttpResponse, body: RuleDocument) -> Status[dict[str, Any]]:
     """Add a rule. Takes an administrator of all brokers."""
     refuse_unknown(request)
-    rule = acting.save_rule(actor(request), given)
+    rule = acting.save_rule(actor(request), body)
     response.headers["Location"] = f"/api/v1/alerts/rules/{rule.pk}"
     return Status(HTTPStatus.CREATED, rule_item(rule))
 
@@ -64,7 +64,7 @@ def add_rule(request: HttpRequest, response: HttpResponse, given: RuleDocument) 
     operation_id="backtest_rule",
     summary="Test a rule on the stored history",
 )
-def backtest_rule(request: HttpRequest, given: RuleDocument, query: Query[BacktestQuery]) -> dict[str, Any]:
+def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[BacktestQuery]) -> dict[str, Any]:
     """Say when a rule would have fired, without storing it. Takes a viewer of all brokers."""
     refuse_unknown(request, BacktestQuery)
     require(rights(request), Role.VIEWER)
@@ -72,14 +72,14 @@ def backtest_rule(request: HttpRequest, given: RuleDocument, query: Query[Backte
     start_ms = moments.of_field("from", query.from_) or end_ms - _SPAN_MS
     if start_ms >= end_ms:
         raise ProblemError(422, errors={"from": "`from` must lie before `to`."})
-    rule = evaluated(rule_of(given))
-    found: list[Episode] = []
+    rule = evaluated(rule_of(body))
+    episodes: list[Episode] = []
     for broker in Broker.objects.order_by("name"):
         if rule.watches.takes_broker(broker.name):
             directory = Directory(broker.pk, past=True)
             directory.refresh()
-            found += backtest(rule, broker, directory, start_ms, end_ms)
-    return {"total": len(found), "items": [_episode(given.kind, one) for one in found[:_EPISODES]]}
+            episodes += backtest(rule, broker, directory, start_ms, end_ms)
+    return {"total": len(episodes), "items": [_episode(body.kind, episode) for episode in episodes[:_EPISODES]]}
 
 
 @router.get(
@@ -102,10 +102,10 @@ def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
     operation_id="change_rule",
     summary="Change an alert rule",
 )
-def change_rule(request: HttpRequest, rule_id: int, given: RuleDocument) -> dict[str, Any]:
+def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[str, Any]:
     """Replace a rule. Where it then watches or compares something else, its open alerts end."""
     refuse_unknown(request)
-    return rule_item(acting.save_rule(actor(request), given, _rule(request, rule_id)))
+    return rule_item(acting.save_rule(actor(request), body, _rule(request, rule_id)))
 
 
 @router.delete(
@@ -126,13 +126,13 @@ def _rule(request: HttpRequest, rule_id: int) -> Rule:
     return rule
 
 
-def _episode(kind: Kind, one: Episode) -> dict[str, Any]:
+def _episode(kind: Kind, episode: Episode) -> dict[str, Any]:
     return {
-        "broker_id": one.broker_id,
-        "vhost": one.vhost if kind in {Kind.QUEUE, Kind.EXCHANGE} else None,
-        "name": one.object,
-        "began_at": moment(one.began_ms),
-        "fired_at": moment(one.fired_ms),
-        "ended_at": moment(one.ended_ms),
-        "peak": figure_or_never(one.peak),
+        "broker_id": episode.broker_id,
+        "vhost": episode.vhost if kind in {Kind.QUEUE, Kind.EXCHANGE} else None,
+        "name": episode.object,
+        "began_at": moment(episode.began_ms),
+        "fired_at": moment(episode.fired_ms),
+        "ended_at": moment(episode.ended_ms),
+        "peak": figure_or_never(episode.peak),
     }

@@ -38,15 +38,15 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
     """The alerts on what you see, newest first. An alert that ended before it fired is listed with the ended ones."""
     refuse_unknown(request, AlertsQuery)
     chosen = {"severity": query.severity, "broker_id": query.broker_id, "rule_id": query.rule_id}
-    given = {name: value for name, value in chosen.items() if value is not None}
-    found = Alert.objects.filter(state__in=[query.state] if query.state else OPEN).order_by("-began_ms", "-id")
-    ids = ids_seen(rights(request), found.filter(**given))
-    shown = cut(ids, query)
-    rows = Alert.objects.select_related("rule", "broker").in_bulk(shown)
+    filters = {name: value for name, value in chosen.items() if value is not None}
+    alerts = Alert.objects.filter(state__in=[query.state] if query.state else OPEN).order_by("-began_ms", "-id")
+    ids = ids_seen(rights(request), alerts.filter(**filters))
+    page_ids = cut(ids, query)
+    rows = Alert.objects.select_related("rule", "broker").in_bulk(page_ids)
     moment = now_ms()
     update_values(rows.values(), moment)
     return {
-        "items": [alert_item(rows[pk], moment) for pk in shown if pk in rows],
+        "items": [alert_item(rows[pk], moment) for pk in page_ids if pk in rows],
         "total": len(ids),
         "page": query.page,
         "page_size": query.page_size,
@@ -67,10 +67,10 @@ def get_alert(request: HttpRequest, alert_id: int) -> AlertItem:
     operation_id="acknowledge_alert",
     summary="Acknowledge an alert",
 )
-def acknowledge_alert(request: HttpRequest, alert_id: int, given: Acknowledgement) -> AlertItem:
+def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement) -> AlertItem:
     """Say that you look after it: nobody is told of it again. Takes an operator of its vhost or broker."""
     refuse_unknown(request)
-    if not acting.acknowledge(actor(request), [_seen(request, alert_id)], given.comment):
+    if not acting.acknowledge(actor(request), [_seen(request, alert_id)], body.comment):
         raise ProblemError(409, "This alert is over.")
     return _item(_seen(request, alert_id))
 
@@ -80,43 +80,43 @@ def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
     """The silences that are on or still to come, the first to end first."""
     refuse_unknown(request, PageQuery)
     person = rights(request)
-    found = [
-        one
-        for one in Silence.objects.filter(ends_ms__gt=now_ms()).order_by("ends_ms", "id")
-        if sees_silence(person, one)
+    silences = [
+        silence
+        for silence in Silence.objects.filter(ends_ms__gt=now_ms()).order_by("ends_ms", "id")
+        if sees_silence(person, silence)
     ]
     names = dict(Broker.objects.values_list("name", "pk"))
     return {
-        "items": [silence_item(one, names) for one in cut(found, query)],
-        "total": len(found),
+        "items": [silence_item(silence, names) for silence in cut(silences, query)],
+        "total": len(silences),
         "page": query.page,
         "page_size": query.page_size,
-        "next": next_page(request, query, len(found)),
+        "next": next_page(request, query, len(silences)),
     }
 
 
 @router.post("/alerts/silences", response={201: SilenceItem}, operation_id="add_silence", summary="Silence alerts")
-def add_silence(request: HttpRequest, response: HttpResponse, given: NewSilence) -> Status[SilenceItem]:
+def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) -> Status[SilenceItem]:
     """Tell nobody of some alerts for a time. What still fires at the end is told then.
 
     Takes an operator of the vhost, of the broker, or of all brokers.
     """
     refuse_unknown(request)
-    wanted = acting.SilenceDocument(
-        reason=given.reason,
-        ends_ms=moments.of_field("ends", given.ends) or 0,
-        starts_ms=moments.of_field("starts", given.starts),
-        rule_id=given.rule_id,
-        broker_id=given.broker_id,
-        vhost=given.vhost,
-        object=given.object,
+    document = acting.SilenceDocument(
+        reason=body.reason,
+        ends_ms=moments.of_field("ends", body.ends) or 0,
+        starts_ms=moments.of_field("starts", body.starts),
+        rule_id=body.rule_id,
+        broker_id=body.broker_id,
+        vhost=body.vhost,
+        object=body.object,
     )
     try:
-        found = acting.silence(actor(request), wanted)
+        silence = acting.silence(actor(request), document)
     except SilenceError as error:
         raise ProblemError(422, errors=error.problems) from error
-    response.headers["Location"] = f"/api/v1/alerts/silences/{found.pk}"
-    return Status(HTTPStatus.CREATED, silence_item(found, dict(Broker.objects.values_list("name", "pk"))))
+    response.headers["Location"] = f"/api/v1/alerts/silences/{silence.pk}"
+    return Status(HTTPStatus.CREATED, silence_item(silence, dict(Broker.objects.values_list("name", "pk"))))
 
 
 @router.delete(
@@ -125,10 +125,10 @@ def add_silence(request: HttpRequest, response: HttpResponse, given: NewSilence)
 def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
     """End a silence now."""
     refuse_unknown(request)
-    found = Silence.objects.filter(pk=silence_id, ends_ms__gt=now_ms()).first()
-    if found is None or not sees_silence(rights(request), found):
+    silence = Silence.objects.filter(pk=silence_id, ends_ms__gt=now_ms()).first()
+    if silence is None or not sees_silence(rights(request), silence):
         raise Http404("There is no such silence, or none that you may see.")
-    acting.end_silence(actor(request), found)
+    acting.end_silence(actor(request), silence)
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
@@ -139,7 +139,7 @@ def _item(alert: Alert) -> AlertItem:
 
 
 def _seen(request: HttpRequest, alert_id: int) -> Alert:
-    found = Alert.objects.select_related("rule", "broker").filter(pk=alert_id).first()
-    if found is None or not sees(rights(request), found):
+    alert = Alert.objects.select_related("rule", "broker").filter(pk=alert_id).first()
+    if alert is None or not sees(rights(request), alert):
         raise Http404("There is no such alert, or none that you may see.")
-    return found
+    return alert

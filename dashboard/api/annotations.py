@@ -64,46 +64,46 @@ class NotesQuery(PageQuery):
 def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str, Any]:
     """The notes that you may see, newest first: those on all brokers, on brokers and on vhosts that you see."""
     refuse_unknown(request, NotesQuery)
-    found = Annotation.objects.all()
+    matching = Annotation.objects.all()
     start_ms, end_ms = moments.of_field("from", query.from_), moments.of_field("to", query.to)
     if start_ms is not None and end_ms is not None and start_ms > end_ms:
         raise ProblemError(422, errors={"from": "The span is empty: `from` must not lie after `to`."})
     if start_ms is not None:
-        found = found.filter(Q(at_ms__gte=start_ms) | Q(end_ms__gte=start_ms))
+        matching = matching.filter(Q(at_ms__gte=start_ms) | Q(end_ms__gte=start_ms))
     if end_ms is not None:
-        found = found.filter(at_ms__lte=end_ms)
+        matching = matching.filter(at_ms__lte=end_ms)
     if query.kind is not None:
-        found = found.filter(kind=query.kind)
+        matching = matching.filter(kind=query.kind)
     if query.broker_id is not None:
-        found = found.filter(Q(broker=None) | Q(broker=query.broker_id))
-    seen = ids_seen(rights(request), found)
-    shown = cut(seen, query)
-    notes = Annotation.objects.in_bulk(shown)
+        matching = matching.filter(Q(broker=None) | Q(broker=query.broker_id))
+    ids = ids_seen(rights(request), matching)
+    page_ids = cut(ids, query)
+    notes = Annotation.objects.in_bulk(page_ids)
     return {
-        "items": [_note(notes[pk]) for pk in shown if pk in notes],
-        "total": len(seen),
+        "items": [_note(notes[pk]) for pk in page_ids if pk in notes],
+        "total": len(ids),
         "page": query.page,
         "page_size": query.page_size,
-        "next": next_page(request, query, len(seen)),
+        "next": next_page(request, query, len(ids)),
     }
 
 
 @router.post("/annotations", response={201: Note}, operation_id="add_annotation", summary="Write a note")
-def add_annotation(request: HttpRequest, response: HttpResponse, given: NewNote) -> Status[Note]:
+def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) -> Status[Note]:
     """Write a note on all brokers, on one broker or on one vhost of it. Takes an operator of that scope.
 
     Everybody who sees the broker (or the vhost) sees it, and reads its text.
     """
     refuse_unknown(request)
     now_ms = time.time_ns() // 1_000_000
-    at_ms = moments.of_field("at", given.at)
+    at_ms = moments.of_field("at", body.at)
     entered = NoteDocument(
-        kind=given.kind,
-        text=given.text,
+        kind=body.kind,
+        text=body.text,
         at_ms=now_ms if at_ms is None else at_ms,
-        end_ms=moments.of_field("end", given.end or ""),
-        broker_id=given.broker_id,
-        vhost=given.vhost,
+        end_ms=moments.of_field("end", body.end or ""),
+        broker_id=body.broker_id,
+        vhost=body.vhost,
     )
     wrong = problems(entered, now_ms)
     if wrong:

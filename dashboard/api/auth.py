@@ -30,9 +30,9 @@ class Person:
 
     def __call__(self, request: HttpRequest) -> User | None:
         """Return the person, None where nobody is known. Raises ProblemError."""
-        given = request.headers.get("Authorization")
-        if given is not None:
-            user = _of_token(given)
+        header = request.headers.get("Authorization")
+        if header is not None:
+            user = _of_token(header)
             request.user = user
             # What was read before of the session's person does not hold.
             request.__dict__.pop("_warren_rights", None)

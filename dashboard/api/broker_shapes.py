@@ -43,12 +43,12 @@ def takes_settings(*needed: str) -> Callable[[type[S]], type[S]]:
     fields = {}
     for name, field in BrokerInput.__dataclass_fields__.items():
         usual = ... if name in needed else "" if field.default is MISSING else field.default
-        kind, said = _setting(name)
+        kind, info = _setting(name)
         more = Field()
         if name in SECRETS:
-            written = f"{said.description or ''} Write-only.".strip()
+            written = f"{info.description or ''} Write-only.".strip()
             more = Field(description=written, json_schema_extra={"writeOnly": True})
-        fields[name] = (Annotated[kind, said, more], usual)
+        fields[name] = (Annotated[kind, info, more], usual)
     return lambda shape: _with_fields(shape, fields)
 
 
@@ -56,8 +56,8 @@ def shows_settings(shape: type[S]) -> type[S]:
     """Give a shape the settings of a broker as an answer has them: of a secret, whether there is one."""
     fields: dict[str, Any] = {}
     for name in COLUMNS:
-        kind, said = _setting(name)
-        fields[name] = (kind, Field(description=said.description))
+        kind, info = _setting(name)
+        fields[name] = (kind, Field(description=info.description))
     del fields["name"]
     return _with_fields(shape, fields | {_has(secret): (bool, ...) for secret in SECRETS})
 
@@ -168,7 +168,7 @@ class Tested(Schema):
 
 def item(facts: BrokerFacts) -> BrokerItem:
     """Return a broker for a list."""
-    found, unknown = _figures(facts)
+    values, unknown = _figures(facts)
     return BrokerItem(
         id=facts.id,
         name=facts.name,
@@ -182,7 +182,7 @@ def item(facts: BrokerFacts) -> BrokerItem:
         version=facts.version,
         polled_at=moment(facts.at_ms),
         cadence_s=facts.cadence_s,
-        figures=found,
+        figures=values,
         unknown=unknown,
     )
 
@@ -198,79 +198,79 @@ def full(facts: BrokerFacts, settings: Broker | None) -> BrokerFull:
     )
 
 
-def steps(found: Sequence[StepShown]) -> Tested:
+def steps(checks: Sequence[StepShown]) -> Tested:
     """Return a connection check's steps."""
     return Tested(
-        ok=all(step.state != "critical" for step in found),
+        ok=all(step.state != "critical" for step in checks),
         steps=[
             Step(
-                name=one.name,
-                verdict=one.state,
-                sentence=one.sentence,
-                remedy=one.remedy,
-                commands=one.commands.splitlines(),
+                name=step.name,
+                verdict=step.state,
+                sentence=step.sentence,
+                remedy=step.remedy,
+                commands=step.commands.splitlines(),
             )
-            for one in found
+            for step in checks
         ],
     )
 
 
 def _figures(facts: BrokerFacts) -> tuple[Shown, dict[str, str]]:
     names = measured.shown(Kind.BROKER)
-    found = figures(_broker_values(facts, names), names)
+    values = figures(_broker_values(facts, names), names)
     kind = Kind.BROKER if facts.whole else Kind.VHOST
-    unknown = reasons(found, kind, facts.unknown, why_unknown(facts))
+    unknown = reasons(values, kind, facts.unknown, why_unknown(facts))
     if not facts.whole:
         of_vhosts = {*measured.names(Kind.VHOST), "vhosts"} - {"drain_time_recent"}
-        unknown = {name: said if name in of_vhosts else _LIMITED for name, said in unknown.items()}
-    return found, unknown
+        unknown = {name: why if name in of_vhosts else _LIMITED for name, why in unknown.items()}
+    return values, unknown
 
 
 def _broker_values(facts: BrokerFacts, names: Sequence[str]) -> dict[str, float]:
     """Return the measures of a broker: of who sees some vhosts, those that their sums suffice for."""
     if not facts.fresh:
         return {}
-    found = dict(facts.totals)
+    values = dict(facts.totals)
     for name in names:
-        one = measure(Kind.BROKER, name)
-        if one is None or one.compute is None or name in found:
+        definition = measure(Kind.BROKER, name)
+        if definition is None or definition.compute is None or name in values:
             continue
         if facts.whole and facts.shown is not None:
-            found[name] = value(facts.shown, Kind.BROKER, 0, name)
+            values[name] = value(facts.shown, Kind.BROKER, 0, name)
         elif name in {"growth", "drain_time"}:
             growth = grows(facts)
-            parts = {need: np.array([facts.totals.get(need, math.nan)]) for need in one.needs}
-            found[name] = (
-                growth if name == "growth" else float(one.compute({**parts, PACE: np.array([growth / 60])})[0])
+            parts = {need: np.array([facts.totals.get(need, math.nan)]) for need in definition.needs}
+            values[name] = (
+                growth if name == "growth" else float(definition.compute({**parts, PACE: np.array([growth / 60])})[0])
             )
-        elif not one.span_s:
-            parts = {need: np.array([facts.totals.get(need, math.nan)]) for need in one.needs}
-            found[name] = float(one.compute(parts)[0])
-    return found
+        elif not definition.span_s:
+            parts = {need: np.array([facts.totals.get(need, math.nan)]) for need in definition.needs}
+            values[name] = float(definition.compute(parts)[0])
+    return values
 
 
 def _node(facts: BrokerFacts, node: NodeFigures) -> Node:
     names = [metric.name for metric in METRICS[Kind.NODE] if metric.shape is Shape.GAUGE]
-    found = figures({name: getattr(node, name) for name in names} if facts.fresh else {}, names)
+    values = figures({name: getattr(node, name) for name in names} if facts.fresh else {}, names)
     return Node(
         name=node.name,
         version=node.rabbitmq_version,
         erlang_version=node.erlang_version,
         partitions=list(node.partitions),
-        figures=found,
-        unknown=reasons(found, Kind.NODE, facts.unknown, why_unknown(facts)),
+        figures=values,
+        unknown=reasons(values, Kind.NODE, facts.unknown, why_unknown(facts)),
     )
 
 
 def _vhost(facts: BrokerFacts, vhost: VhostFigures) -> Vhost:
     names = measured.shown(Kind.VHOST)
-    shown = facts.shown if facts.fresh else None
-    found = figures({name: value(shown, Kind.VHOST, vhost.slot, name) for name in names} if shown else {}, names)
+    snapshot = facts.shown if facts.fresh else None
+    values = figures({name: value(snapshot, Kind.VHOST, vhost.slot, name) for name in names} if snapshot else {}, names)
     return Vhost(
         name=vhost.name,
         readable=vhost.readable,
-        figures=found,
-        unknown=reasons(found, Kind.VHOST, facts.unknown, why_unknown(facts)),
+        figures=values,
+        unknown=reasons(values, Kind.VHOST, facts.unknown, why_unknown(facts)),
     )
 
 

@@ -32,25 +32,25 @@ def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
     A person limited to vhosts gets sums over those vhosts where others get the broker's totals (`whole` is false).
     """
     refuse_unknown(request, PageQuery)
-    found = facts_of(rights(request), leases.now_ms())
+    brokers = facts_of(rights(request), leases.now_ms())
     return {
-        "items": [item(facts) for facts in cut(found, query)],
-        "total": len(found),
+        "items": [item(facts) for facts in cut(brokers, query)],
+        "total": len(brokers),
         "page": query.page,
         "page_size": query.page_size,
-        "next": next_page(request, query, len(found)),
+        "next": next_page(request, query, len(brokers)),
     }
 
 
 @router.post("/brokers", response={201: BrokerFull}, operation_id="add_broker", summary="Add a broker")
-def add_broker(request: HttpRequest, response: HttpResponse, given: BrokerNew) -> Status[BrokerFull]:
+def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) -> Status[BrokerFull]:
     """Add a broker; polling it begins within a second. Takes an administrator of all brokers.
 
     Secrets (`password`, `token`, `client_key_pem`) are encrypted and never come back.
     """
     refuse_unknown(request)
     require(rights(request), Role.ADMINISTRATOR)
-    entered = form.enter(form.BLANK, given.model_dump(exclude_unset=True))
+    entered = form.enter(form.BLANK, body.model_dump(exclude_unset=True))
     _check(form.problems(entered), entered)
     try:
         broker = acting.add(actor(request), entered)
@@ -68,7 +68,7 @@ def get_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
 
 
 @router.patch("/brokers/{id:broker_id}", response=BrokerFull, operation_id="edit_broker", summary="Edit a broker")
-def edit_broker(request: HttpRequest, broker_id: int, given: BrokerChange) -> BrokerFull:
+def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> BrokerFull:
     """Change what is sent and leave the rest. Takes an administrator of the broker, for a new address of all brokers.
 
     A stored secret is never sent anywhere new: whoever changes the address, adds a Prometheus address on another host
@@ -76,7 +76,7 @@ def edit_broker(request: HttpRequest, broker_id: int, given: BrokerChange) -> Br
     """
     refuse_unknown(request)
     broker = _administered(request, broker_id)
-    entered, stored = _changed(broker, given)
+    entered, stored = _changed(broker, body)
     try:
         acting.edit(actor(request), broker, entered, stored)
     except IntegrityError as error:
@@ -97,8 +97,8 @@ def remove_broker(request: HttpRequest, broker_id: int, name: str = "") -> Statu
     broker = broker_or_404(person, broker_id)
     require(person, Role.ADMINISTRATOR)
     if name.strip() != broker.name.strip():
-        said = "This is not its name." if name else f"Send the broker's name: ?name={broker.name}"
-        raise ProblemError(422, f"{said} Nothing was removed.", {"name": said})
+        sentence = "This is not its name." if name else f"Send the broker's name: ?name={broker.name}"
+        raise ProblemError(422, f"{sentence} Nothing was removed.", {"name": sentence})
     acting.remove(actor(request), broker)
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -124,7 +124,7 @@ def resume_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
 
 
 @router.post("/brokers/{id:broker_id}/test", response=Tested, operation_id="test_broker", summary="Test the connection")
-def check_broker(request: HttpRequest, broker_id: int, given: BrokerChange | None = None) -> Tested:
+def check_broker(request: HttpRequest, broker_id: int, body: BrokerChange | None = None) -> Tested:
     """Test the connection step by step, as stored or with what is sent instead, and change nothing.
 
     Takes an administrator of the broker, for a new address of all brokers. The answer is 200 also where a step fails:
@@ -132,7 +132,7 @@ def check_broker(request: HttpRequest, broker_id: int, given: BrokerChange | Non
     """
     refuse_unknown(request)
     broker = _administered(request, broker_id)
-    entered, stored = _changed(broker, given or BrokerChange.model_validate({}))
+    entered, stored = _changed(broker, body or BrokerChange.model_validate({}))
     return steps(acting.test(actor(request), broker, entered, stored))
 
 
@@ -145,17 +145,17 @@ def _administered(request: HttpRequest, broker_id: int) -> Broker:
 
 def _full(request: HttpRequest, broker: Broker) -> BrokerFull:
     person = rights(request)
-    found = facts_of(person, leases.now_ms(), [broker.pk])
-    if not found:
+    facts = facts_of(person, leases.now_ms(), [broker.pk])
+    if not facts:
         raise ProblemError(404, "The broker was removed meanwhile.")
     settings = Broker.objects.filter(pk=broker.pk).first() if person.may(Role.ADMINISTRATOR, broker.pk) else None
-    return full(found[0], settings)
+    return full(facts[0], settings)
 
 
-def _changed(broker: Broker, given: BrokerChange) -> tuple[form.EnteredBroker, BrokerInput]:
+def _changed(broker: Broker, body: BrokerChange) -> tuple[form.EnteredBroker, BrokerInput]:
     """Return the broker's settings with what was sent, checked, and those that are stored. Raises ProblemError."""
     stored, _ = acting.stored(broker)
-    entered = form.enter(stored, given.model_dump(exclude_unset=True))
+    entered = form.enter(stored, body.model_dump(exclude_unset=True))
     _check(form.problems(entered, stored, broker.pk), entered)
     return entered, stored
 

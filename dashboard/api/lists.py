@@ -62,29 +62,29 @@ def item_schema(listing: Many) -> type[Schema]:
 
 def item(listing: Many, line: Line) -> dict[str, Any]:
     """Return an item as its schema has it."""
-    found = {column.key: column.value(line) for column in listing.columns if column.value}
+    fields = {column.key: column.value(line) for column in listing.columns if column.value}
     measures = measures_told(listing)
     if measures:
-        found |= figures_of(line, measures)
-    return {"broker_id": line.broker_id, **found, "at": moment(line.at_ms) or ""}
+        fields |= figures_of(line, measures)
+    return {"broker_id": line.broker_id, **fields, "at": moment(line.at_ms) or ""}
 
 
 def figures_of(line: Line, measures: Sequence[str]) -> dict[str, Any]:
     """Return measures of a line, and why those are unknown that are."""
-    shown = figures({name: line.told(name) for name in measures}, measures)
-    return {"figures": shown, "unknown": {name: line.why(name) for name, value in shown.items() if value is None}}
+    values = figures({name: line.told(name) for name in measures}, measures)
+    return {"figures": values, "unknown": {name: line.why(name) for name, value in values.items() if value is None}}
 
 
 def sorts_of(listing: Many) -> dict[str, str]:
     """Return what the list may be ordered by in the API, with the columns' keys: what it tells and pages order by."""
-    told = [column for column in listing.columns if column.value or column.measure]
-    return {column.api or column.key: column.key for column in told if column.order}
+    columns = [column for column in listing.columns if column.value or column.measure]
+    return {column.api or column.key: column.key for column in columns if column.order}
 
 
 def _add(listing: Many) -> None:
     sorts = sorts_of(listing)
     schema = _query_schema(listing, sorts)
-    names = {one.api or name: name for name, one in filters_of(listing.query).items()}
+    names = {spec.api or name: name for name, spec in filters_of(listing.query).items()}
     pages: Any = Page
     answer = pages[item_schema(listing)]
     if listing.api_fields:
@@ -95,13 +95,13 @@ def _add(listing: Many) -> None:
     def view(request: HttpRequest, broker_id: int, query: Any) -> HttpResponse:
         refuse_unknown(request, schema)
         person = rights(request)
-        found = facts_of(person, time.time_ns() // 1_000_000, [broker_id])
-        if not found:
+        brokers = facts_of(person, time.time_ns() // 1_000_000, [broker_id])
+        if not brokers:
             raise no_such_broker()
-        rows = listing.rows(person, found)
-        wanted = {key: "" if getattr(query, name) is None else getattr(query, name) for name, key in names.items()}
+        rows = listing.rows(person, brokers)
+        filters = {key: "" if getattr(query, name) is None else getattr(query, name) for name, key in names.items()}
         falls = "-" if query.order is Order.DESCENDING else ""
-        selection = listing.select(rows, listing.query(**wanted, sort=f"{falls}{sorts[query.sort]}"))
+        selection = listing.select(rows, listing.query(**filters, sort=f"{falls}{sorts[query.sort]}"))
         if selection.name_error:
             raise ProblemError(422, errors={"name": selection.name_error})
         total, first = len(selection.ordered), (query.page - 1) * query.page_size
@@ -115,7 +115,7 @@ def _add(listing: Many) -> None:
                 "page": query.page,
                 "page_size": query.page_size,
                 "next": next_page(request, query, total),
-                **listing.api_beside(person, found),
+                **listing.api_beside(person, brokers),
             }
         )
 
@@ -133,17 +133,17 @@ def _add(listing: Many) -> None:
 
 def _query_schema(listing: Many, sorts: Mapping[str, str]) -> type[PageQuery]:
     fields: dict[str, Any] = {}
-    for name, one in filters_of(listing.query).items():
-        said = Field(description=one.says)
+    for name, spec in filters_of(listing.query).items():
+        described = Field(description=spec.says)
         usual = getattr(listing.query(), name)
         if isinstance(usual, bool):
-            fields[one.api or name] = Annotated[bool, said], False
-        elif one.options is None:
-            fields[one.api or name] = Annotated[Text, Field(max_length=one.longest, description=one.says)], ""
-        elif one.unset:
-            fields[one.api or name] = Annotated[one.options, said], one.unset
+            fields[spec.api or name] = Annotated[bool, described], False
+        elif spec.options is None:
+            fields[spec.api or name] = Annotated[Text, Field(max_length=spec.longest, description=spec.says)], ""
+        elif spec.unset:
+            fields[spec.api or name] = Annotated[spec.options, described], spec.unset
         else:
-            fields[one.api or name] = Annotated[one.options | None, said], None
+            fields[spec.api or name] = Annotated[spec.options | None, described], None
     usual_sort = listing.api_sort.removeprefix("-")
     order = Order.DESCENDING if listing.api_sort.startswith("-") else Order.ASCENDING
     sort = StrEnum(listing.api_names[1], {name.upper(): name for name in sorts})  # type: ignore[misc]

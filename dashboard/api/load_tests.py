@@ -75,10 +75,10 @@ class LoadTestFull(LoadTest):
 
 
 @router.post(_PATH, response={201: LoadTest}, operation_id="start_load_test", summary="Start a load test")
-def start_load_test(request: HttpRequest, broker_id: Id, given: NewLoadTest) -> Status[dict[str, Any]]:
+def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> Status[dict[str, Any]]:
     """Send messages through a temporary queue. Other clients may slow down. Takes an administrator of the broker."""
     broker = broker_or_404(rights(request), broker_id)
-    job = acting.start(actor(request), broker, Load(**given.model_dump(exclude={"confirm"})), given.confirm)
+    job = acting.start(actor(request), broker, Load(**body.model_dump(exclude={"confirm"})), body.confirm)
     return Status(201, _summary(LoadRun(job)))
 
 

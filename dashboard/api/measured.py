@@ -21,13 +21,13 @@ def names(kind: Kind) -> tuple[str, ...]:
 
 def shown(kind: Kind) -> tuple[str, ...]:
     """Return the measures of a kind that say something by themselves: all but cumulative counters."""
-    found = [one.name for one in measures_of(kind) if one.form is not Form.COUNTER]
-    return tuple(sorted(found, key=lambda name: name in _LATER))
+    standalone = [definition.name for definition in measures_of(kind) if definition.form is not Form.COUNTER]
+    return tuple(sorted(standalone, key=lambda name: name in _LATER))
 
 
 def unit(kind: Kind, name: str) -> str:
     """Return the unit of a measure. Raises KeyError where the kind has none of that name."""
-    found = measure(kind, name)
-    if found is None:
+    definition = measure(kind, name)
+    if definition is None:
         raise KeyError(name)
-    return found.unit
+    return definition.unit

@@ -176,22 +176,22 @@ class PutBack(Schema):
     put_back: int
 
 
-def seen(found: FoundLetter) -> dict[str, Any]:
+def seen(message: FoundLetter) -> dict[str, Any]:
     """Return a message of a look."""
     return {
-        **to_json(found.letter),
-        "position": found.position,
-        "offset": found.offset,
-        "digest": found.digest,
-        "redelivered": found.redelivered,
-        "delivery_count": found.delivery_count,
-        "inbox_id": found.inbox_id,
+        **to_json(message.letter),
+        "position": message.position,
+        "offset": message.offset,
+        "digest": message.digest,
+        "redelivered": message.redelivered,
+        "delivery_count": message.delivery_count,
+        "inbox_id": message.inbox_id,
     }
 
 
-def kept(row: InboxLetter, *, whole: bool = False) -> dict[str, Any]:
-    """Return a letter of the inbox. `whole`: its body too, however long it is."""
-    with_body = whole or row.size <= MOST_IN_A_LIST
+def kept(row: InboxLetter, *, full_body: bool = False) -> dict[str, Any]:
+    """Return a letter of the inbox. `full_body`: its body too, however long it is."""
+    with_body = full_body or row.size <= MOST_IN_A_LIST
     if not with_body:
         row.body = b""
     return {
@@ -208,11 +208,11 @@ def kept(row: InboxLetter, *, whole: bool = False) -> dict[str, Any]:
 
 def planned(plan: WayToLook, facts: QueueFacts, queue: str, left: LeftGuard | None) -> dict[str, Any]:
     """Return a look plan."""
-    said = words(plan, facts, queue)
+    wording = words(plan, facts, queue)
     return {
         "method": plan.method.value,
-        "title": said.title,
-        "detail": said.detail,
+        "title": wording.title,
+        "detail": wording.detail,
         "letters": plan.letters,
         "redelivered": plan.changes.redelivered,
         "delivery_count": plan.changes.delivery_count,

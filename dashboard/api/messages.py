@@ -63,12 +63,12 @@ def look(request: HttpRequest, broker_id: int, vhost: str, name: str, query: Que
     except BadStartError as error:
         raise ProblemError(422, errors={"offset": str(error)}) from error
     with _answered():
-        found = acting.look(actor(request), broker, place, queue, query.count, offset)
+        reading = acting.look(actor(request), broker, place, queue, query.count, offset)
     return plain(
         {
-            "messages": [shapes.seen(one) for one in found.letters],
-            "plan": shapes.planned(found.plan, found.facts, queue, left_on_broker(broker, place, queue)),
-            "fewer": found.fewer,
+            "messages": [shapes.seen(letter) for letter in reading.letters],
+            "plan": shapes.planned(reading.plan, reading.facts, queue, left_on_broker(broker, place, queue)),
+            "fewer": reading.fewer,
         }
     )
 
@@ -85,8 +85,8 @@ def plan(request: HttpRequest, broker_id: int, vhost: str, name: str, query: Que
     refuse_unknown(request, shapes.LookQuery)
     broker, place, queue = _place(request, broker_id, vhost, name)
     with _answered():
-        facts, found = acting.plan(actor(request), broker, place, queue, query.count)
-    return shapes.planned(found, facts, queue, left_on_broker(broker, place, queue))
+        facts, way = acting.plan(actor(request), broker, place, queue, query.count)
+    return shapes.planned(way, facts, queue, left_on_broker(broker, place, queue))
 
 
 @router.post(
@@ -95,12 +95,12 @@ def plan(request: HttpRequest, broker_id: int, vhost: str, name: str, query: Que
     operation_id="take_messages",
     summary="Take letters into the inbox",
 )
-def take(request: HttpRequest, broker_id: int, vhost: str, name: str, given: shapes.Take) -> shapes.Taken:
+def take(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Take) -> shapes.Taken:
     """Store the first letters of a queue in Warren's inbox, then acknowledge them. Takes the power to look."""
     refuse_unknown(request)
     broker, place, queue = _place(request, broker_id, vhost, name)
     with _there():
-        taken = acting.take(actor(request), broker, place, queue, given.count, at_most_s=_TAKEN_WITHIN_S)
+        taken = acting.take(actor(request), broker, place, queue, body.count, at_most_s=_TAKEN_WITHIN_S)
     return shapes.Taken(ids=taken.ids, again=taken.again, doubtful=taken.doubtful, fewer=taken.fewer)
 
 
@@ -117,7 +117,7 @@ def purge(request: HttpRequest, broker_id: int, vhost: str, name: str, confirm: 
     f"{_QUEUE}/publish", response=shapes.Published, operation_id="publish_to_queue", summary="Publish to a queue"
 )
 def publish_to_queue(
-    request: HttpRequest, broker_id: int, vhost: str, name: str, given: shapes.Publish
+    request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Publish
 ) -> shapes.Published:
     """Publish messages to one queue, by the default exchange. Takes the power to replay.
 
@@ -125,9 +125,9 @@ def publish_to_queue(
     """
     refuse_unknown(request)
     broker, place, queue = _place(request, broker_id, vhost, name)
-    if given.key is not None:
+    if body.key is not None:
         raise ProblemError(422, errors={"key": "A queue needs no key. Publish to an exchange to choose one."})
-    return _publish(request, broker, place, "", given, queue)
+    return _publish(request, broker, place, "", body, queue)
 
 
 @router.post(
@@ -136,14 +136,14 @@ def publish_to_queue(
     operation_id="publish",
     summary="Publish to an exchange",
 )
-def publish(request: HttpRequest, broker_id: int, vhost: str, name: str, given: shapes.Publish) -> shapes.Published:
+def publish(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Publish) -> shapes.Published:
     """Publish messages to an exchange; `amq.default` is the default one. Takes the power to replay.
 
     The answer is 200 also where messages did not arrive: `messages` says what became of each.
     """
     refuse_unknown(request)
     broker, place, exchange = _place(request, broker_id, vhost, name)
-    return _publish(request, broker, place, "" if exchange == _DEFAULT_EXCHANGE else exchange, given, given.key)
+    return _publish(request, broker, place, "" if exchange == _DEFAULT_EXCHANGE else exchange, body, body.key)
 
 
 @router.get(_INBOX, response=Page[shapes.InboxMessage], operation_id="list_inbox", summary="List letters of the inbox")
@@ -183,24 +183,24 @@ def get_letter(request: HttpRequest, broker_id: int, letter_id: int) -> HttpResp
     if row is None or not person.sees_vhost(broker.pk, row.vhost):
         raise Http404("There is no such letter in the inbox, or none that you may see.")
     require_power(person, Power.LOOK, broker, row.vhost)
-    return plain(shapes.kept(row, whole=True))
+    return plain(shapes.kept(row, full_body=True))
 
 
 @router.post(f"{_INBOX}/put-back", response=shapes.PutBack, operation_id="put_back", summary="Put letters back")
-def put_back(request: HttpRequest, broker_id: int, given: shapes.Chosen) -> shapes.PutBack:
+def put_back(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
     """Publish letters of the inbox to their queue again, behind those that are in it. Takes the power to replay."""
     refuse_unknown(request)
-    broker, letters = _chosen(request, broker_id, given)
-    back = acting.put_back(actor(request), broker, given.vhost, given.queue, letters)
+    broker, letters = _chosen(request, broker_id, body)
+    back = acting.put_back(actor(request), broker, body.vhost, body.queue, letters)
     return shapes.PutBack(put_back=back)
 
 
 @router.post(f"{_INBOX}/discard", response=shapes.Deleted, operation_id="discard_letters", summary="Delete letters")
-def discard(request: HttpRequest, broker_id: int, given: shapes.Chosen) -> shapes.Deleted:
+def discard(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.Deleted:
     """Delete letters of the inbox for good. Takes the power to purge."""
     refuse_unknown(request)
-    broker, letters = _chosen(request, broker_id, given)
-    return shapes.Deleted(deleted=acting.discard(actor(request), broker, given.vhost, given.queue, letters))
+    broker, letters = _chosen(request, broker_id, body)
+    return shapes.Deleted(deleted=acting.discard(actor(request), broker, body.vhost, body.queue, letters))
 
 
 def _place(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
@@ -211,30 +211,30 @@ def _place(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple
     return broker, place, decoded(name)
 
 
-def _chosen(request: HttpRequest, broker_id: int, given: shapes.Chosen) -> tuple[Broker, Any]:
+def _chosen(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> tuple[Broker, Any]:
     person = rights(request)
     broker = broker_or_404(person, broker_id)
-    check_vhost(person, broker, given.vhost)
+    check_vhost(person, broker, body.vhost)
     letters = InboxLetter.objects.all()
-    return broker, letters if given.ids is None else letters.filter(pk__in=given.ids)
+    return broker, letters if body.ids is None else letters.filter(pk__in=body.ids)
 
 
 def _publish(
-    request: HttpRequest, broker: Broker, vhost: str, exchange: str, given: shapes.Publish, key: str | None
+    request: HttpRequest, broker: Broker, vhost: str, exchange: str, body: shapes.Publish, key: str | None
 ) -> shapes.Published:
-    told: list[Told] = []
+    outcomes: list[Told] = []
     with _there():
         counts = acting.publish(
-            actor(request), broker, vhost, exchange, _letters(given.messages), key=key, told=told.append
+            actor(request), broker, vhost, exchange, _letters(body.messages), key=key, told=outcomes.append
         )
-    fates = [shapes.MessageFate(fate=one.fate.value, reason=one.reason) for one in told]
+    fates = [shapes.MessageFate(fate=outcome.fate.value, reason=outcome.reason) for outcome in outcomes]
     return shapes.Published(**{fate.value: counts[fate] for fate in Fate}, messages=fates)
 
 
-def _letters(given: list[dict[str, Any]]) -> list[Letter]:
+def _letters(messages: list[dict[str, Any]]) -> list[Letter]:
     """Return the messages that were sent. Raises ProblemError that names each one that is none."""
     letters, errors = [], {}
-    for place, value in enumerate(given):
+    for place, value in enumerate(messages):
         try:
             letters.append(from_json(value, ignore=_BESIDE))
         except (LetterError, CodecError) as error:

@@ -24,11 +24,11 @@ def parse(text: str) -> int:
     if _SECONDS.fullmatch(text):
         ms = math.floor(float(text) * 1000)
     elif _RFC3339.fullmatch(text):
-        whole = f"{text[:10]}T{text[11:]}".upper().replace(" ", "+").replace("Z", "+00:00")
+        iso = f"{text[:10]}T{text[11:]}".upper().replace(" ", "+").replace("Z", "+00:00")
         # More digits than microseconds are possible in RFC 3339, not in Python.
-        whole = re.sub(r"(\.\d{6})\d+", r"\1", whole)
+        iso = re.sub(r"(\.\d{6})\d+", r"\1", iso)
         try:
-            ms = math.floor(dt.datetime.fromisoformat(whole).timestamp() * 1000)
+            ms = math.floor(dt.datetime.fromisoformat(iso).timestamp() * 1000)
         except (ValueError, OverflowError) as error:
             raise ValueError(_WRONG) from error
     else:

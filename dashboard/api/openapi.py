@@ -40,9 +40,9 @@ def room(api: NinjaAPI) -> Router:
 @cache
 def document(api: NinjaAPI) -> dict[str, Any]:
     """Return the OpenAPI document: ninja's, with the errors that every operation may answer."""
-    found: dict[str, Any] = deepcopy(dict(api.get_openapi_schema(path_prefix="/api/v1/")))
-    found["components"]["schemas"]["Problem"] = Problem.model_json_schema()
-    for path, item in found["paths"].items():
+    schema: dict[str, Any] = deepcopy(dict(api.get_openapi_schema(path_prefix="/api/v1/")))
+    schema["components"]["schemas"]["Problem"] = Problem.model_json_schema()
+    for path, item in schema["paths"].items():
         for method, operation in item.items():
             # What is sent may name an object too, as a note does its broker.
             names = "{" in path or method == "post"
@@ -50,7 +50,7 @@ def document(api: NinjaAPI) -> dict[str, Any]:
             operation["responses"] = {str(status): answer for status, answer in operation["responses"].items()}
             for status in sorted(statuses):
                 operation["responses"].setdefault(str(status), problem_answer(status))
-    return found
+    return schema
 
 
 def content(kinds: Mapping[str, str]) -> dict[str, Any]:

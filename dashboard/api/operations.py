@@ -54,20 +54,20 @@ class Undo(Schema):
     summary="Undo an operation",
     tags=["operations"],
 )
-def undo(request: HttpRequest, broker_id: int, given: Undo) -> Done:
+def undo(request: HttpRequest, broker_id: int, body: Undo) -> Done:
     """Undo an operation once. Takes the same right as the operation."""
     refuse_unknown(request)
-    return _told(acting.undo(actor(request), broker_or_404(rights(request), broker_id), given.entry))
+    return _told(acting.undo(actor(request), broker_or_404(rights(request), broker_id), body.entry))
 
 
 def schema_of(operation: Operation) -> type[Schema]:
     """Return the schema of an operation's values."""
     fields: dict[str, Any] = {}
-    for one in operation.fields:
-        kind = Literal[one.choices] if one.choices else _TYPES[one.kind]
-        says = one.says or f"{one.label}."
-        usual = ... if one.required else one.default
-        fields[one.name] = (kind | None if usual is None else kind), Field(usual, description=says)
+    for field in operation.fields:
+        kind = Literal[field.choices] if field.choices else _TYPES[field.kind]
+        says = field.says or f"{field.label}."
+        usual = ... if field.required else field.default
+        fields[field.name] = (kind | None if usual is None else kind), Field(usual, description=says)
     name = operation.name.replace(".", " ").replace("_", " ").title().replace(" ", "")
     return create_model(name, __base__=Schema, __doc__=operation.says, **fields)
 
@@ -75,11 +75,11 @@ def schema_of(operation: Operation) -> type[Schema]:
 def _add(operation: Operation) -> None:
     schema = schema_of(operation)
 
-    def view(request: HttpRequest, broker_id: int, given: Any) -> Done:
+    def view(request: HttpRequest, broker_id: int, body: Any) -> Done:
         refuse_unknown(request)
         person = rights(request)
         broker = broker_or_404(person, broker_id)
-        values = given.dict()
+        values = body.dict()
         if "vhost" in values:
             check_vhost(person, broker, values["vhost"])
         try:
@@ -88,7 +88,7 @@ def _add(operation: Operation) -> None:
             raise ProblemError(422, errors=error.errors) from error
 
     # Ninja reads from the annotations what the view takes.
-    view.__annotations__ |= {"request": HttpRequest, "broker_id": int, "given": schema}
+    view.__annotations__ |= {"request": HttpRequest, "broker_id": int, "body": schema}
     more = operation.destroys and f" Undone, {operation.destroys[0].lower()}{operation.destroys[1:]}"
     lasting = operation.lasting and f" It can't be undone: {operation.lasting}"
     router.post(

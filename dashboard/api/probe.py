@@ -55,15 +55,15 @@ class NewProbe(Schema):
 
 
 @router.post("/brokers/{broker_id}/probe", response={201: list[Round]}, operation_id="probe", summary="Probe a broker")
-def probe(request: HttpRequest, broker_id: Id, given: NewProbe) -> Status[list[Round]]:
+def probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[list[Round]]:
     """Send a message through each node, and say how long each step took. Takes the role operator on the vhost.
 
     Its queue is there only for that. A step that fails ends the round, which is no error of this call.
     """
     broker = broker_or_404(rights(request), broker_id)
-    check_vhost(rights(request), broker, given.vhost)
-    rounds = acting.probe(actor(request), broker, Probe(**given.model_dump()))
-    return Status(201, [_round(as_seen(rights(request), one)) for one in rounds])
+    check_vhost(rights(request), broker, body.vhost)
+    rounds = acting.probe(actor(request), broker, Probe(**body.model_dump()))
+    return Status(201, [_round(as_seen(rights(request), row)) for row in rounds])
 
 
 @router.get("/brokers/{broker_id}/probe", response=Page[Round], operation_id="list_probes", summary="List probes")
@@ -73,29 +73,29 @@ def list_probes(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) ->
     broker = broker_or_404(rights(request), broker_id)
     sees = rights(request).vhost_test(broker.pk)
     rows = ProbeRound.objects.filter(broker=broker).order_by("-at_ms", "-pk").values_list("pk", "vhost")
-    seen = [pk for pk, vhost in rows if sees(vhost)]
-    shown = cut(seen, query)
-    found = ProbeRound.objects.in_bulk(shown)
+    ids = [pk for pk, vhost in rows if sees(vhost)]
+    page_ids = cut(ids, query)
+    rounds = ProbeRound.objects.in_bulk(page_ids)
     return {
-        "items": [_round(as_seen(rights(request), found[pk])) for pk in shown if pk in found],
-        "total": len(seen),
+        "items": [_round(as_seen(rights(request), rounds[pk])) for pk in page_ids if pk in rounds],
+        "total": len(ids),
         "page": query.page,
         "page_size": query.page_size,
-        "next": next_page(request, query, len(seen)),
+        "next": next_page(request, query, len(ids)),
     }
 
 
-def _round(one: ProbeRound) -> Round:
+def _round(row: ProbeRound) -> Round:
     return Round(
-        at=moment(one.at_ms) or "",
-        address=one.address,
-        vhost=one.vhost,
-        queue_type=one.queue_type,
-        protocol=one.protocol,
-        tls=one.tls,
-        took_ms=round(one.took_ms, 3),
-        steps=[ProbeStep(step=step, began_ms=began, took_ms=took) for step, began, took in one.steps],
-        failed=one.failed or None,
-        sentence=one.sentence,
-        remedy=one.remedy,
+        at=moment(row.at_ms) or "",
+        address=row.address,
+        vhost=row.vhost,
+        queue_type=row.queue_type,
+        protocol=row.protocol,
+        tls=row.tls,
+        took_ms=round(row.took_ms, 3),
+        steps=[ProbeStep(step=step, began_ms=began, took_ms=took) for step, began, took in row.steps],
+        failed=row.failed or None,
+        sentence=row.sentence,
+        remedy=row.remedy,
     )

@@ -129,10 +129,10 @@ def _http_error(_request: HttpRequest, error: HttpError) -> HttpResponse:
 
 def _invalid(_request: HttpRequest, error: ValidationError) -> HttpResponse:
     errors: dict[str, str] = {}
-    for one in error.errors:
-        place, *path = one["loc"]
+    for fault in error.errors:
+        place, *path = fault["loc"]
         name = _name(str(place), [str(part) for part in path])
-        errors.setdefault(name, sentence_of(one))
+        errors.setdefault(name, sentence_of(fault))
     return problem(422, errors=errors)
 
 

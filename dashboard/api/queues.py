@@ -22,7 +22,7 @@ from dashboard.queries.figures.facts import BrokerFacts, facts_of
 from dashboard.queries.queue.readers import readers_of, without_address
 
 router = Router(tags=["queues"])
-_FIGURES = tuple(dict.fromkeys((*measures_told(QUEUES), *(one.name for one in measures_of(Kind.QUEUE)))))
+_FIGURES = tuple(dict.fromkeys((*measures_told(QUEUES), *(measure.name for measure in measures_of(Kind.QUEUE)))))
 
 
 class StreamReader(Schema):
@@ -80,17 +80,17 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
     """One queue by its vhost and name, both percent-encoded: the queue `a/b` of the vhost `/` is `%2F/a%2Fb`."""
     refuse_unknown(request)
     person = rights(request)
-    found = facts_of(person, time.time_ns() // 1_000_000, [broker_id])
-    if not found:
+    brokers = facts_of(person, time.time_ns() // 1_000_000, [broker_id])
+    if not brokers:
         raise no_such_broker()
-    [facts] = found
-    rows = QUEUES.rows(person, found)
+    [facts] = brokers
+    rows = QUEUES.rows(person, brokers)
     matching = rows.text("name").where(decoded(name).__eq__) & rows.text("vhost").where(decoded(vhost).__eq__)
     lines = QUEUES.lines(rows, matching.nonzero()[0])
     if not lines:
         raise Http404(f"{facts.name} has no such queue now, or none that you may see.")
     [line] = lines
-    known, detail = line.known, line.detail
+    queue, detail = line.known, line.detail
     definition = _Definition(
         operator_policy=detail.operator_policy,
         arguments=detail.arguments,
@@ -101,20 +101,20 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
         node=detail.node if facts.whole else None,
         members=list(detail.members) if facts.whole else None,
         online=list(detail.online) if facts.whole else None,
-        first_seen=moment(known.first_seen_ms or None),
+        first_seen=moment(queue.first_seen_ms or None),
         broker_state=detail.state,
-        stream_readers=_readers(facts, known) if detail.type == "stream" else None,
+        stream_readers=_readers(facts, queue) if detail.type == "stream" else None,
     )
     return plain({**item(QUEUES, line), **figures_of(line, _FIGURES), **definition.model_dump(mode="json")})
 
 
-def _readers(facts: BrokerFacts, known: KnownObject) -> StreamReaders:
-    told, found = readers_of(facts.id, known.vhost, known.name)
+def _readers(facts: BrokerFacts, queue: KnownObject) -> StreamReaders:
+    reading, readers = readers_of(facts.id, queue.vhost, queue.name)
     if not facts.whole:
-        found = tuple(without_address(one) for one in found)
+        readers = tuple(without_address(reader) for reader in readers)
     fields = StreamReader.model_fields
     return StreamReaders(
-        at=moment(told.at_ms),
-        readers=[StreamReader(**{name: getattr(one, name) for name in fields}) for one in found],
-        why=told.why,
+        at=moment(reading.at_ms),
+        readers=[StreamReader(**{name: getattr(reader, name) for name in fields}) for reader in readers],
+        why=reading.why,
     )

@@ -302,23 +302,23 @@ def item(replay: Replay) -> ReplayItem:
     )
 
 
-def dry_run(found: DryRun) -> DryRunAnswer:
+def dry_run(run: DryRun) -> DryRunAnswer:
     """Return what a dry run found as the API shows it."""
-    return DryRunAnswer.model_validate(asdict(found))
+    return DryRunAnswer.model_validate(asdict(run))
 
 
-def letter(one: Letter) -> LedgerLetter:
+def letter(entry: Letter) -> LedgerLetter:
     """Return a line of the ledger as the API shows it."""
     return LedgerLetter(
-        line=one.line,
-        outcome=NAMES[one.outcome],
-        exchange=one.exchange,
-        routing_key=one.routing_key,
-        message_id=one.message_id or None,
-        digest=one.digest,
-        size=one.size,
-        replays=one.replays,
-        note=one.note,
-        at=moment(one.written_ms) or "",
-        settled_at=moment(one.settled_ms),
+        line=entry.line,
+        outcome=NAMES[entry.outcome],
+        exchange=entry.exchange,
+        routing_key=entry.routing_key,
+        message_id=entry.message_id or None,
+        digest=entry.digest,
+        size=entry.size,
+        replays=entry.replays,
+        note=entry.note,
+        at=moment(entry.written_ms) or "",
+        settled_at=moment(entry.settled_ms),
     )

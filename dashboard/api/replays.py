@@ -57,7 +57,7 @@ def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, 
     person = rights(request)
     ids = visible_replays.ids_seen(person, states=[query.state] if query.state else (), broker_id=query.broker_id)
     return {
-        "items": [item(one) for one in visible_replays.replays(person, cut(ids, query))],
+        "items": [item(replay) for replay in visible_replays.replays(person, cut(ids, query))],
         "total": len(ids),
         "page": query.page,
         "page_size": query.page_size,
@@ -69,7 +69,7 @@ def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, 
     "/replays", response={201: ReplayItem, 200: DryRunAnswer}, operation_id="start_replay", summary="Start a replay"
 )
 def start_replay(
-    request: HttpRequest, response: HttpResponse, given: NewReplay
+    request: HttpRequest, response: HttpResponse, body: NewReplay
 ) -> Status[ReplayItem] | Status[DryRunAnswer]:
     """Send the letters that are in a queue now to where they came from, to a queue, or to an exchange.
 
@@ -81,16 +81,16 @@ def start_replay(
     """
     refuse_unknown(request)
     person = rights(request)
-    broker = broker_or_404(person, given.broker_id)
-    check_vhost(person, broker, given.vhost)
-    asked = _asked(person, given).of(broker)
-    problem = asked.problem()
+    broker = broker_or_404(person, body.broker_id)
+    check_vhost(person, broker, body.vhost)
+    spec = _asked(person, body).of(broker)
+    problem = spec.problem()
     if problem:
         raise ProblemError(422, problem)
     try:
-        if given.dry_run:
-            return Status(HTTPStatus.OK, dry_run(acting.try_out(actor(request), broker, asked)))
-        job = acting.replay(actor(request), broker, asked)
+        if body.dry_run:
+            return Status(HTTPStatus.OK, dry_run(acting.try_out(actor(request), broker, spec)))
+        job = acting.replay(actor(request), broker, spec)
     except NotThereError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
@@ -135,7 +135,7 @@ def list_letters(request: HttpRequest, replay_id: int, query: Query[LedgerQuery]
     total = ledger.total(replay.job.pk, outcomes)
     start = (query.page - 1) * query.page_size
     return {
-        "items": [letter(one) for one in ledger.letters(replay, outcomes, start=start, count=query.page_size)],
+        "items": [letter(entry) for entry in ledger.letters(replay, outcomes, start=start, count=query.page_size)],
         "total": total,
         "page": query.page,
         "page_size": query.page_size,
@@ -173,13 +173,13 @@ def cancel_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     operation_id="settle_replay",
     summary="Decide on letters in doubt",
 )
-def settle_replay(request: HttpRequest, response: HttpResponse, replay_id: int, given: Decision) -> Status[ReplayItem]:
+def settle_replay(request: HttpRequest, response: HttpResponse, replay_id: int, body: Decision) -> Status[ReplayItem]:
     """Send letters in doubt once more, or count them as arrived. The answer is the replay that does it."""
     refuse_unknown(request)
     replay = _seen(request, replay_id)
-    lines = None if given.lines is None else [ledger.place_of(line) for line in given.lines]
+    lines = None if body.lines is None else [ledger.place_of(line) for line in body.lines]
     try:
-        job = acting.settle(actor(request), replay.job, lines, again=given.again)
+        job = acting.settle(actor(request), replay.job, lines, again=body.again)
     except JobError as error:
         raise ProblemError(409, error.sentence) from error
     response.headers["Location"] = f"/api/v1/replays/{job.pk}"
@@ -203,37 +203,37 @@ def _seen(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
     return replay
 
 
-def _asked(person: Rights, given: NewReplay) -> ReplayRequest:
+def _asked(person: Rights, body: NewReplay) -> ReplayRequest:
     return ReplayRequest(
-        vhost=given.vhost,
-        queue=given.queue,
-        to_queue=given.to_queue,
-        to_exchange=given.to_exchange,
-        to_own_queue=given.to_own_queue,
-        key=given.key,
-        to_vhost=given.to_vhost,
-        to_broker=None if given.to_broker_id is None else broker_or_404(person, given.to_broker_id),
-        first=given.first,
-        rate=given.rate,
-        canary=given.canary,
-        stop_after=given.stop_after,
-        select=_selection(given.filters) if given.filters else ChosenLetters(),
-        inbox=given.inbox,
-        often=given.often,
+        vhost=body.vhost,
+        queue=body.queue,
+        to_queue=body.to_queue,
+        to_exchange=body.to_exchange,
+        to_own_queue=body.to_own_queue,
+        key=body.key,
+        to_vhost=body.to_vhost,
+        to_broker=None if body.to_broker_id is None else broker_or_404(person, body.to_broker_id),
+        first=body.first,
+        rate=body.rate,
+        canary=body.canary,
+        stop_after=body.stop_after,
+        select=_selection(body.filters) if body.filters else ChosenLetters(),
+        inbox=body.inbox,
+        often=body.often,
     )
 
 
-def _selection(given: Filters) -> ChosenLetters:
+def _selection(filters: Filters) -> ChosenLetters:
     return ChosenLetters(
-        digests=tuple(given.digests),
-        groups=tuple(given.groups),
-        headers=given.headers,
-        routing_key=given.routing_key,
-        reason=given.reason,
-        source_queue=given.source_queue,
-        died_after=_seconds("filters.died_after", given.died_after),
-        died_before=_seconds("filters.died_before", given.died_before),
-        text=given.text,
+        digests=tuple(filters.digests),
+        groups=tuple(filters.groups),
+        headers=filters.headers,
+        routing_key=filters.routing_key,
+        reason=filters.reason,
+        source_queue=filters.source_queue,
+        died_after=_seconds("filters.died_after", filters.died_after),
+        died_before=_seconds("filters.died_before", filters.died_before),
+        text=filters.text,
     )
 
 
@@ -250,7 +250,7 @@ def _table(
     yield _rows([_COLUMNS])
     letters = map(letter, ledger.letters(replay, outcomes))
     while some := list(islice(letters, _ROWS_A_PIECE)):
-        yield _rows([_cell(getattr(one, name)) for name in _COLUMNS] for one in some)
+        yield _rows([_cell(getattr(entry, name)) for name in _COLUMNS] for entry in some)
         if sentence := why_not():
             yield _rows([[f"error: {sentence}"]])
             raise BrokenOffError

@@ -86,53 +86,53 @@ def get_retention(request: HttpRequest, broker_id: int, query: Query[RetentionFi
     operation_id="set_retention",
     summary="Keep history for so long",
 )
-def set_retention(request: HttpRequest, broker_id: int, given: RetentionChange) -> RetentionAnswer:
+def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -> RetentionAnswer:
     """Keep a broker's history for so long from now on. Takes an administrator of the broker.
 
     What is older is deleted within the hour. Where there is such history, `confirm` must be the broker's name: 409 says
     what would go.
     """
     refuse_unknown(request)
-    planned = _plan(request, broker_id, given.model_dump(exclude_none=True, exclude={"confirm"}))
+    planned = _plan(request, broker_id, body.model_dump(exclude_none=True, exclude={"confirm"}))
     try:
-        acting.keep(actor(request), planned, given.confirm)
+        acting.keep(actor(request), planned, body.confirm)
     except acting.UnconfirmedError as error:
         raise ProblemError(409, str(error), {"confirm": f"Send the broker's name: {planned.broker.name}"}) from error
     return _answer(plan(planned.broker, planned.retention))
 
 
-def _plan(request: HttpRequest, broker_id: int, given: dict[str, object]) -> RetentionPlan:
+def _plan(request: HttpRequest, broker_id: int, fields: dict[str, object]) -> RetentionPlan:
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     require(person, Role.ADMINISTRATOR, broker)
-    return planned(broker, given)
+    return planned(broker, fields)
 
 
-def planned(broker: Broker, given: dict[str, object]) -> RetentionPlan:
+def planned(broker: Broker, fields: dict[str, object]) -> RetentionPlan:
     """Return what fields mean for a broker. Raises ProblemError (422)."""
-    retention, errors = entered(given, retention_of(broker.pk))
+    retention, errors = entered(fields, retention_of(broker.pk))
     if errors:
         raise ProblemError(422, errors=errors)
     return plan(broker, retention)
 
 
-def _answer(shown: RetentionPlan) -> RetentionAnswer:
+def _answer(forecast: RetentionPlan) -> RetentionAnswer:
     return RetentionAnswer(
-        broker_id=shown.broker.pk,
-        **asdict(shown.retention),
-        used_bytes=shown.used_bytes,
-        predicted_bytes=shown.predicted_bytes,
-        levels=[_level(one) for one in shown.levels],
+        broker_id=forecast.broker.pk,
+        **asdict(forecast.retention),
+        used_bytes=forecast.used_bytes,
+        predicted_bytes=forecast.predicted_bytes,
+        levels=[_level(level) for level in forecast.levels],
     )
 
 
-def _level(one: Kept) -> LevelKept:
+def _level(level: Kept) -> LevelKept:
     return LevelKept(
-        field=one.field.name,
-        kept=one.value,
-        used_bytes=one.used_bytes,
-        predicted_bytes=one.predicted_bytes,
-        oldest=moment(one.oldest_ms),
-        deleted_bytes=one.deleted_bytes,
-        deleted_until=moment(one.deleted_to_ms),
+        field=level.field.name,
+        kept=level.value,
+        used_bytes=level.used_bytes,
+        predicted_bytes=level.predicted_bytes,
+        oldest=moment(level.oldest_ms),
+        deleted_bytes=level.deleted_bytes,
+        deleted_until=moment(level.deleted_to_ms),
     )

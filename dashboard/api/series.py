@@ -90,21 +90,21 @@ def get_series(request: HttpRequest, broker_id: int, query: Query[SeriesQuery]) 
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     form = form_of(query, request.headers.get("Accept", ""))
-    asked = ask(query, time.time_ns() // 1_000_000, form)
+    spec = ask(query, time.time_ns() // 1_000_000, form)
     subject = subject_of(person, broker, query.kind, query.vhost, query.name)
     if form is not Form.JSON:
-        return _streamed(request, person, broker, query, asked, subject, form)
+        return _streamed(request, person, broker, query, spec, subject, form)
     possible = measured.names(subject.kind)
     series = measured.read(
         broker.pk,
         subject.kind,
         subject.slots,
-        [name for name in asked.metrics if name in possible],
-        asked.start_ms,
-        asked.end_ms,
-        step_ms=asked.step_ms,
+        [name for name in spec.metrics if name in possible],
+        spec.start_ms,
+        spec.end_ms,
+        step_ms=spec.step_ms,
     )
-    return _answer(person, broker, query, asked, subject, series)
+    return _answer(person, broker, query, spec, subject, series)
 
 
 def _streamed(
@@ -112,19 +112,19 @@ def _streamed(
     person: Rights,
     broker: Broker,
     query: SeriesQuery,
-    asked: SeriesRequest,
+    spec: SeriesRequest,
     subject: Subject,
     form: Form,
 ) -> HttpResponseBase:
-    check_amount(asked, query.kind, len(subject.objects))
-    wanted = Wanted(broker.pk, query.kind, subject, asked, form, query.spread)
+    check_amount(spec, query.kind, len(subject.objects))
+    export = Wanted(broker.pk, query.kind, subject, spec, form, query.spread)
     plain_name = re.sub(r"[^A-Za-z0-9-]+", "-", broker.name).strip("-")[:40] or "broker"
-    name = f"{plain_name}-{query.kind}-{asked.start_ms // 1000}-{asked.end_ms // 1000}.{form}"
-    return stream(request, person, rows(wanted, going_on(request, person)), content_type(form), name)
+    name = f"{plain_name}-{query.kind}-{spec.start_ms // 1000}-{spec.end_ms // 1000}.{form}"
+    return stream(request, person, rows(export, going_on(request, person)), content_type(form), name)
 
 
 def _answer(
-    person: Rights, broker: Broker, query: SeriesQuery, asked: SeriesRequest, subject: Subject, series: Series
+    person: Rights, broker: Broker, query: SeriesQuery, spec: SeriesRequest, subject: Subject, series: Series
 ) -> HttpResponse:
     times = [moment(at) or "" for at in series.times_ms.tolist()]
     nothing: list[Number | str | None] = [None] * len(times)
@@ -133,8 +133,8 @@ def _answer(
     high: Values = {}
     unknown: dict[str, str] = {}
     possible = measured.names(subject.kind)
-    told = _told(broker) if person.sees_whole(broker.pk) else {}
-    for name in asked.metrics:
+    reasons = _told(broker) if person.sees_whole(broker.pk) else {}
+    for name in spec.metrics:
         if name not in possible:
             values[name] = low[name] = high[name] = nothing
             unknown[name] = "This belongs to the broker as a whole; you see some of its vhosts."
@@ -143,22 +143,22 @@ def _answer(
         values[name] = _shown(column)
         low[name], high[name] = _shown(series.low[name]), _shown(series.high[name])
         if not len(column) or np.isnan(column).all():
-            unknown[name] = reason(subject.kind, name, told) or "Warren has no value of it in this span."
+            unknown[name] = reason(subject.kind, name, reasons) or "Warren has no value of it in this span."
     return plain(
         {
             "broker_id": broker.pk,
             "kind": query.kind,
             "vhost": next(iter(query.vhost), None),
             "name": next(iter(query.name), None),
-            "from": moment(asked.start_ms),
-            "to": moment(asked.end_ms),
-            "step": asked.step_ms / 1000,
+            "from": moment(spec.start_ms),
+            "to": moment(spec.end_ms),
+            "step": spec.step_ms / 1000,
             "resolution": series.resolution_ms / 1000,
             "times": times,
             "values": values,
             "low": low,
             "high": high,
-            "units": {name: measured.unit(query.kind, name) for name in asked.metrics},
+            "units": {name: measured.unit(query.kind, name) for name in spec.metrics},
             "unknown": unknown,
         }
     )

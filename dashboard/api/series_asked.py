@@ -102,8 +102,8 @@ def form_of(query: SeriesQuery, accept: str) -> Form:
     """Return how the answer is to be written: as the parameter says, else as the header does."""
     if query.format is not None:
         return query.format
-    wanted = [part.partition(";")[0].strip().lower() for part in accept.split(",")]
-    return next((_ACCEPTED[kind] for kind in wanted if kind in _ACCEPTED), Form.JSON)
+    accepted = [part.partition(";")[0].strip().lower() for part in accept.split(",")]
+    return next((_ACCEPTED[kind] for kind in accepted if kind in _ACCEPTED), Form.JSON)
 
 
 def ask(query: SeriesQuery, now_ms: int, form: Form = Form.JSON) -> SeriesRequest:
@@ -118,30 +118,30 @@ def ask(query: SeriesQuery, now_ms: int, form: Form = Form.JSON) -> SeriesReques
         raise ProblemError(422, errors=errors)
     span_ms = end_ms - start_ms
     step_ms = max(1, span_ms // measured.DEFAULT_POINTS) if query.step is None else round(query.step * 1000)
-    asked = SeriesRequest(measures_in(query.metrics) or measured.shown(query.kind), start_ms, end_ms, step_ms)
-    if form is Form.JSON and asked.points > MOST_POINTS and query.step is not None:
+    spec = SeriesRequest(measures_in(query.metrics) or measured.shown(query.kind), start_ms, end_ms, step_ms)
+    if form is Form.JSON and spec.points > MOST_POINTS and query.step is not None:
         least = math.ceil(span_ms / MOST_POINTS / 1000)
         raise ProblemError(
             422,
             errors={
-                "step": f"This asks for {asked.points:,} points; {MOST_POINTS:,} are possible. "
+                "step": f"This asks for {spec.points:,} points; {MOST_POINTS:,} are possible. "
                 f"Ask for a step of at least {least:,} s, or for a shorter span."
             },
         )
-    return asked
+    return spec
 
 
-def check_amount(asked: SeriesRequest, kind: Kind, objects: int) -> None:
+def check_amount(spec: SeriesRequest, kind: Kind, objects: int) -> None:
     """Raise ProblemError (422) where a stream of so many objects would have more values than are possible."""
-    values = objects * asked.points * len(asked.metrics)
+    values = objects * spec.points * len(spec.metrics)
     if values <= MOST_VALUES:
         return
-    least = math.ceil(values / MOST_VALUES * asked.step_ms / 1000)
+    least = math.ceil(values / MOST_VALUES * spec.step_ms / 1000)
     raise ProblemError(
         422,
         errors={
-            "step": f"This asks for {values:,} values ({objects:,} of kind {kind} at {asked.points:,} moments, "
-            f"{len(asked.metrics)} measures each); {MOST_VALUES:,} are possible in one answer. Ask for fewer measures, "
+            "step": f"This asks for {values:,} values ({objects:,} of kind {kind} at {spec.points:,} moments, "
+            f"{len(spec.metrics)} measures each); {MOST_VALUES:,} are possible in one answer. Ask for fewer measures, "
             f"a shorter span, or a step of at least {least:,} s."
         },
     )
@@ -191,13 +191,13 @@ _TAKES: dict[Kind, tuple[str, ...]] = {
 def _names_wrong(query: SeriesQuery, form: Form) -> dict[str, str]:
     errors: dict[str, str] = {}
     for field in ("vhost", "name"):
-        given: list[str] = getattr(query, field)
+        names: list[str] = getattr(query, field)
         if field not in _TAKES[query.kind]:
-            if given:
+            if names:
                 errors[field] = f"A series of kind {query.kind} takes no {field}."
-        elif form is Form.JSON and not given:
+        elif form is Form.JSON and not names:
             errors[field] = f"A series of kind {query.kind} needs a {field}."
-        elif form is Form.JSON and len(given) > 1:
+        elif form is Form.JSON and len(names) > 1:
             errors[field] = f"As JSON this takes one {field}. Ask for format=jsonl or format=csv to get several."
     if not errors and query.name and "vhost" in _TAKES[query.kind] and len(query.vhost) != 1:
         errors["vhost"] = "Names belong to one vhost: name it too."

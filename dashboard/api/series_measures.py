@@ -94,12 +94,12 @@ class TopAnswer(Schema):
 def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dict[str, Any]]:
     """Everything that Warren measures, stored and derived, with formula, unit and where the numbers come from."""
     refuse_unknown(request, MeasuresQuery)
-    found: dict[tuple[str, str, str], tuple[Measure, list[Kind]]] = {}
+    measures: dict[tuple[str, str, str], tuple[Measure, list[Kind]]] = {}
     for kind in Kind:
-        for one in measures_of(kind):
-            key = (one.name, one.formula, one.says)
-            found.setdefault(key, (one, []))[1].append(kind)
-    return [_item(one, kinds) for one, kinds in found.values() if query.kind is None or query.kind in kinds]
+        for measure in measures_of(kind):
+            key = (measure.name, measure.formula, measure.says)
+            measures.setdefault(key, (measure, []))[1].append(kind)
+    return [_item(measure, kinds) for measure, kinds in measures.values() if query.kind is None or query.kind in kinds]
 
 
 @router.get(
@@ -125,7 +125,7 @@ def get_top(request: HttpRequest, broker_id: int, query: Query[TopQuery]) -> dic
         by=query.by.value,
         slots=_slots(person, broker, query),
     )
-    rows = BrokerObject.objects.filter(broker=broker, kind=query.kind.value, slot__in=[one.slot for one in ranked])
+    rows = BrokerObject.objects.filter(broker=broker, kind=query.kind.value, slot__in=[rank.slot for rank in ranked])
     named = {row.slot: row for row in rows}
     inside = query.kind in {Kind.EXCHANGE, Kind.QUEUE}
     return {
@@ -138,27 +138,27 @@ def get_top(request: HttpRequest, broker_id: int, query: Query[TopQuery]) -> dic
         "to": moment(end_ms),
         "items": [
             {
-                "vhost": named[one.slot].vhost if inside else None,
-                "name": named[one.slot].name,
-                "value": figure_or_never(one.value),
-                "gone": named[one.slot].gone_ms is not None,
+                "vhost": named[rank.slot].vhost if inside else None,
+                "name": named[rank.slot].name,
+                "value": figure_or_never(rank.value),
+                "gone": named[rank.slot].gone_ms is not None,
             }
-            for one in ranked
-            if one.slot in named
+            for rank in ranked
+            if rank.slot in named
         ],
     }
 
 
-def _item(one: Measure, kinds: list[Kind]) -> dict[str, Any]:
+def _item(measure: Measure, kinds: list[Kind]) -> dict[str, Any]:
     return {
-        "name": one.name,
-        "label": one.label,
+        "name": measure.name,
+        "label": measure.label,
         "kinds": kinds,
-        "unit": one.unit,
-        "form": one.form,
-        "says": one.says,
-        "formula": one.formula,
-        "source": one.source,
+        "unit": measure.unit,
+        "form": measure.form,
+        "says": measure.says,
+        "formula": measure.formula,
+        "source": measure.source,
     }
 
 

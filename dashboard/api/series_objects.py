@@ -36,7 +36,7 @@ class Subject:
     @property
     def slots(self) -> list[int]:
         """Return the objects' slots."""
-        return [one.slot for one in self.objects]
+        return [named.slot for named in self.objects]
 
 
 def subject_of(person: Rights, broker: Broker, kind: Kind, vhosts: Sequence[str], names: Sequence[str]) -> Subject:
@@ -44,42 +44,42 @@ def subject_of(person: Rights, broker: Broker, kind: Kind, vhosts: Sequence[str]
 
     Raises Http404 alike for what is hidden and what is not there.
     """
-    whole = person.sees_whole(broker.pk)
+    sees_all_vhosts = person.sees_whole(broker.pk)
     sees = person.vhost_test(broker.pk)
     if kind is Kind.BROKER:
-        if whole:
+        if sees_all_vhosts:
             return Subject(Kind.BROKER, (Named(0, "", ""),))
         every = _rows(broker, Kind.VHOST).values_list("slot", "name")
         return Subject(Kind.VHOST, tuple(Named(slot, name, "") for slot, name in every if sees(name)), summed=True)
     nothing = Http404(f"{broker.name} has no such {kind}, or none that you may see.")
     if kind is Kind.NODE:
-        if not whole:
+        if not sees_all_vhosts:
             raise nothing
         rows = _named(_rows(broker, kind), "name", names)
-        found = [Named(slot, "", name) for slot, name in rows.values_list("slot", "name")]
+        objects = [Named(slot, "", name) for slot, name in rows.values_list("slot", "name")]
     elif kind is Kind.VHOST:
         # The registry names a vhost as an object without a vhost.
         rows = _named(_rows(broker, kind), "name", vhosts)
-        found = [Named(slot, name, "") for slot, name in rows.values_list("slot", "name") if sees(name)]
+        objects = [Named(slot, name, "") for slot, name in rows.values_list("slot", "name") if sees(name)]
     else:
         rows = _named(_named(_rows(broker, kind), "vhost", vhosts), "name", names)
-        found = [Named(*row) for row in rows.values_list("slot", "vhost", "name") if sees(row[1])]
+        objects = [Named(*row) for row in rows.values_list("slot", "vhost", "name") if sees(row[1])]
     if kind in {Kind.EXCHANGE, Kind.QUEUE} and not names:
-        without = set(vhosts) - {one.vhost for one in found}
+        without = set(vhosts) - {named.vhost for named in objects}
         missing = not all(map(sees, vhosts)) or not _are_there(broker, without)
     else:
-        missing = len(found) < len(set(vhosts if kind is Kind.VHOST else names))
+        missing = len(objects) < len(set(vhosts if kind is Kind.VHOST else names))
     if missing:
         raise nothing
-    return Subject(kind, tuple(sorted(found, key=lambda one: one.slot)))
+    return Subject(kind, tuple(sorted(objects, key=lambda named: named.slot)))
 
 
 def _rows(broker: Broker, kind: Kind) -> QuerySet[BrokerObject]:
     return BrokerObject.objects.filter(broker=broker, kind=kind.value)
 
 
-def _named(rows: QuerySet[BrokerObject], field: str, wanted: Sequence[str]) -> QuerySet[BrokerObject]:
-    return rows.filter(**{f"{field}__in": list(wanted)}) if wanted else rows
+def _named(rows: QuerySet[BrokerObject], field: str, names: Sequence[str]) -> QuerySet[BrokerObject]:
+    return rows.filter(**{f"{field}__in": list(names)}) if names else rows
 
 
 def _are_there(broker: Broker, vhosts: Set[str]) -> bool:

@@ -69,49 +69,49 @@ class Piece:
     end_ms: int
 
 
-def pieces(objects: int, asked: SeriesRequest, most: int = PIECE_VALUES) -> Iterator[Piece]:
+def pieces(objects: int, spec: SeriesRequest, most: int = PIECE_VALUES) -> Iterator[Piece]:
     """Yield what is read at once, ascending by time; each begins a whole number of steps after the start. Pure."""
     if not objects:
         return
-    per_step = objects * len(asked.metrics)
+    per_step = objects * len(spec.metrics)
     steps = max(1, most // per_step)
-    at_once = objects if per_step <= most else max(1, most // len(asked.metrics))
-    start_ms = asked.start_ms
-    while start_ms < asked.end_ms:
+    at_once = objects if per_step <= most else max(1, most // len(spec.metrics))
+    start_ms = spec.start_ms
+    while start_ms < spec.end_ms:
         # Both ends belong to what a reader gives; the next piece begins with the moment after.
-        end_ms = min(start_ms + steps * asked.step_ms, asked.end_ms)
+        end_ms = min(start_ms + steps * spec.step_ms, spec.end_ms)
         for first in range(0, objects, at_once):
-            last_ms = end_ms if end_ms == asked.end_ms else end_ms - 1
+            last_ms = end_ms if end_ms == spec.end_ms else end_ms - 1
             yield Piece(first, min(first + at_once, objects), start_ms, last_ms)
         start_ms = end_ms
 
 
-def rows(wanted: Wanted, may_go_on: Callable[[], str]) -> Iterator[bytes]:
+def rows(export: Wanted, may_go_on: Callable[[], str]) -> Iterator[bytes]:
     """Yield the text of a range, a piece at a time, with a line at the end that says that it is whole.
 
     `may_go_on` is asked before each piece; where it answers with a sentence, the text ends with that. So it does
     where reading fails. Raises BrokenOffError after such a line, so that the transfer itself ends unfinished too.
     """
-    writer = _Csv(wanted) if wanted.form is Form.CSV else _Lines(wanted)
+    writer = _Csv(export) if export.form is Form.CSV else _Lines(export)
     yield writer.begin()
     count = 0
     resolution_ms = 0
     try:
-        for piece in pieces(len(wanted.objects), wanted.asked):
+        for piece in pieces(len(export.objects), export.asked):
             sentence = may_go_on()
             if sentence:
                 yield writer.broken(sentence)
                 raise BrokenOffError(sentence)
-            many = _read(wanted, piece)
+            many = _read(export, piece)
             resolution_ms = max(resolution_ms, many.resolution_ms)
-            objects = wanted.objects[piece.first : piece.last]
-            for text, written in _written(writer, wanted, objects, many):
+            objects = export.objects[piece.first : piece.last]
+            for text, written in _written(writer, export, objects, many):
                 count += written
                 yield text
     except (BrokenOffError, GeneratorExit):
         raise
     except Exception as error:
-        logger.exception("A stream of series of broker %s broke off.", wanted.broker_id)
+        logger.exception("A stream of series of broker %s broke off.", export.broker_id)
         yield writer.broken("Reading failed; Warren's log says why. The rows so far are right.")
         raise BrokenOffError("Reading failed.") from error
     yield writer.end(count, resolution_ms)
@@ -126,63 +126,63 @@ def content_type(form: Form) -> str:
     return (_Csv if form is Form.CSV else _Lines).content_type
 
 
-def _read(wanted: Wanted, piece: Piece) -> Many:
-    subject, asked = wanted.subject, wanted.asked
+def _read(export: Wanted, piece: Piece) -> Many:
+    subject, spec = export.subject, export.asked
     if not subject.summed:
         slots = subject.slots[piece.first : piece.last]
         return measured.read_each(
-            wanted.broker_id, subject.kind, slots, asked.metrics, piece.start_ms, piece.end_ms, step_ms=asked.step_ms
+            export.broker_id, subject.kind, slots, spec.metrics, piece.start_ms, piece.end_ms, step_ms=spec.step_ms
         )
-    names = [name for name in asked.metrics if name in measured.names(subject.kind)]
-    one = measured.read(
-        wanted.broker_id, subject.kind, subject.slots, names, piece.start_ms, piece.end_ms, step_ms=asked.step_ms
+    names = [name for name in spec.metrics if name in measured.names(subject.kind)]
+    series = measured.read(
+        export.broker_id, subject.kind, subject.slots, names, piece.start_ms, piece.end_ms, step_ms=spec.step_ms
     )
 
-    def rows_of(given: dict[str, NDArray[np.float64]]) -> dict[str, NDArray[np.float64]]:
-        nothing = np.full(len(one.times_ms), np.nan)
-        return {name: given.get(name, nothing)[np.newaxis] for name in asked.metrics}
+    def rows_of(columns: dict[str, NDArray[np.float64]]) -> dict[str, NDArray[np.float64]]:
+        nothing = np.full(len(series.times_ms), np.nan)
+        return {name: columns.get(name, nothing)[np.newaxis] for name in spec.metrics}
 
     return Many(
         np.zeros(1, dtype=np.uint32),
-        one.times_ms,
-        rows_of(one.values),
-        rows_of(one.low),
-        rows_of(one.high),
-        one.step_ms,
-        one.resolution_ms,
+        series.times_ms,
+        rows_of(series.values),
+        rows_of(series.low),
+        rows_of(series.high),
+        series.step_ms,
+        series.resolution_ms,
     )
 
 
 def _written(
-    writer: _Csv | _Lines, wanted: Wanted, objects: Sequence[Named], many: Many
+    writer: _Csv | _Lines, export: Wanted, objects: Sequence[Named], many: Many
 ) -> Iterator[tuple[bytes, int]]:
     """Yield text and how many rows it has; a row in which nothing is known is left out."""
-    by_slot = {one.slot: one for one in objects}
+    by_slot = {entry.slot: entry for entry in objects}
     named = [by_slot[slot] for slot in many.slots.tolist()]
-    columns = _columns(wanted, many)
-    known = np.zeros((len(named), len(many.times_ms)), dtype=np.bool_)
-    for name in wanted.asked.metrics:
-        known |= ~np.isnan(many.values[name])
-    held: list[bytes] = []
+    columns = _columns(export, many)
+    has_value = np.zeros((len(named), len(many.times_ms)), dtype=np.bool_)
+    for name in export.asked.metrics:
+        has_value |= ~np.isnan(many.values[name])
+    buffer: list[bytes] = []
     count = 0
     for place, at_ms in enumerate(many.times_ms.tolist()):
-        there = np.flatnonzero(known[:, place])
-        for first in range(0, len(there), PIECE_ROWS):
-            part = there[first : first + PIECE_ROWS]
+        filled = np.flatnonzero(has_value[:, place])
+        for first in range(0, len(filled), PIECE_ROWS):
+            part = filled[first : first + PIECE_ROWS]
             figures = [column[part, place].tolist() for column in columns]
-            held.append(writer.rows(moment(at_ms) or "", [named[row] for row in part.tolist()], figures))
+            buffer.append(writer.rows(moment(at_ms) or "", [named[row] for row in part.tolist()], figures))
             count += len(part)
             if count >= PIECE_ROWS:
-                yield b"".join(held), count
-                held, count = [], 0
-    if held:
-        yield b"".join(held), count
+                yield b"".join(buffer), count
+                buffer, count = [], 0
+    if buffer:
+        yield b"".join(buffer), count
 
 
-def _columns(wanted: Wanted, many: Many) -> list[NDArray[np.float64]]:
-    if not wanted.spread:
-        return [many.values[name] for name in wanted.asked.metrics]
-    return [part[name] for name in wanted.asked.metrics for part in (many.values, many.low, many.high)]
+def _columns(export: Wanted, many: Many) -> list[NDArray[np.float64]]:
+    if not export.spread:
+        return [many.values[name] for name in export.asked.metrics]
+    return [part[name] for name in export.asked.metrics for part in (many.values, many.low, many.high)]
 
 
 class _Lines:
@@ -190,30 +190,30 @@ class _Lines:
 
     content_type = "application/x-ndjson"
 
-    def __init__(self, wanted: Wanted) -> None:
-        self._wanted = wanted
-        self._keys = [f',"{name}":'.encode() for name in wanted.columns]
+    def __init__(self, export: Wanted) -> None:
+        self._wanted = export
+        self._keys = [f',"{name}":'.encode() for name in export.columns]
         self._names: dict[Named, bytes] = {}
 
     def begin(self) -> bytes:
-        asked, kind = self._wanted.asked, self._wanted.kind
+        spec, kind = self._wanted.asked, self._wanted.kind
         return _line(
             {
                 "broker_id": self._wanted.broker_id,
                 "kind": self._wanted.kind.value,
                 "objects": len(self._wanted.objects),
-                "from": moment(asked.start_ms),
-                "to": moment(asked.end_ms),
-                "step": asked.step_ms / 1000,
-                "units": {name: measured.unit(kind, name) for name in asked.metrics},
+                "from": moment(spec.start_ms),
+                "to": moment(spec.end_ms),
+                "step": spec.step_ms / 1000,
+                "units": {name: measured.unit(kind, name) for name in spec.metrics},
             }
         )
 
     def rows(self, at: str, objects: Sequence[Named], figures: Sequence[Sequence[float]]) -> bytes:
         begin = b'{"at":"' + at.encode() + b'"'
         lines: list[bytes] = []
-        for row, one in enumerate(objects):
-            parts = [begin, self._name(one)]
+        for row, named in enumerate(objects):
+            parts = [begin, self._name(named)]
             for key, column in zip(self._keys, figures, strict=True):
                 parts += (key, _json(column[row]))
             parts.append(b"}\n")
@@ -226,13 +226,13 @@ class _Lines:
     def end(self, count: int, resolution_ms: int) -> bytes:
         return _line({"end": True, "rows": count, "resolution": resolution_ms / 1000})
 
-    def _name(self, one: Named) -> bytes:
-        found = self._names.get(one)
-        if found is None:
-            fields = _fields(self._wanted.kind, one)
+    def _name(self, named: Named) -> bytes:
+        text = self._names.get(named)
+        if text is None:
+            fields = _fields(self._wanted.kind, named)
             encoded = (f',"{key}":'.encode() + msgspec.json.encode(text) for key, text in fields.items())
-            found = self._names[one] = b"".join(encoded)
-        return found
+            text = self._names[named] = b"".join(encoded)
+        return text
 
 
 class _Csv:
@@ -243,17 +243,17 @@ class _Csv:
 
     content_type = "text/csv"
 
-    def __init__(self, wanted: Wanted) -> None:
-        self._wanted = wanted
-        self._kind = wanted.kind
+    def __init__(self, export: Wanted) -> None:
+        self._wanted = export
+        self._kind = export.kind
 
     def begin(self) -> bytes:
         return _csv([["at", *_fields(self._kind, Named(0, "", "")), *self._wanted.columns]])
 
     def rows(self, at: str, objects: Sequence[Named], figures: Sequence[Sequence[float]]) -> bytes:
         return _csv(
-            [at, *map(harmless, _fields(self._kind, one).values()), *(_plain(column[row]) for column in figures)]
-            for row, one in enumerate(objects)
+            [at, *map(harmless, _fields(self._kind, named).values()), *(_plain(column[row]) for column in figures)]
+            for row, named in enumerate(objects)
         )
 
     def broken(self, sentence: str) -> bytes:
@@ -270,13 +270,13 @@ def harmless(text: str) -> str:
     return f"'{text}" if bad else text
 
 
-def _fields(kind: Kind, one: Named) -> dict[str, str]:
+def _fields(kind: Kind, named: Named) -> dict[str, str]:
     fields = {
         Kind.BROKER: {},
-        Kind.NODE: {"name": one.name},
-        Kind.VHOST: {"vhost": one.vhost},
-        Kind.EXCHANGE: {"vhost": one.vhost, "name": one.name},
-        Kind.QUEUE: {"vhost": one.vhost, "name": one.name},
+        Kind.NODE: {"name": named.name},
+        Kind.VHOST: {"vhost": named.vhost},
+        Kind.EXCHANGE: {"vhost": named.vhost, "name": named.name},
+        Kind.QUEUE: {"vhost": named.vhost, "name": named.name},
     }
     return fields[kind]
 
@@ -292,12 +292,12 @@ def _csv(table: Iterator[Sequence[object]] | Sequence[Sequence[object]]) -> byte
 
 
 def _json(value: float) -> bytes:
-    shown = figure_or_never(value)
-    return b"null" if shown is None else b'"never"' if shown == "never" else repr(shown).encode()
+    number = figure_or_never(value)
+    return b"null" if number is None else b'"never"' if number == "never" else repr(number).encode()
 
 
 def _plain(value: float) -> str:
     if value == math.inf:
         return "inf"
-    shown = figure(value)
-    return "" if shown is None else repr(shown)
+    number = figure(value)
+    return "" if number is None else repr(number)

@@ -72,9 +72,9 @@ def next_page(request: HttpRequest, query: PageQuery, total: int) -> str | None:
     """Return the address of the page after this one, None where this is the last. Without scheme and host."""
     if query.page * query.page_size >= total:
         return None
-    asked = request.GET.copy()
-    asked["page"] = str(query.page + 1)
-    return f"{request.META.get('SCRIPT_NAME', '')}{request.path_info}?{asked.urlencode()}"
+    params = request.GET.copy()
+    params["page"] = str(query.page + 1)
+    return f"{request.META.get('SCRIPT_NAME', '')}{request.path_info}?{params.urlencode()}"
 
 
 def plain(body: Mapping[str, Any]) -> HttpResponse:
@@ -86,9 +86,9 @@ def plain(body: Mapping[str, Any]) -> HttpResponse:
     return HttpResponse(msgspec.json.encode(body), content_type="application/json; charset=utf-8")
 
 
-def refuse_unknown(request: HttpRequest, *known: type[Schema] | str) -> None:
+def refuse_unknown(request: HttpRequest, *allowed: type[Schema] | str) -> None:
     """Raise ProblemError (422) for a query parameter that there is not: a misspelt filter would answer everything."""
-    names = {name for one in known for name in ([one] if isinstance(one, str) else _aliases(one))}
+    names = {name for source in allowed for name in ([source] if isinstance(source, str) else _aliases(source))}
     strange = [name for name in request.GET if name not in names]
     if strange:
         possible = f"These are possible: {', '.join(sorted(names))}." if names else "None is possible here."
@@ -126,23 +126,23 @@ def figures(values: Mapping[str, float], names: Iterable[str]) -> Shown:
 
 
 def reasons(
-    found: Mapping[str, float | str | None], kind: Kind, told: Mapping[str, str], otherwise: str
+    values: Mapping[str, float | str | None], kind: Kind, sentences: Mapping[str, str], otherwise: str
 ) -> dict[str, str]:
     """Return why each figure that is null is unknown.
 
-    `told` has sentences by `kind.metric`; a rate is unknown for the reason of its counter, and what is derived for that
-    of the first of its parts that has one.
+    `sentences` are keyed by `kind.metric`. A rate is unknown for the reason of its counter, and a derived measure for
+    that of its first part that has one.
     """
-    return {name: reason(kind, name, told) or otherwise for name, value in found.items() if value is None}
+    return {name: reason(kind, name, sentences) or otherwise for name, value in values.items() if value is None}
 
 
-def reason(kind: Kind, name: str, told: Mapping[str, str]) -> str:
+def reason(kind: Kind, name: str, sentences: Mapping[str, str]) -> str:
     """Return why a measure is unknown, empty where nothing is told of it or of what it is made of."""
-    said = told.get(f"{kind}.{name}")
-    if said:
-        return said
-    one = measure(kind, name)
-    parts = (reason(kind, need, told) for need in (one.needs if one is not None else ()))
+    sentence = sentences.get(f"{kind}.{name}")
+    if sentence:
+        return sentence
+    definition = measure(kind, name)
+    parts = (reason(kind, need, sentences) for need in (definition.needs if definition is not None else ()))
     return next(filter(None, parts), "")
 
 

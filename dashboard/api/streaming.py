@@ -73,13 +73,13 @@ def going_on(request: HttpRequest, rights: Rights) -> Callable[[], str]:
 def _still(request: HttpRequest, rights: Rights) -> bool:
     """Tell whether who asked is still known by what they sent, and still has the same rights."""
     try:
-        known = Person()(request)
+        user = Person()(request)
     except ProblemError:
         return False
-    fresh = User.objects.filter(pk=known.pk).first() if known is not None else None
-    if known is None or fresh is None:
+    fresh = User.objects.filter(pk=user.pk).first() if user is not None else None
+    if user is None or fresh is None:
         return False
-    fresh.token = known.token
+    fresh.token = user.token
     return rights_of(fresh) == rights
 
 

@@ -155,17 +155,17 @@ def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuer
     refuse_unknown(request, TopologyQuery)
     topology = _topology(request, broker_id, query.vhost)
     graph = draw(topology, query.around, folded=False)
-    nodes = [{"kind": one.kind, "name": one.name, "letters": one in graph.dead} for one in graph.nodes]
+    nodes = [{"kind": node.kind, "name": node.name, "letters": node in graph.dead} for node in graph.nodes]
     edges = [
         {
-            "source_kind": one.source.kind,
-            "source": one.source.name,
-            "target_kind": one.target.kind,
-            "target": one.target.name,
-            "way": one.way,
-            "keys": one.keys,
+            "source_kind": edge.source.kind,
+            "source": edge.source.name,
+            "target_kind": edge.target.kind,
+            "target": edge.target.name,
+            "way": edge.way,
+            "keys": edge.keys,
         }
-        for one in graph.edges
+        for edge in graph.edges
     ]
     return plain({"at": moment(topology.read_ms), "nodes": nodes, "edges": edges})
 
@@ -190,15 +190,17 @@ def route(request: HttpRequest, broker_id: int, query: Query[RouteQuery]) -> Rou
     return route_item(topology, follow(topology, query.exchange, query.key, headers))
 
 
-def route_item(topology: Topology, found: Journey) -> RouteItem:
+def route_item(topology: Topology, journey: Journey) -> RouteItem:
     """Return a journey as the API tells it."""
     return RouteItem(
         at=moment(topology.read_ms) or "",
-        queues=list(found.queues),
-        one_of=list(found.chooses),
-        steps=[StepItem(alternate=hop.alternate, **_binding(hop.exchange, hop.place)) for hop in found.hops],
-        deaths=[DeathItem(**{name: getattr(one, name) for name in DeathItem.model_fields}) for one in found.deaths],
-        nearest=[MissItem(why=one.why, **_binding(one.exchange, one.place)) for one in found.near],
+        queues=list(journey.queues),
+        one_of=list(journey.chooses),
+        steps=[StepItem(alternate=hop.alternate, **_binding(hop.exchange, hop.place)) for hop in journey.hops],
+        deaths=[
+            DeathItem(**{name: getattr(death, name) for name in DeathItem.model_fields}) for death in journey.deaths
+        ],
+        nearest=[MissItem(why=miss.why, **_binding(miss.exchange, miss.place)) for miss in journey.near],
     )
 
 
@@ -215,15 +217,15 @@ def sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) ->
     topology = _topology(request, broker_id, query.vhost)
     if query.queue not in topology.queues:
         raise Http404(f"There is no queue {query.queue} in {query.vhost}.")
-    found = inflow(topology, query.queue)
+    feeds = inflow(topology, query.queue)
     return SourcesItem(
         at=moment(topology.read_ms) or "",
         sources=[
-            SourceItem(alternate=one.alternate, via=list(one.via), **_binding(one.exchange, one.place))
-            for one in found.inlets
+            SourceItem(alternate=inlet.alternate, via=list(inlet.via), **_binding(inlet.exchange, inlet.place))
+            for inlet in feeds.inlets
         ],
-        dead_letters_of=list(found.letters_of),
-        whole=found.whole,
+        dead_letters_of=list(feeds.letters_of),
+        whole=feeds.whole,
     )
 
 

@@ -54,10 +54,10 @@ def encoded_path(path: str) -> str:
     For servers that tell the decoded path alone. Of several queues that the text could mean, the one with the shortest
     vhost is taken. One whose name ends in `/messages` or `/publish` can't be named to such a server.
     """
-    found = _QUEUE.fullmatch(path)
-    if found is None:
+    match = _QUEUE.fullmatch(path)
+    if match is None:
         return quote(path, safe="/")
-    broker_id, rest, behind = int(found[1]), found[2], ""
+    broker_id, rest, behind = int(match[1]), match[2], ""
     if longer := _OF_A_QUEUE.fullmatch(rest):
         rest, behind = longer[1], longer[2]
     splits = [(rest[:at], rest[at + 1 :]) for at, letter in enumerate(rest) if letter == "/"]
@@ -66,8 +66,8 @@ def encoded_path(path: str) -> str:
         rows = BrokerObject.objects.filter(
             broker_id=broker_id, kind=Kind.QUEUE.value, vhost__in=[vhost for vhost, _ in splits]
         ).filter(name__in=[name for _, name in splits])
-        there = set(rows.values_list("vhost", "name"))
-        splits = [split for split in splits if split in there] or splits
+        existing = set(rows.values_list("vhost", "name"))
+        splits = [split for split in splits if split in existing] or splits
     if not splits:
         return quote(path, safe="/")
     vhost, name = splits[0]

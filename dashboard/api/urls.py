@@ -40,7 +40,7 @@ app_name = "api"
 
 def build() -> NinjaAPI:
     """Make the API of its rooms' routers."""
-    made = NinjaAPI(
+    ninja = NinjaAPI(
         title="Warren",
         version="1",
         description=openapi.DESCRIPTION,
@@ -49,7 +49,7 @@ def build() -> NinjaAPI:
         urls_namespace="api",
         auth=Person(),
     )
-    install(made)
+    install(ninja)
     routers: tuple[Router, ...] = (
         *(
             brokers.router,
@@ -72,35 +72,35 @@ def build() -> NinjaAPI:
         alerts.router,
         alert_rules.router,
         alert_channels.router,
-        openapi.room(made),
+        openapi.room(ninja),
     )
     for router in routers:
-        made.add_router("", router)
-    return made
+        ninja.add_router("", router)
+    return ninja
 
 
 @csrf_exempt
 def nothing_here(request: HttpRequest) -> HttpResponse:
     """Answer 404 for addresses that there are not; 401 where nobody is known, so that addresses can't be probed."""
     try:
-        known = Person()(request)
+        user = Person()(request)
     except ProblemError as error:
         return problem(error.status, error.detail, error.errors)
-    if known is None:
+    if user is None:
         return problem(401)
     return problem(404, "There is no such address; /api/v1/openapi.json lists those there are.")
 
 
 def _patterns() -> list[URLPattern]:
-    found: list[URLPattern] = []
+    patterns: list[URLPattern] = []
     for pattern in api.urls[0]:
         # Ninja's home page leads to pages of documentation, which are not served here.
         if not isinstance(pattern, URLPattern) or pattern.name == "api-root":
             continue
         # The API answers 401 by itself where pages lead to the sign-in.
         pattern.callback = login_not_required(pattern.callback)
-        found.append(pattern)
-    return found
+        patterns.append(pattern)
+    return patterns
 
 
 api = build()

@@ -108,7 +108,7 @@ class ChartAddress:
 
     def without(self, source: ChartedMeasure) -> ChartAddress:
         """Return the same without a series."""
-        return replace(self, sources=tuple(one for one in self.sources if one != source))
+        return replace(self, sources=tuple(other for other in self.sources if other != source))
 
     def having_top(self, top: Top) -> ChartAddress:
         """Return the same with one more top list, at its end."""
@@ -120,7 +120,7 @@ class ChartAddress:
 
     def without_top(self, top: Top) -> ChartAddress:
         """Return the same without a top list."""
-        return replace(self, tops=tuple(one for one in self.tops if one != top))
+        return replace(self, tops=tuple(other for other in self.tops if other != top))
 
 
 def asked_of(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) -> ChartAddress:
@@ -181,7 +181,7 @@ def moment_ms(text: str, zone: dt.tzinfo, *, latest: bool = False) -> str:
 
 def _read(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: list[str]) -> list[Part]:
     """Parse what stands in a parameter, each once; of what can't be read a sentence is kept."""
-    found: list[Part] = []
+    parts: list[Part] = []
     for text in (text.encode("utf-8", "replace").decode() for text in texts[:100]):
         try:
             if len(text) > LONGEST or "\x00" in text or "%00" in text:
@@ -190,9 +190,9 @@ def _read(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: li
         except ValueError as error:
             problems.append(str(error))
         else:
-            if part not in found:
-                found.append(part)
-    return found
+            if part not in parts:
+                parts.append(part)
+    return parts
 
 
 def _source(parts: list[str]) -> ChartedMeasure:
@@ -214,7 +214,7 @@ def _top(parts: list[str]) -> Top:
     number, measure, by, kind_text, broker = parts[:5]
     kind = _kind(kind_text, RANKED)
     _check_measure(measure, kind)
-    ranked_by = next((one for one in BYS if one == by), None)
+    ranked_by = next((ranking for ranking in BYS if ranking == by), None)
     if ranked_by is None:
         raise ValueError(f"A top list can be ranked by {', '.join(BYS)}.")
     if not (number.isascii() and number.isdigit() and len(number) <= 4 and 1 <= int(number) <= MOST_SERIES):
@@ -235,10 +235,10 @@ def _check_measure(name: str, kind: Kind) -> None:
 
 
 def _broker(text: str) -> int:
-    found = id_of(text)
-    if not found:
+    broker_id = id_of(text)
+    if not broker_id:
         raise ValueError(f"There is no broker “{_short(text)}”.")
-    return found
+    return broker_id
 
 
 def _last(params: Mapping[str, Sequence[str]], name: str) -> str:

@@ -50,7 +50,9 @@ class Charted:
 @cache
 def measures_of(kind: Kind) -> dict[str, Charted]:
     """Return what can be charted of a kind, by name. Counters only grow: what they say is their rate."""
-    return {one.name: _charted(one) for one in registry.measures_of(kind) if one.form is not Form.COUNTER}
+    return {
+        measure.name: _charted(measure) for measure in registry.measures_of(kind) if measure.form is not Form.COUNTER
+    }
 
 
 @cache
@@ -62,10 +64,10 @@ def kinds_with(name: str) -> tuple[Kind, ...]:
 @cache
 def all_measures() -> dict[str, Charted]:
     """Return every measure of any kind once, by name."""
-    found: dict[str, Charted] = {}
+    measures: dict[str, Charted] = {}
     for kind in (Kind.QUEUE, *Kind):
-        found |= {name: measure for name, measure in measures_of(kind).items() if name not in found}
-    return found
+        measures |= {name: measure for name, measure in measures_of(kind).items() if name not in measures}
+    return measures
 
 
 def _charted(measure: Measure) -> Charted:

@@ -47,14 +47,14 @@ def places(times_ms: NDArray[np.int64], at_ms: NDArray[np.int64], step_ms: int) 
     distances = np.diff(steps)
     longest = _GAP * max(step_ms, float(np.median(distances)) if len(distances) else 0.0)
     # The newest sample is not held: what comes after it is not known yet.
-    held = np.append(distances <= longest, False)
-    return Places(here, (index >= 0) & ((at_ms == steps[here]) | held[here]))
+    carries_on = np.append(distances <= longest, False)
+    return Places(here, (index >= 0) & ((at_ms == steps[here]) | carries_on[here]))
 
 
 def last_known(columns: Sequence[NDArray[np.float64]]) -> int:
     """Return how many points of a grid there are up to the last at which anything is known; 0: nothing is."""
-    known = np.zeros(max((len(column) for column in columns), default=0), dtype=np.bool_)
+    has_value = np.zeros(max((len(column) for column in columns), default=0), dtype=np.bool_)
     for column in columns:
-        known |= np.isfinite(column)
-    found = np.flatnonzero(known)
-    return int(found[-1]) + 1 if len(found) else 0
+        has_value |= np.isfinite(column)
+    indexes = np.flatnonzero(has_value)
+    return int(indexes[-1]) + 1 if len(indexes) else 0

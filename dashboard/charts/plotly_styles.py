@@ -18,4 +18,4 @@ _DIGEST = re.compile(rb'getElementById\("([0-9a-f]{64})"\)')
 def style_ids() -> tuple[str, ...]:
     """Return the ids of the style elements that plotly.js makes unless elements of these ids are there already."""
     script = Path(plotly.__file__).parent / "package_data" / "plotly.min.js"
-    return (_GLOBAL, *sorted({found.decode() for found in _DIGEST.findall(script.read_bytes())}))
+    return (_GLOBAL, *sorted({digest.decode() for digest in _DIGEST.findall(script.read_bytes())}))

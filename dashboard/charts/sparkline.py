@@ -35,13 +35,13 @@ def sparkline(values: Values, second: Values | None = None, floor: float = 0, ar
     place, however many it has. The dot marks the last point, where that is known. Negative values are drawn as zero.
     """
     values, second = _begun(values, second)
-    known = [value for value in values if value is not None and isfinite(value)]
+    finite = [value for value in values if value is not None and isfinite(value)]
     other = [value for value in second or () if value is not None and isfinite(value)]
-    top = max(max(known, default=0.0), max(other, default=0.0), floor)
+    top = max(max(finite, default=0.0), max(other, default=0.0), floor)
     scale = _STEPS / top if top > _NOTHING else 0.0
-    line, shape = _paths(values, scale, area=area) if known else ("", "")
+    line, shape = _paths(values, scale, area=area) if finite else ("", "")
     line2 = _paths(second, scale, area=False)[0] if second is not None and other else ""
-    last = values[-1] if known else None
+    last = values[-1] if finite else None
     dot = f"M{WIDTH} {_Y[_step(last, scale)]}h.01" if last is not None and isfinite(last) else ""
     return Spark(line=line, area=shape, dot=dot, line2=line2)
 
@@ -70,7 +70,7 @@ def _begun(values: Values, second: Values | None) -> tuple[Values, Values | None
 
 def _unknown(values: Values) -> int:
     """Count the unknown values before the first known one."""
-    return next((place for place, one in enumerate(values) if one is not None and isfinite(one)), len(values))
+    return next((place for place, value in enumerate(values) if value is not None and isfinite(value)), len(values))
 
 
 def _paths(values: Values, scale: float, *, area: bool) -> tuple[str, str]:

@@ -29,9 +29,9 @@ def rows(columns: Sequence[Column]) -> Iterator[str]:
     every = np.unique(np.concatenate([times for _, times, _ in columns])) if columns else np.empty(0, dtype=np.int64)
     aligned: list[list[float]] = []
     for _, times, values in columns:
-        found = np.full(len(every), np.nan)
-        found[np.searchsorted(every, times)] = values
-        aligned.append(found.tolist())
+        filled = np.full(len(every), np.nan)
+        filled[np.searchsorted(every, times)] = values
+        aligned.append(filled.tolist())
     for number, at in enumerate(every.tolist()):
         yield _line([iso(at), *(written(column[number]) for column in aligned)])
 

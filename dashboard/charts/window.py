@@ -74,18 +74,18 @@ def window_of(params: Mapping[str, str], now_ms: int, oldest_ms: int | None, lea
     """
     if "from" in params or "to" in params:
         start, end = _moment(params.get("from", "")), _moment(params.get("to", ""))
-        said = "The address has no window of time. Showing 1 h."
+        problem = "The address has no window of time. Showing 1 h."
         if start is not None and end is not None and end <= start:
-            said = "The window ends before it begins. Showing 1 h."
+            problem = "The window ends before it begins. Showing 1 h."
         elif start is not None and start >= now_ms:
-            said = "The window has not begun yet. Showing 1 h."
+            problem = "The window has not begun yet. Showing 1 h."
         elif start is not None and end is not None:
             return fixed(start, end, now_ms, least_ms)
-        return following(DEFAULT_RANGE, now_ms, oldest_ms, said, least_ms)
-    asked = params.get("range", DEFAULT_RANGE)
-    if asked not in RANGES:
+        return following(DEFAULT_RANGE, now_ms, oldest_ms, problem, least_ms)
+    name = params.get("range", DEFAULT_RANGE)
+    if name not in RANGES:
         return following(DEFAULT_RANGE, now_ms, oldest_ms, "There is no such range. Showing 1 h.", least_ms)
-    return following(asked, now_ms, oldest_ms, least_ms=least_ms)
+    return following(name, now_ms, oldest_ms, least_ms=least_ms)
 
 
 def following(name: str, now_ms: int, oldest_ms: int | None, problem: str = "", least_ms: int = 0) -> Window:
@@ -95,8 +95,8 @@ def following(name: str, now_ms: int, oldest_ms: int | None, problem: str = "", 
     if span is None:
         span = min(max(stored, RANGES["5m"][1] or 0), _LONGEST_MS)
     step = step_for(span, least_ms)
-    shown = min(span, max(stored, _NEWEST_MS)) if stored else span
-    return Window((now_ms - shown) // step * step, now_ms, step, name, problem, span_ms=span)
+    length = min(span, max(stored, _NEWEST_MS)) if stored else span
+    return Window((now_ms - length) // step * step, now_ms, step, name, problem, span_ms=span)
 
 
 def fixed(start_ms: int, end_ms: int, now_ms: int, least_ms: int = 0) -> Window:

@@ -58,9 +58,9 @@ def _keep(folder: Path) -> int:
     container = broker.node.replace("@", "-")
     ready = folder / "ready"
     ready.unlink(missing_ok=True)
-    asked: list[int] = []
+    signals: list[int] = []
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(number, lambda received, _frame: asked.append(received))
+        signal.signal(number, lambda received, _frame: signals.append(received))
     _docker("rm", "--force", container)
     ports = [(broker.amqp_port, 5672), (broker.management_port, 15672), (broker.prometheus_port, 15692)]
     started = _docker(
@@ -72,7 +72,7 @@ def _keep(folder: Path) -> int:
     try:
         if started.returncode != 0:
             raise LocalRabbitMQError(f"Docker did not start {IMAGE}: {started.stderr.decode(errors='replace').strip()}")
-        while not asked:
+        while not signals:
             time.sleep(0.3)
             if not ready.exists() and answers(broker):
                 ready.write_text(str(os.getpid()))

@@ -84,8 +84,8 @@ def find_server() -> Path | None:
 def installed_version(server: Path) -> str:
     """Return the release (`3.10.8`) of an installed server, `unknown` where its folders do not tell."""
     for parent in (server.resolve().parent.parent / "lib", server.resolve().parent.parent / "plugins"):
-        for found in sorted(parent.glob("rabbitmq_server-*")) + sorted(parent.glob("rabbit-*")):
-            match = re.search(r"-(\d+\.\d+\.\d+)", found.name)
+        for folder in sorted(parent.glob("rabbitmq_server-*")) + sorted(parent.glob("rabbit-*")):
+            match = re.search(r"-(\d+\.\d+\.\d+)", folder.name)
             if match:
                 return match.group(1)
     match = re.search(r"/rabbitmq[_/-](?:server[_-])?(\d+\.\d+\.\d+)/", str(server.resolve()))
@@ -274,14 +274,14 @@ def _epmd() -> Path:
 
 def free_ports(count: int) -> list[int]:
     """Return loopback ports that nobody listens on now."""
-    held = [socket.socket() for _ in range(count)]
+    sockets = [socket.socket() for _ in range(count)]
     try:
-        for one in held:
-            one.bind(("127.0.0.1", 0))
-        return [int(one.getsockname()[1]) for one in held]
+        for listener in sockets:
+            listener.bind(("127.0.0.1", 0))
+        return [int(listener.getsockname()[1]) for listener in sockets]
     finally:
-        for one in held:
-            one.close()
+        for listener in sockets:
+            listener.close()
 
 
 def _is_free(port: int) -> bool:
@@ -299,13 +299,13 @@ def _is_free(port: int) -> bool:
 def answers(broker: LocalBroker) -> bool:
     """Tell whether AMQP, the management API and the Prometheus exposition all answer."""
     token = base64.b64encode(f"{broker.username}:{broker.password}".encode()).decode()
-    asked = [
+    endpoints = [
         (broker.management_port, "/api/overview", {"Authorization": f"Basic {token}"}),
         (broker.prometheus_port, "/metrics", {}),
     ]
     try:
         socket.create_connection(("127.0.0.1", broker.amqp_port), 1).close()
-        for port, path, headers in asked:
+        for port, path, headers in endpoints:
             connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
             connection.request("GET", path, headers=headers)
             status = connection.getresponse().status

@@ -57,12 +57,12 @@ def run(folder: Path) -> int:
     over = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: over.set())
-    opened = folder / OPEN_FILE
-    opened.unlink(missing_ok=True)
+    open_file = folder / OPEN_FILE
+    open_file.unlink(missing_ok=True)
     broker = _open(folder, over)
     if broker is None:
         return 0
-    opened.touch()
+    open_file.touch()
     _say(f"The shop is open: {len(PARTS)} publishers and consumers.")
     threads = [
         threading.Thread(target=_play, args=(broker, part, index, over), name=part.name, daemon=True)
@@ -70,11 +70,11 @@ def run(folder: Path) -> int:
     ]
     for thread in threads:
         thread.start()
-    there = True
+    connected = True
     while not over.wait(1):
-        if there != bool(_connected):
-            there = bool(_connected)
-            _say("The shop is open again." if there else "The shop has lost its RabbitMQ; it comes back with it.")
+        if connected != bool(_connected):
+            connected = bool(_connected)
+            _say("The shop is open again." if connected else "The shop has lost its RabbitMQ; it comes back with it.")
     # Each closes its connection in order, if it is quick.
     end = time.monotonic() + 1.5
     for thread in threads:

@@ -89,17 +89,17 @@ def _whole(points: ChartPoints) -> ChartFrame:
 
 
 def _charts(before: dict[str, ChartPoints], after: dict[str, ChartPoints]) -> dict[str, ChartFrame]:
-    found: dict[str, ChartFrame] = {}
+    changes: dict[str, ChartFrame] = {}
     for key, points in after.items():
-        held = before.get(key)
-        if held is None:
-            found[key] = _whole(points)
-        elif held != points:
-            found[key] = _newer(held, points)
+        previous = before.get(key)
+        if previous is None:
+            changes[key] = _whole(points)
+        elif previous != points:
+            changes[key] = _newer(previous, points)
     for key in before:
         if key not in after:
-            found[key] = _whole(ChartPoints([], {}))
-    return found
+            changes[key] = _whole(ChartPoints([], {}))
+    return changes
 
 
 def _newer(before: ChartPoints, after: ChartPoints) -> ChartFrame:

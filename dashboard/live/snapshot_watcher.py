@@ -129,15 +129,15 @@ class SnapshotWatcher:
         # Grows with every look that found something: what was computed before is of yesterday.
         self.generation = 0
 
-    def join(self, who: Waiting) -> None:
-        """Wake `who` from now on."""
-        self._waiting.add(who)
+    def join(self, listener: Waiting) -> None:
+        """Wake `listener` from now on."""
+        self._waiting.add(listener)
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._run(), name="live tail")
 
-    async def leave(self, who: Waiting) -> None:
-        """Wake `who` no more; the last one ends the task."""
-        self._waiting.discard(who)
+    async def leave(self, listener: Waiting) -> None:
+        """Wake `listener` no more; the last one ends the task."""
+        self._waiting.discard(listener)
         if self._waiting or self._task is None:
             return
         task, self._task = self._task, None
@@ -155,13 +155,13 @@ class SnapshotWatcher:
     async def _look(self, last: Look | None) -> Look | None:
         now_ms = time.time_ns() // 1_000_000
         try:
-            found = await in_thread(lambda: look(last or Look(), now_ms))
+            current = await in_thread(lambda: look(last or Look(), now_ms))
         except DatabaseError as error:
             if not self._failed:
                 logger.warning("Live pages get no news: the database does not answer (%s).", error)
             self._failed = True
-            for who in list(self._waiting):
-                who.lose()
+            for listener in list(self._waiting):
+                listener.lose()
             return last
         except Exception:
             # Were this task to end, every open page would stand still without a word.
@@ -172,14 +172,14 @@ class SnapshotWatcher:
         if self._failed:
             logger.warning("Live pages get news again.")
         self._failed = False
-        if last is not None and last.brokers.keys() - found.brokers.keys():
-            by_broker.keep_only(found.brokers.keys())
-        changed = None if last is None else news(last, found)
-        if changed is None or changed or (last is not None and found.epoch != last.epoch):
+        if last is not None and last.brokers.keys() - current.brokers.keys():
+            by_broker.keep_only(current.brokers.keys())
+        changed = None if last is None else news(last, current)
+        if changed is None or changed or (last is not None and current.epoch != last.epoch):
             self.generation += 1
-            for who in list(self._waiting):
-                who.wake(changed, found.epoch)
-        return found
+            for listener in list(self._waiting):
+                listener.wake(changed, current.epoch)
+        return current
 
 
 _tails: WeakKeyDictionary[asyncio.AbstractEventLoop, SnapshotWatcher] = WeakKeyDictionary()
@@ -195,4 +195,4 @@ def tail() -> SnapshotWatcher:
 
 def watching() -> int:
     """Return how many sockets of this process wait for news."""
-    return sum(len(one._waiting) for one in list(_tails.values()))  # noqa: SLF001 # of this module
+    return sum(len(watcher._waiting) for watcher in list(_tails.values()))  # noqa: SLF001 # of this module

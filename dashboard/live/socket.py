@@ -94,12 +94,12 @@ class LiveSocket:
         # A code can only be given to a socket that was accepted: the browser sees no reason of a refused handshake.
         await self._send({"type": "websocket.accept"})
         try:
-            known = await self._identify()
+            signed_in = await self._identify()
         except DatabaseError as error:
             logger.warning("A live page was sent away: the database does not answer (%s).", error)
             await self._close(TRY_AGAIN_LATER)
             return
-        if not known:
+        if not signed_in:
             await self._close(NOT_SIGNED_IN)
             return
         tail().join(self)
@@ -213,45 +213,45 @@ class LiveSocket:
     async def _send_what_is_due(self) -> None:
         while self._sentences and not self._subscriptions.hidden:
             await self._say(self._sentences.pop(0))
-        while (one := self._subscriptions.next()) is not None:
+        while (subscription := self._subscriptions.next()) is not None:
             # What comes up from here on makes it due again.
-            one.due = False
+            subscription.due = False
             try:
-                await self._send_view(one)
+                await self._send_view(subscription)
             except DatabaseError:
-                one.due = True
+                subscription.due = True
                 raise
             if self._rights_may_differ():
                 self._news.set()
                 return
 
-    async def _send_view(self, one: Subscription) -> None:
-        begun_in = one.round
+    async def _send_view(self, subscription: Subscription) -> None:
+        begun_in = subscription.round
         try:
-            view = await views().view(one.topic, one.params, self._rights, self._zone)
+            view = await views().view(subscription.topic, subscription.params, self._rights, self._zone)
         except Refused as refused:
-            await self._end(one, begun_in, refused.sentence)
+            await self._end(subscription, begun_in, refused.sentence)
             return
         except DatabaseError:
             raise
         except Exception:
-            logger.exception("The topic %s failed.", one.topic)
-            await self._end(one, begun_in, "These figures could not be computed; Warren’s log says why.")
+            logger.exception("The topic %s failed.", subscription.topic)
+            await self._end(subscription, begun_in, "These figures could not be computed; Warren’s log says why.")
             return
-        if self._rights_may_differ() or not self._subscriptions.is_current(one, begun_in):
+        if self._rights_may_differ() or not self._subscriptions.is_current(subscription, begun_in):
             # Rights changed, or it was hidden or begun anew meanwhile: this view is not to be seen any more.
-            one.due = True
+            subscription.due = True
             return
-        frame = self._subscriptions.frame(one, view, time.time_ns() // 1_000_000)
+        frame = self._subscriptions.frame(subscription, view, time.time_ns() // 1_000_000)
         if frame is not None:
-            await self._say(frames.drawn(frame, self._zone) if one.markup else frame)
+            await self._say(frames.drawn(frame, self._zone) if subscription.markup else frame)
 
-    async def _end(self, one: Subscription, begun_in: int, sentence: str) -> None:
-        if self._subscriptions.is_current(one, begun_in):
-            self._subscriptions.unsubscribe(one.sub)
-            await self._say(frames.refused(one.sub, sentence))
+    async def _end(self, subscription: Subscription, begun_in: int, sentence: str) -> None:
+        if self._subscriptions.is_current(subscription, begun_in):
+            self._subscriptions.unsubscribe(subscription.sub)
+            await self._say(frames.refused(subscription.sub, sentence))
         else:
-            one.due = True
+            subscription.due = True
 
     async def _say(self, frame: frames.Frame) -> None:
         try:

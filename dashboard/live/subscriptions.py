@@ -64,9 +64,9 @@ class Subscriptions:
 
     def ack(self, seq: int) -> None:
         """Take note that a frame arrived."""
-        for one in self._by_name.values():
-            if one.unacked == seq:
-                one.unacked = None
+        for subscription in self._by_name.values():
+            if subscription.unacked == seq:
+                subscription.unacked = None
 
     def hide(self) -> None:
         """Send nothing until `show`."""
@@ -75,37 +75,46 @@ class Subscriptions:
     def show(self) -> None:
         """Owe everything a whole state."""
         self.hidden = False
-        for one in self._by_name.values():
-            one.sent, one.unacked, one.due = None, None, True
-            one.round += 1
+        for subscription in self._by_name.values():
+            subscription.sent, subscription.unacked, subscription.due = None, None, True
+            subscription.round += 1
 
     def news(self, brokers: frozenset[int] | None) -> None:
         """Mark as due what waits for news of these brokers; None: everything."""
-        for one in self._by_name.values():
-            if brokers is None or one.brokers is None or one.brokers & brokers:
-                one.due = True
+        for subscription in self._by_name.values():
+            if brokers is None or subscription.brokers is None or subscription.brokers & brokers:
+                subscription.due = True
 
     def next(self) -> Subscription | None:
         """Return a subscription that is due and may be sent now, the longest unserved first."""
         if self.hidden:
             return None
-        return next((one for one in self._by_name.values() if one.due and one.unacked is None), None)
+        return next(
+            (
+                subscription
+                for subscription in self._by_name.values()
+                if subscription.due and subscription.unacked is None
+            ),
+            None,
+        )
 
-    def is_current(self, one: Subscription, begun_in: int) -> bool:
+    def is_current(self, subscription: Subscription, begun_in: int) -> bool:
         """Tell whether a view that was begun for a subscription in a round may still be sent."""
-        return not self.hidden and self._by_name.get(one.sub) is one and one.round == begun_in
+        return (
+            not self.hidden and self._by_name.get(subscription.sub) is subscription and subscription.round == begun_in
+        )
 
-    def frame(self, one: Subscription, view: View, now_ms: int) -> Frame | None:
+    def frame(self, subscription: Subscription, view: View, now_ms: int) -> Frame | None:
         """Return the frame that brings the browser from what it has to `view`; None where nothing differs."""
         seq = self._seq + 1
-        if one.sent is None:
-            frame: Frame | None = frames.state(one.sub, seq, view, now_ms)
+        if subscription.sent is None:
+            frame: Frame | None = frames.state(subscription.sub, seq, view, now_ms)
         else:
-            frame = frames.change(one.sub, seq, one.sent, view, now_ms)
-        one.sent = view
+            frame = frames.change(subscription.sub, seq, subscription.sent, view, now_ms)
+        subscription.sent = view
         if frame is not None:
             self._seq = seq
-            one.unacked = seq
+            subscription.unacked = seq
             # Behind the others, so that one that is always due does not keep them waiting.
-            self._by_name[one.sub] = self._by_name.pop(one.sub)
+            self._by_name[subscription.sub] = self._by_name.pop(subscription.sub)
         return frame

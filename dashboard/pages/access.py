@@ -30,23 +30,23 @@ _PATIENCE_S = 0.1
 @require_safe
 def access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who may do what on a broker, and answer a question; 403 for people who are no operator there."""
-    found = read(request, broker_id)
-    if isinstance(found, HttpResponse):
-        return found
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
+        return access
     if request.GET.get("format") == "csv":
-        return as_file(found, permissions(found, matching_rows(found.index, request.GET.dict())), "permissions")
-    asked = request.GET.dict()
+        return as_file(access, permissions(access, matching_rows(access.index, request.GET.dict())), "permissions")
+    params = request.GET.dict()
     context = {
-        "broker": found.broker,
-        "seen": found,
+        "broker": access.broker,
+        "seen": access,
         "asked": request.GET,
         "operations": OPERATION_WORDS,
         "may_edit": rights_for(request).may(Role.ADMINISTRATOR, broker_id),
     }
     target = request.headers.get("HX-Target", "")
     if target == "access-answer":
-        return render(request, "access/answer.html", {**context, "answer": answer(found, asked)})
-    page = access_shown(found, asked, findings_within(found.index, _PATIENCE_S), timezone.now())
+        return render(request, "access/answer.html", {**context, "answer": answer(access, params)})
+    page = access_shown(access, params, findings_within(access.index, _PATIENCE_S), timezone.now())
     context |= {"answer": page.answer, "matrix": page.matrix, "count": page.count, "outside": page.outside}
     return render(request, "access/matrix.html" if target == "access-matrix" else "access/page.html", context)
 
@@ -55,10 +55,10 @@ def access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def suggest(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer names that begin or contain what somebody types into a field of the question box."""
-    found = read(request, broker_id)
-    if isinstance(found, HttpResponse):
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
         return HttpResponse()
-    return render(request, "access/names.html", {"names": suggestions(found.index, request.GET.dict())})
+    return render(request, "access/names.html", {"names": suggestions(access.index, request.GET.dict())})
 
 
 def read(request: HttpRequest, broker_id: int) -> SeenAccess | HttpResponse:
@@ -81,11 +81,11 @@ def read(request: HttpRequest, broker_id: int) -> SeenAccess | HttpResponse:
         return render(request, "access/unread.html", context)
 
 
-def as_file(seen: SeenAccess, table: Table, name: str) -> HttpResponse:
+def as_file(access: SeenAccess, table: Table, name: str) -> HttpResponse:
     """Return a table as a file to save. It begins with a byte-order mark: without one Excel garbles `größe`."""
-    answer = HttpResponse(chain(["\ufeff"], lines(seen, table)), content_type="text/csv; charset=utf-8")
-    at = f"{seen.read_at:%Y%m%dT%H%M%SZ}"
-    answer.headers["Content-Disposition"] = f'attachment; filename="access-{seen.broker.pk}-{name}-{at}.csv"'
+    answer = HttpResponse(chain(["\ufeff"], lines(access, table)), content_type="text/csv; charset=utf-8")
+    at = f"{access.read_at:%Y%m%dT%H%M%SZ}"
+    answer.headers["Content-Disposition"] = f'attachment; filename="access-{access.broker.pk}-{name}-{at}.csv"'
     return answer
 
 

@@ -55,12 +55,12 @@ def edit(request: HttpRequest, broker_id: int) -> HttpResponse:
             problem = f"{error.sentence} {error.remedy}".strip()
         else:
             return redirect("pages:access_plan", broker.pk, plan.pk)
-    shown = form(broker, operation, entered, errors)
-    if errors and not any(field.error for field in (*shown.fields, *shown.more)):
+    edit_form = form(broker, operation, entered, errors)
+    if errors and not any(field.error for field in (*edit_form.fields, *edit_form.more)):
         problem = problem or next(iter(errors.values()))
     context = {
         "broker": broker,
-        "form": shown,
+        "form": edit_form,
         "groups": GROUPS,
         # What the other operations are offered for.
         "same": urlencode({name: request.GET[name] for name in ("user", "vhost") if request.GET.get(name)}, safe=""),
@@ -77,11 +77,11 @@ def _edits(broker: Broker, operation: str, entered: dict[str, str]) -> list[dict
     if now is not None and entered.get("of") != now.of:
         # The form was sent before it showed what the broker has. Blank is no wish to take that away, and what stands in
         # it as it came is of another user or vhost.
-        shown = values_shown(broker, operation, entered.get("of", ""))
+        displayed = values_shown(broker, operation, entered.get("of", ""))
         entered |= {
             field.name: field.value
             for field in now.values
-            if entered.get(field.name, "") in {"", shown.get(field.name, "")}
+            if entered.get(field.name, "") in {"", displayed.get(field.name, "")}
         }
     return [edit_of(operation, entered)]
 
@@ -140,8 +140,8 @@ def history(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List changes of access, or with `from` and `to` the difference between two moments."""
     rights = rights_for(request)
     broker = broker_for(rights, broker_id, Role.OPERATOR)
-    shown = history_shown(broker, request.GET.dict(), timezone.get_current_timezone(), timezone.now())
-    context = {"broker": broker, "history": shown, "may_edit": rights.may(Role.ADMINISTRATOR, broker.pk)}
+    changes = history_shown(broker, request.GET.dict(), timezone.get_current_timezone(), timezone.now())
+    context = {"broker": broker, "history": changes, "may_edit": rights.may(Role.ADMINISTRATOR, broker.pk)}
     return render(request, "access_edits/history.html", context)
 
 

@@ -30,24 +30,24 @@ def access_everywhere(request: HttpRequest) -> HttpResponse:
     brokers = brokers_seen(rights)
     if not brokers:
         raise RefusedError("You may see the permissions of no broker. That takes the role operator.")
-    asked = request.GET.dict()
-    found = everywhere(rights, asked) if {"user", "operation", "name"} & asked.keys() else None
-    if found is not None and not found.problem and asked.get("format") == "csv":
-        answer = HttpResponse(_lines(table(found)), content_type="text/csv; charset=utf-8")
+    params = request.GET.dict()
+    matches = everywhere(rights, params) if {"user", "operation", "name"} & params.keys() else None
+    if matches is not None and not matches.problem and params.get("format") == "csv":
+        answer = HttpResponse(_lines(table(matches)), content_type="text/csv; charset=utf-8")
         name = f"access-{timezone.now():%Y%m%dT%H%M%SZ}.csv"
         answer.headers["Content-Disposition"] = f'attachment; filename="{name}"'
         return answer
-    verb = ASKED.get(asked.get("operation", ""), "")
-    context = {"brokers": brokers, "asked": asked, "operations": ASKED, "verb": verb, "found": found}
+    verb = ASKED.get(params.get("operation", ""), "")
+    context = {"brokers": brokers, "asked": params, "operations": ASKED, "verb": verb, "found": matches}
     return render(request, "access/everywhere.html", context)
 
 
 @require_POST
 def read_now(request: HttpRequest) -> HttpResponse:
     """Let permissions be read anew: those of `broker`, or of all brokers that the person sees."""
-    wanted = id_of(request.POST.get("broker", "")) if request.POST.get("broker") else None
+    broker_id = id_of(request.POST.get("broker", "")) if request.POST.get("broker") else None
     for broker in brokers_seen(rights_for(request)):
-        if wanted in {None, broker.pk}:
+        if broker_id in {None, broker.pk}:
             permission_cache.forget(broker.pk)
     back = request.POST.get("back", "")
     inside = url_has_allowed_host_and_scheme(back, allowed_hosts=None)

@@ -37,16 +37,16 @@ _DAYS = (30, 90, 365)
 @require_safe
 def findings_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List what is wrong with a broker's permissions, worst first."""
-    seen = read(request, broker_id)
-    if isinstance(seen, HttpResponse):
-        return seen
-    context = {"broker": seen.broker, "seen": seen, "may_edit": _may_edit(request, broker_id), "asked": request.GET}
-    found = findings_within(seen.index, _LONGEST_S if request.GET.get("format") == "csv" else _PATIENCE_S)
-    if found is not None:
-        still, known = open_findings(seen.broker, found, timezone.now())
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
+        return access
+    context = {"broker": access.broker, "seen": access, "may_edit": _may_edit(request, broker_id), "asked": request.GET}
+    findings = findings_within(access.index, _LONGEST_S if request.GET.get("format") == "csv" else _PATIENCE_S)
+    if findings is not None:
+        unaccepted, accepted = open_findings(access.broker, findings, timezone.now())
         if request.GET.get("format") == "csv":
-            return as_file(seen, of_findings(matching(still, request.GET.dict())), "findings")
-        context["findings"] = shown(seen.index, still, known, request.GET.dict())
+            return as_file(access, of_findings(matching(unaccepted, request.GET.dict())), "findings")
+        context["findings"] = shown(access.index, unaccepted, accepted, request.GET.dict())
         kept = {name: request.GET[name] for name in ("kind", "user", "vhost") if request.GET.get(name)}
         context["kept"] = urlencode(kept)
     return render(request, "access/findings.html", context)
@@ -58,27 +58,27 @@ def accept_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Ask why a finding is accepted and for how long, and accept it, alone or with all that are alike."""
     rights = rights_for(request)
     require(rights, Role.ADMINISTRATOR, broker_or_404(rights, broker_id))
-    seen = read(request, broker_id)
-    if isinstance(seen, HttpResponse):
-        return seen
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
+        return access
     entered = request.POST if request.method == "POST" else request.GET
-    wanted = tuple(entered.get(name, "") for name in KEY)
-    still, _ = open_findings(seen.broker, findings_within(seen.index, _LONGEST_S) or (), timezone.now())
-    one = next((one for one in still if key_of(one) == wanted), None)
-    if one is None:
+    key = tuple(entered.get(name, "") for name in KEY)
+    unaccepted, _ = open_findings(access.broker, findings_within(access.index, _LONGEST_S) or (), timezone.now())
+    finding = next((finding for finding in unaccepted if key_of(finding) == key), None)
+    if finding is None:
         raise Http404("There is no such finding any more.")
-    alike = alike_of(one, still)
+    alike = alike_of(finding, unaccepted)
     reason = entered.get("reason", "").strip()
     days = int(entered["days"]) if entered.get("days") in {str(number) for number in _DAYS} else 0
     if request.method == "POST" and reason and days:
-        chosen = alike if entered.get("alike") else [one]
-        accepted_risks.accept(by_request(request), seen.broker, chosen, reason[:2000], days)
+        chosen = alike if entered.get("alike") else [finding]
+        accepted_risks.accept(by_request(request), access.broker, chosen, reason[:2000], days)
         messages.success(request, f"Accepted for {days} days.")
         return redirect("pages:access_findings", broker_id)
     context = {
-        "broker": seen.broker,
-        "key": dict(zip(KEY, wanted, strict=True)),
-        "says": drawn(one.says),
+        "broker": access.broker,
+        "key": dict(zip(KEY, key, strict=True)),
+        "says": drawn(finding.says),
         "alike": len(alike),
         "days": _DAYS,
         "entered": entered,
@@ -96,20 +96,20 @@ def reopen(request: HttpRequest, broker_id: int, risk_id: int) -> HttpResponse:
     return redirect("pages:access_findings", broker_id)
 
 
-def found_for(request: HttpRequest, seen: SeenAccess, field: str, name: str, vhost: str = "") -> dict[str, object]:
+def found_for(request: HttpRequest, access: SeenAccess, field: str, name: str, vhost: str = "") -> dict[str, object]:
     """Return the context of a page about one user or vhost, with the findings that concern it once they are there.
 
     `vhost` leaves only the user's findings there.
     """
-    found = findings_within(seen.index, _PATIENCE_S / 10)
-    still, _ = open_findings(seen.broker, found or (), timezone.now())
-    concerning = [one for one in still if getattr(one, field) == name and vhost in {"", one.vhost}]
+    findings = findings_within(access.index, _PATIENCE_S / 10)
+    unaccepted, _ = open_findings(access.broker, findings or (), timezone.now())
+    concerning = [finding for finding in unaccepted if getattr(finding, field) == name and vhost in {"", finding.vhost}]
     return {
-        "broker": seen.broker,
-        "seen": seen,
-        "may_edit": _may_edit(request, seen.broker.pk),
-        "checked": found is not None,
-        "findings": shown(seen.index, concerning, (), {}),
+        "broker": access.broker,
+        "seen": access,
+        "may_edit": _may_edit(request, access.broker.pk),
+        "checked": findings is not None,
+        "findings": shown(access.index, concerning, (), {}),
     }
 
 

@@ -26,38 +26,42 @@ from dashboard.queries.operations.vhost import vhost_settings
 @require_safe
 def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show what a user of the broker may do, vhost by vhost."""
-    seen = read(request, broker_id)
-    if isinstance(seen, HttpResponse):
-        return seen
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
+        return access
     name = request.GET.get("name", "")
-    user = seen.index.access.users.get(name)
+    user = access.index.access.users.get(name)
     if user is None:
-        raise Http404(f"{seen.broker.name} has no user {name}, or none that you may see.")
+        raise Http404(f"{access.broker.name} has no user {name}, or none that you may see.")
     if "vhost" in request.GET:
-        return _in_vhost(request, seen, user)
+        return _in_vhost(request, access, user)
     if request.GET.get("format") == "csv":
-        rows = seen.index.by_user.get(name, {})
-        topics = [row for vhost in rows for row in seen.index.access.topics.get((name, vhost), ())]
-        return as_file(seen, permissions(seen, rows.values(), topics), "user")
-    context = {"user": user, "reach": of_user(seen.index, name, request.path), **found_for(request, seen, "user", name)}
+        rows = access.index.by_user.get(name, {})
+        topics = [row for vhost in rows for row in access.index.access.topics.get((name, vhost), ())]
+        return as_file(access, permissions(access, rows.values(), topics), "user")
+    context = {
+        "user": user,
+        "reach": of_user(access.index, name, request.path),
+        **found_for(request, access, "user", name),
+    }
     return render(request, "access/user.html", context)
 
 
-def _in_vhost(request: HttpRequest, seen: SeenAccess, user: User) -> HttpResponse:
+def _in_vhost(request: HttpRequest, access: SeenAccess, user: User) -> HttpResponse:
     """Show each queue and exchange of a vhost that the user has permissions on."""
-    vhost = _vhost(request, seen, "vhost")
-    row = seen.index.access.rows.get((user.name, vhost))
+    vhost = _vhost(request, access, "vhost")
+    row = access.index.access.rows.get((user.name, vhost))
     if row is None:
         raise Http404(f"{user.name} has no permissions in vhost {vhost}: no access.")
-    found = objects(seen.index, row)
+    permitted = objects(access.index, row)
     if request.GET.get("format") == "csv":
-        return as_file(seen, of_opened(found), "objects")
+        return as_file(access, of_opened(permitted), "objects")
     context = {
         "user": user,
         "vhost": vhost,
-        "objects": found,
-        "topics": seen.index.access.topics.get((user.name, vhost), ()),
-        **found_for(request, seen, "user", user.name, vhost),
+        "objects": permitted,
+        "topics": access.index.access.topics.get((user.name, vhost), ()),
+        **found_for(request, access, "user", user.name, vhost),
     }
     return render(request, "access/objects.html", context)
 
@@ -66,18 +70,18 @@ def _in_vhost(request: HttpRequest, seen: SeenAccess, user: User) -> HttpRespons
 @require_safe
 def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who reaches a vhost, and what each may do there."""
-    seen = read(request, broker_id)
-    if isinstance(seen, HttpResponse):
-        return seen
-    vhost = _vhost(request, seen, "name")
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
+        return access
+    vhost = _vhost(request, access, "name")
     if request.GET.get("format") == "csv":
-        rows = seen.index.by_vhost.get(vhost, {})
-        topics = [row for user in rows for row in seen.index.access.topics.get((user, vhost), ())]
-        return as_file(seen, permissions(seen, rows.values(), topics), "vhost")
+        rows = access.index.by_vhost.get(vhost, {})
+        topics = [row for user in rows for row in access.index.access.topics.get((user, vhost), ())]
+        return as_file(access, permissions(access, rows.values(), topics), "vhost")
     address = reverse("pages:access_user", args=[broker_id])
-    found = found_for(request, seen, "vhost", vhost)
-    settings = vhost_settings(rights_for(request), seen.broker, vhost)
-    context = {"vhost": vhost, "reach": of_vhost(seen.index, vhost, address), "settings": settings, **found}
+    findings = found_for(request, access, "vhost", vhost)
+    settings = vhost_settings(rights_for(request), access.broker, vhost)
+    context = {"vhost": vhost, "reach": of_vhost(access.index, vhost, address), "settings": settings, **findings}
     return render(request, "access/vhost.html", context)
 
 
@@ -85,24 +89,24 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def object_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who may do what to a queue or an exchange."""
-    seen = read(request, broker_id)
-    if isinstance(seen, HttpResponse):
-        return seen
-    vhost = _vhost(request, seen, "vhost")
+    access = read(request, broker_id)
+    if isinstance(access, HttpResponse):
+        return access
+    vhost = _vhost(request, access, "vhost")
     kind = "exchange" if "exchange" in request.GET else "queue"
     name = request.GET.get(kind, "")
-    found = who(seen.index, vhost, kind, name)
+    users = who(access.index, vhost, kind, name)
     if request.GET.get("format") == "csv":
-        return as_file(seen, of_object(vhost, kind, name, found), kind)
-    context = {"broker": seen.broker, "seen": seen, "vhost": vhost, "kind": kind, "name": name, "who": found}
-    context["there"] = there(seen, vhost, kind, name)
+        return as_file(access, of_object(vhost, kind, name, users), kind)
+    context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
+    context["there"] = there(access, vhost, kind, name)
     return render(request, "access/object.html", context)
 
 
-def _vhost(request: HttpRequest, seen: SeenAccess, field: str) -> str:
+def _vhost(request: HttpRequest, access: SeenAccess, field: str) -> str:
     vhost = request.GET.get(field, "")
-    if vhost not in seen.index.access.vhosts:
-        raise Http404(f"{seen.broker.name} has no vhost {vhost}, or none that you may see.")
+    if vhost not in access.index.access.vhosts:
+        raise Http404(f"{access.broker.name} has no vhost {vhost}, or none that you may see.")
     return vhost
 
 

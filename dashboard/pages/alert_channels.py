@@ -54,11 +54,11 @@ def edit_channel(request: HttpRequest, channel_id: int) -> HttpResponse:
 def test_channel(request: HttpRequest, channel_id: int) -> HttpResponse:
     """Send a test and say how it went."""
     channel = _channel(channel_id)
-    tried = acting.test_channel(by_request(request), channel)
-    if tried.is_delivered:
+    attempt = acting.test_channel(by_request(request), channel)
+    if attempt.is_delivered:
         messages.success(request, f"The test reached {channel.name}.")
     else:
-        messages.warning(request, f"The test did not reach {channel.name}: {tried.sentence}")
+        messages.warning(request, f"The test did not reach {channel.name}: {attempt.sentence}")
     return redirect("pages:alert_channels")
 
 
@@ -83,15 +83,15 @@ def _channel(channel_id: int) -> Channel:
 
 
 def _save(request: HttpRequest, kind: ChannelKind, channel: Channel | None) -> HttpResponse:
-    given = request.POST
-    settings = {one.name: given.get(f"{_BEFORE}{one.name}", "") for one in fields_of(kind)}
+    post = request.POST
+    settings = {field.name: post.get(f"{_BEFORE}{field.name}", "") for field in fields_of(kind)}
     columns: dict[str, object] = {
-        "enabled": "enabled" in given,
-        "fallback": "fallback" in given,
-        "least": given.get("least", AlertSeverity.NOTICE),
+        "enabled": "enabled" in post,
+        "fallback": "fallback" in post,
+        "least": post.get("least", AlertSeverity.NOTICE),
     }
     try:
-        acting.save_channel(by_request(request), given.get("name", ""), kind.name, settings, columns, channel)
+        acting.save_channel(by_request(request), post.get("name", ""), kind.name, settings, columns, channel)
     except FormError as error:
         return _show(request, kind, channel, errors=error.problems, status=422)
     address = reverse("pages:alert_channels")
@@ -109,17 +109,17 @@ def _show(
     errors, entered = errors or {}, request.POST if request.method == "POST" else None
     fields = []
     stored = _stored(channel)
-    for one in fields_of(kind):
-        value = stored.get(one.name, one.usual)
-        if entered is not None and one.input != "secret":
-            value = entered.get(f"{_BEFORE}{one.name}", "")
+    for field in fields_of(kind):
+        value = stored.get(field.name, field.usual)
+        if entered is not None and field.input != "secret":
+            value = entered.get(f"{_BEFORE}{field.name}", "")
         fields.append(
             {
-                "field": one,
-                "name": f"{_BEFORE}{one.name}",
+                "field": field,
+                "name": f"{_BEFORE}{field.name}",
                 "value": ", ".join(value) if isinstance(value, list | tuple) else value,
-                "kept": one.input == "secret" and one.name in stored and stored[one.name] is None,
-                "error": errors.get(one.name, ""),
+                "kept": field.input == "secret" and field.name in stored and stored[field.name] is None,
+                "error": errors.get(field.name, ""),
             }
         )
     # The view's functions changed the row in memory where saving failed.

@@ -57,18 +57,18 @@ def edit_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     return _show(request, rule_form.of_rule(rule), rule)
 
 
-def _as_patterns(asked: QueryDict) -> QueryDict:
+def _as_patterns(query: QueryDict) -> QueryDict:
     """Return the fields of a link that names one object (`exact`) and its broker by `broker_id`."""
-    if "exact" not in asked:
-        return asked
-    given = asked.copy()
-    broker = Broker.objects.filter(pk=number_of(asked.get("broker_id")) or 0).first()
-    given["broker"] = literally(broker.name) if broker else ""
-    vhost, name = asked.get("vhost", ""), asked.get("object", "")
-    given["vhost"] = literally(vhost)
+    if "exact" not in query:
+        return query
+    fields = query.copy()
+    broker = Broker.objects.filter(pk=number_of(query.get("broker_id")) or 0).first()
+    fields["broker"] = literally(broker.name) if broker else ""
+    vhost, name = query.get("vhost", ""), query.get("object", "")
+    fields["vhost"] = literally(vhost)
     # Charts have a vhost's own name in `vhost`.
-    given["object"] = literally(vhost if asked.get("kind") == Kind.VHOST else name)
-    return given
+    fields["object"] = literally(vhost if query.get("kind") == Kind.VHOST else name)
+    return fields
 
 
 def _rule(rule_id: int) -> Rule:
@@ -143,10 +143,10 @@ def _now(form: RuleForm) -> dict[str, object]:
 def rule_compare(request: HttpRequest) -> HttpResponse:
     """Answer the fields that a measure is compared by, as they are when it was just chosen."""
     require(rights_for(request), Role.VIEWER)
-    given = request.GET.copy()
+    fields = request.GET.copy()
     for name in ("threshold", "clear", "compare", "predict", "is"):
-        given.pop(name, None)
-    answer = render(request, "alerts/rule_measure.html", {"form": rule_form.read(given), "swaps": True})
+        fields.pop(name, None)
+    answer = render(request, "alerts/rule_measure.html", {"form": rule_form.read(fields), "swaps": True})
     return trigger_client_event(answer, "warren:compared", after="settle")
 
 
@@ -164,11 +164,11 @@ def rule_past(request: HttpRequest) -> HttpResponse:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
     brokers = list(Broker.objects.order_by("name"))
     zone = timezone.get_current_timezone()
-    found = past(rule, brokers, span, zone, leases.now_ms(), rights.user_id)
-    if found is None:
+    backtest = past(rule, brokers, span, zone, leases.now_ms(), rights.user_id)
+    if backtest is None:
         return HttpResponse(status=204)
-    slider = _slider(form, found.chart) if found.chart and found.chart.threshold else None
-    return render(request, "alerts/rule_past.html", {**context, "past": found, "slider": slider})
+    slider = _slider(form, backtest.chart) if backtest.chart and backtest.chart.threshold else None
+    return render(request, "alerts/rule_past.html", {**context, "past": backtest, "slider": slider})
 
 
 def _slider(form: RuleForm, chart: RuleChart) -> dict[str, str]:

@@ -78,26 +78,26 @@ def acknowledge(request: HttpRequest) -> HttpResponse:
     With a `comment` that goes to what is acknowledged already. Everything else stays as it is: what fired after the
     page was drawn, and what was silenced or held back by a cause then. People are to be told of it later.
     """
-    rights, given, now_ms = rights_for(request), request.POST, leases.now_ms()
-    until_ms = number_of(given.get("until")) or now_ms
-    vhost, comment = given.get("vhost"), given.get("comment", "").strip()
-    rules = {number_of(rule) for rule in given.getlist("rule")}
-    brokers = {one.pk: one for one in Broker.objects.filter(pk=number_of(given.get("broker")) or 0)}
-    found = [
-        one
-        for one in firing(rights, brokers, until_ms)
-        if one.alert.rule_id in rules
-        and (one.alert.fired_ms or 0) <= until_ms
-        and (vhost is None or vhost_of(one.alert) == vhost)
+    rights, post, now_ms = rights_for(request), request.POST, leases.now_ms()
+    until_ms = number_of(post.get("until")) or now_ms
+    vhost, comment = post.get("vhost"), post.get("comment", "").strip()
+    rules = {number_of(rule) for rule in post.getlist("rule")}
+    brokers = {broker.pk: broker for broker in Broker.objects.filter(pk=number_of(post.get("broker")) or 0)}
+    rows = [
+        row
+        for row in firing(rights, brokers, until_ms)
+        if row.alert.rule_id in rules
+        and (row.alert.fired_ms or 0) <= until_ms
+        and (vhost is None or vhost_of(row.alert) == vhost)
     ]
     if comment:
-        wanted = [one.alert for one in found if one.standing is Standing.ACKNOWLEDGED]
+        chosen = [row.alert for row in rows if row.standing is Standing.ACKNOWLEDGED]
     else:
         quiet = list(silences.in_force(now_ms))
-        loud = [one.alert for one in found if one.standing is Standing.LOUD]
-        wanted = [alert for alert in loud if silences.silenced_by(alert, quiet) is None]
-    if wanted:
-        acting.acknowledge(by_request(request), wanted, comment)
+        loud = [row.alert for row in rows if row.standing is Standing.LOUD]
+        chosen = [alert for alert in loud if silences.silenced_by(alert, quiet) is None]
+    if chosen:
+        acting.acknowledge(by_request(request), chosen, comment)
     else:
         messages.info(request, "These alerts have ended, or are acknowledged, silenced or held back already.")
     return redirect("pages:alerts")
@@ -120,10 +120,10 @@ def silence(request: HttpRequest) -> HttpResponse:
 @require_POST
 def end_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
     """End a silence now."""
-    found = Silence.objects.select_related("rule").filter(pk=silence_id).first()
-    if found is None or not sees_silence(rights_for(request), found):
+    row = Silence.objects.select_related("rule").filter(pk=silence_id).first()
+    if row is None or not sees_silence(rights_for(request), row):
         raise Http404("There is no such silence, or none that you may see.")
-    acting.end_silence(by_request(request), found)
+    acting.end_silence(by_request(request), row)
     return redirect("pages:alert_silences")
 
 
@@ -142,10 +142,14 @@ def switch_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 def take_templates(request: HttpRequest) -> HttpResponse:
     """Make rules of the templates that are ticked (`template`: their numbers), or of all `problems`."""
     require(rights_for(request), Role.ADMINISTRATOR)
-    chosen = [number for one in request.POST.getlist("template") if (number := number_of(one)) is not None]
+    chosen = [number for text in request.POST.getlist("template") if (number := number_of(text)) is not None]
     if "problems" in request.POST:
-        there = set(Rule.objects.values_list("name", flat=True))
-        chosen = [number for number, one in enumerate(TEMPLATES) if one.is_problem and one.document.name not in there]
+        existing = set(Rule.objects.values_list("name", flat=True))
+        chosen = [
+            number
+            for number, template in enumerate(TEMPLATES)
+            if template.is_problem and template.document.name not in existing
+        ]
         if not chosen:
             messages.info(request, "There is a rule for everything under Problems already.")
             return redirect("pages:alert_rules")

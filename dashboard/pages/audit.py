@@ -30,13 +30,13 @@ _STATES = {
 def audit(request: HttpRequest) -> HttpResponse:
     """List the entries that the person may see; `who`, `broker`, `action`, `outcome` filter, `before`/`after` page."""
     rights = rights_for(request)
-    wanted = trail.Filter.from_query(request.GET.dict())
-    shown = trail.page(rights, wanted)
+    filters = trail.Filter.from_query(request.GET.dict())
+    page = trail.page(rights, filters)
     query = request.GET.copy()
     for key in ("before", "after"):
         query.pop(key, None)
     rows = []
-    for entry in shown.entries:
+    for entry in page.entries:
         icon, level, word = _STATES[trail.state_of(entry)]
         intent, sentence = trail.told(rights, entry)
         rows.append(
@@ -54,8 +54,8 @@ def audit(request: HttpRequest) -> HttpResponse:
         "pages/audit.html",
         {
             "rows": rows,
-            "shown": shown,
-            "wanted": wanted,
+            "shown": page,
+            "wanted": filters,
             "choices": trail.choices(rights),
             "outcomes": trail.OUTCOMES,
             "query": query.urlencode(),

@@ -30,21 +30,21 @@ def broker_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a broker; 404 for one that the person does not see, the same as for one that is not there."""
     rights = rights_for(request)
     order = request.GET.get("exchanges", "")
-    shown = broker_page(rights, broker_id, timezone.get_current_timezone(), time.time_ns() // 1_000_000, order)
-    if shown is None:
+    page = broker_page(rights, broker_id, timezone.get_current_timezone(), time.time_ns() // 1_000_000, order)
+    if page is None:
         raise no_such_broker()
     charts = None
-    if shown.facts.at_ms:
+    if page.facts.at_ms:
         zone_name = timezone.get_current_timezone_name()
         now_ms = time.time_ns() // 1_000_000
-        charts = broker_charts(shown.facts, request.GET.dict(), now_ms, zone_name, shown.marks)
+        charts = broker_charts(page.facts, request.GET.dict(), now_ms, zone_name, page.marks)
     may = {role.value: rights.may(role, broker_id) for role in (Role.OPERATOR, Role.ADMINISTRATOR)}
     context = {
-        "page": shown,
-        "facts": shown.facts,
-        "live": shown.cells,
+        "page": page,
+        "facts": page.facts,
+        "live": page.cells,
         "charts": charts,
-        "params": {**shown.params, "range": charts.window.range if charts else "", "exchanges": order[:40]},
+        "params": {**page.params, "range": charts.window.range if charts else "", "exchanges": order[:40]},
         "exchange_heads": heads(order, request.GET.dict()),
         "rights": rights,
         "may": may,
@@ -58,10 +58,10 @@ def broker_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 def broker_points_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer the points of a broker's charts as JSON, for the window that the address names."""
     now_ms = time.time_ns() // 1_000_000
-    found = facts_of(rights_for(request), now_ms, [broker_id])
-    if not found:
+    brokers = facts_of(rights_for(request), now_ms, [broker_id])
+    if not brokers:
         raise no_such_broker()
-    return JsonResponse(broker_points(found[0], request.GET.dict(), now_ms))
+    return JsonResponse(broker_points(brokers[0], request.GET.dict(), now_ms))
 
 
 @require_POST

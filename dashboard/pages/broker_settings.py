@@ -209,8 +209,8 @@ def _form(
     **more: Any,
 ) -> HttpResponse:
     """Answer with the form: as it was posted, else as the broker is stored."""
-    held = stored or form.BLANK
-    entered = form.shown_again(request.POST) if request.method == "POST" else form.shown(held)
+    current = stored or form.BLANK
+    entered = form.shown_again(request.POST) if request.method == "POST" else form.shown(current)
     usual = form.shown(form.BLANK)
     wrong = errors or {}
     administers_all = rights_for(request).administers_all
@@ -223,7 +223,7 @@ def _form(
             for part, names in _FOLDED.items()
             if any(name in wrong or entered.get(name, "") != usual.get(name, "") for name in names)
         },
-        "kept": {name: bool(getattr(held, name)) for name in SECRETS},
+        "kept": {name: bool(getattr(current, name)) for name in SECRETS},
         "administers_all": administers_all,
         # What stands in fields for addresses.
         "fixed": "" if administers_all else "Only administrators of all brokers can change it.",

@@ -48,16 +48,16 @@ def blank_form(rights: Rights, brokers: Sequence[BrokerFacts], charted: frozense
 
 def scopes(rights: Rights, brokers: Sequence[BrokerFacts]) -> list[tuple[str, str]]:
     """Return what a person may write notes on: the form's value (`all`, `3`, `3:%2F`) and its words."""
-    found = [("all", "all brokers")] if may_change(rights, None, None) else []
+    options = [("all", "all brokers")] if may_change(rights, None, None) else []
     for broker in brokers:
         if may_change(rights, broker.id, None):
-            found.append((str(broker.id), broker.name))
-        found += [
+            options.append((str(broker.id), broker.name))
+        options += [
             (f"{broker.id}:{quote(vhost.name, safe='')}", f"vhost {visible(vhost.name)} of {broker.name}")
             for vhost in broker.vhosts[:_VHOSTS]
             if may_change(rights, broker.id, vhost.name)
         ]
-    return found
+    return options
 
 
 def add(request: HttpRequest, brokers: Sequence[BrokerFacts]) -> NoteForm | None:

@@ -31,18 +31,18 @@ from dashboard.queries.figures.facts import facts_of
 def charts_view(request: HttpRequest) -> HttpResponse:
     """Show a chart, what is on it, and what can be added to it; a POST writes a note onto it."""
     rights, now_ms, zone = rights_for(request), leases.now_ms(), timezone.get_current_timezone()
-    asked = _asked(request)
+    address = _asked(request)
     added, problem = top_of(request.GET)
     if added is not None:
-        return redirect(page_url(asked.having_top(added)))
-    if request.method != "POST" and any(request.GET.get(name) != text for name, text in asked.times.items()):
+        return redirect(page_url(address.having_top(added)))
+    if request.method != "POST" and any(request.GET.get(name) != text for name, text in address.times.items()):
         # Local times are other ones for somebody else: the address names moments.
-        return redirect(page_url(asked))
+        return redirect(page_url(address))
     if problem:
-        asked = asked.saying(problem)
-    shown = explored(rights, asked, zone, now_ms)
-    facts = {one.id: one for one in facts_of(rights, now_ms)}
-    form = chart_notes.blank_form(rights, list(facts.values()), frozenset(one.id for one in shown.brokers))
+        address = address.saying(problem)
+    chart = explored(rights, address, zone, now_ms)
+    facts = {broker.id: broker for broker in facts_of(rights, now_ms)}
+    form = chart_notes.blank_form(rights, list(facts.values()), frozenset(broker.id for broker in chart.brokers))
     if request.method == "POST":
         sent = chart_notes.add(request, list(facts.values()))
         if sent is None:
@@ -51,23 +51,23 @@ def charts_view(request: HttpRequest) -> HttpResponse:
     context: dict[str, Any] = {
         "form": form,
         "address": request.GET.urlencode(),
-        "shown": shown,
-        "charts": charts_of(shown, timezone.get_current_timezone_name()),
-        "rows": series_rows(shown),
-        "params": {"address": shown.resolved.query(shown.window.query)},
+        "shown": chart,
+        "charts": charts_of(chart, timezone.get_current_timezone_name()),
+        "rows": series_rows(chart),
+        "params": {"address": chart.resolved.query(chart.window.query)},
         "rights": rights,
         "brokers": list(facts.values()),
-        "picked": pick(rights, facts, asked, request.GET.get("measure", ""), request.GET.get("q", "")),
+        "picked": pick(rights, facts, address, request.GET.get("measure", ""), request.GET.get("q", "")),
         "measures": grouped(),
         "ranked": ranked_measures(),
         "places": top_places(list(facts.values())),
-        "tops": _tops(shown),
+        "tops": _tops(chart),
         "ranked_at": formats.moment(now_ms, zone),
         "bys": BYS,
-        "starters": starters(list(facts.values()), asked) if not asked.sources else [],
-        "compares": _compares(asked),
-        "then": COMPARES[asked.compare][0] if asked.compare else "",
-        "hidden": _hidden(asked),
+        "starters": starters(list(facts.values()), address) if not address.sources else [],
+        "compares": _compares(address),
+        "then": COMPARES[address.compare][0] if address.compare else "",
+        "hidden": _hidden(address),
     }
     return render(request, "pages/charts.html", context, status=422 if form.errors else 200)
 
@@ -77,7 +77,7 @@ def charts_view(request: HttpRequest) -> HttpResponse:
 def charts_pick(request: HttpRequest) -> HttpResponse:
     """Answer what can be added, while somebody types."""
     rights = rights_for(request)
-    facts = {one.id: one for one in facts_of(rights, leases.now_ms())}
+    facts = {broker.id: broker for broker in facts_of(rights, leases.now_ms())}
     name, text = request.GET.get("measure", ""), request.GET.get("q", "")
     picked = pick(rights, facts, _asked(request), name, text)
     return render(request, "pages/charts_picked.html", {"picked": picked})
@@ -97,17 +97,17 @@ def charts_csv(request: HttpRequest) -> HttpResponse:
 
     A window that makes no sense gets a sentence, since a file has no place to say that it holds another.
     """
-    shown = _explored(request)
-    if shown.window.problem:
-        return HttpResponse(f"{shown.window.problem.partition('. ')[0]}.\n", content_type="text/plain", status=422)
-    answer = HttpResponse(rows(columns_of(shown)), content_type="text/csv; charset=utf-8")
-    span = "-".join(f"{dt.datetime.fromtimestamp(at / 1000, dt.UTC):%Y%m%dT%H%M%SZ}" for at in _ends(shown))
+    chart = _explored(request)
+    if chart.window.problem:
+        return HttpResponse(f"{chart.window.problem.partition('. ')[0]}.\n", content_type="text/plain", status=422)
+    answer = HttpResponse(rows(columns_of(chart)), content_type="text/csv; charset=utf-8")
+    span = "-".join(f"{dt.datetime.fromtimestamp(at / 1000, dt.UTC):%Y%m%dT%H%M%SZ}" for at in _ends(chart))
     answer.headers["Content-Disposition"] = f'attachment; filename="warren-{span}.csv"'
     return answer
 
 
-def _ends(shown: Explored) -> tuple[int, int]:
-    return shown.window.start_ms, shown.window.end_ms
+def _ends(chart: Explored) -> tuple[int, int]:
+    return chart.window.start_ms, chart.window.end_ms
 
 
 def _explored(request: HttpRequest) -> Explored:
@@ -118,28 +118,28 @@ def _asked(request: HttpRequest) -> ChartAddress:
     return asked_of(dict(request.GET.lists()), timezone.get_current_timezone())
 
 
-def _compares(asked: ChartAddress) -> list[dict[str, object]]:
+def _compares(address: ChartAddress) -> list[dict[str, object]]:
     """Return what the chart can be compared with, as links."""
     words = {"": "Nothing", **{name: word.capitalize() for name, (word, _) in COMPARES.items()}}
     return [
-        {"word": word, "url": page_url(asked.compared(name)), "chosen": name == asked.compare}
+        {"word": word, "url": page_url(address.compared(name)), "chosen": name == address.compare}
         for name, word in words.items()
     ]
 
 
-def _tops(shown: Explored) -> list[tuple[str, str]]:
+def _tops(chart: Explored) -> list[tuple[str, str]]:
     """Return the chart's top lists in words, each with the chart without it."""
-    brokers = {one.id: one for one in shown.brokers}
+    brokers = {broker.id: broker for broker in chart.brokers}
     return [
-        (words(top, one.name, shown.window, whole=one.whole), page_url(shown.asked.without_top(top)))
-        for top in shown.asked.tops
-        if (one := brokers.get(top.broker_id)) is not None
+        (words(top, broker.name, chart.window, whole=broker.whole), page_url(chart.asked.without_top(top)))
+        for top in chart.asked.tops
+        if (broker := brokers.get(top.broker_id)) is not None
     ]
 
 
-def _hidden(asked: ChartAddress) -> list[tuple[str, str]]:
+def _hidden(address: ChartAddress) -> list[tuple[str, str]]:
     """Return the address's parameters as a form's hidden fields."""
-    return [*asked.pairs, *asked.times.items()]
+    return [*address.pairs, *address.times.items()]
 
 
 urlpatterns: list[URLPattern] = [

@@ -69,7 +69,7 @@ def _chosen_of(listing: Listing[Any, Any, Any]) -> Any:
         for (place, _), values in chosen.things.items():
             broker = broker_or_404(rights, place)
             try:
-                done = run_many(by_request(request), broker, operation, [{**one, **more} for one in values])
+                done = run_many(by_request(request), broker, operation, [{**thing, **more} for thing in values])
             except ActRefusedError as error:
                 messages.warning(request, f"{broker.name}: {error}")
                 continue
@@ -108,18 +108,18 @@ def _chosen(
     request: HttpRequest, listing: Listing[Any, Any, Any], operation: Operation, rights: Rights, broker_id: int | None
 ) -> Chosen:
     """Return all that match, or those that are named: by rows at first, and once they were shown one by one."""
-    found = facts_of(rights, time.time_ns() // 1_000_000, None if broker_id is None else [broker_id])
-    if broker_id is not None and not found:
+    brokers = facts_of(rights, time.time_ns() // 1_000_000, None if broker_id is None else [broker_id])
+    if broker_id is not None and not brokers:
         raise no_such_broker()
-    rows = listing.rows(rights, found)
+    rows = listing.rows(rights, brokers)
     ordered = listing.select(rows, listing.read(dict(request.GET.lists()))).ordered
-    wanted = {*request.POST.getlist("row"), *request.POST.get("rows", "").split()}
+    ticked = {*request.POST.getlist("row"), *request.POST.get("rows", "").split()}
     chosen, lines = Chosen(defaultdict(list), [], []), []
     for line in listing.lines(rows, ordered):
-        whole, before = "all" in request.POST or line.key in wanted, chosen.number
+        whole_row, before = "all" in request.POST or line.key in ticked, chosen.number
         for key, values in listing.values_of(line).items():
             if (
-                (whole or key in wanted)
+                (whole_row or key in ticked)
                 and listing.takes(line, operation)
                 and may(rights, operation, line.broker_id, values["vhost"])
             ):

@@ -20,8 +20,8 @@ from dashboard.queries.collector.page import collector
 def collector_page(request: HttpRequest) -> HttpResponse:
     """Show the health of collecting from the brokers whose whole the person sees."""
     rights = rights_for(request)
-    shown = collector(rights, time.time_ns() // 1_000_000)
-    return render(request, "pages/collector.html", {"collector": shown, "live": shown.cells, "rights": rights})
+    page = collector(rights, time.time_ns() // 1_000_000)
+    return render(request, "pages/collector.html", {"collector": page, "live": page.cells, "rights": rights})
 
 
 urlpatterns: list[URLPattern] = [path("settings/collector", collector_page, name="collector")]

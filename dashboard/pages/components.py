@@ -87,7 +87,7 @@ def examples(now_ms: int) -> Cells:
         "c.ready.spark": Cell(spark=sparkline(wave, floor=50)),
         "c.ready.detail": Cell(text="an hour, a point a minute"),
         "c.flow": Cell(text=formats.rate(42.1), unit="/s"),
-        "c.flow.spark": Cell(spark=sparkline(wave, second=[(one or 0) * 0.9 for one in wave])),
+        "c.flow.spark": Cell(spark=sparkline(wave, second=[(value or 0) * 0.9 for value in wave])),
         "c.flow.detail": Cell(text="two lines, the second dashed"),
         "c.publish": Cell(text="—", unknown="Unknown since the broker last answered."),
         "c.publish.spark": Cell(spark=sparkline(gap)),

@@ -26,16 +26,16 @@ def connection_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = broker_or_404(rights, broker_id)
     reading = None if broker.paused else CONNECTED.newest([broker])[broker.pk]
     handle = request.GET.get("id", "")
-    one = reading.by_handle.get(handle) if reading is not None else None
-    if one is None or not rights.sees_vhost(broker.pk, one.vhost):
+    connection = reading.by_handle.get(handle) if reading is not None else None
+    if connection is None or not rights.sees_vhost(broker.pk, connection.vhost):
         raise Http404("There is no such connection. It may have ended.")
     context = {
         "broker": broker,
-        "one": one,
+        "one": connection,
         "key": f"c.{broker.pk}.{handle}",
-        "told": ask(broker, one, whole=rights.sees_whole(broker.pk)),
-        "may_close": may(rights, OPERATIONS["connection.close"], broker.pk, one.vhost),
-        "client_url": client_url(broker.pk, one.client),
+        "told": ask(broker, connection, whole=rights.sees_whole(broker.pk)),
+        "may_close": may(rights, OPERATIONS["connection.close"], broker.pk, connection.vhost),
+        "client_url": client_url(broker.pk, connection.client),
     }
     return render(request, "pages/connection.html", context)
 

@@ -42,10 +42,10 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
     vhosts = vhosts_of(rights, broker.pk, OPERATIONS["queue.declare"])
-    whole = rights.may(Role.ADMINISTRATOR, broker.pk)
-    given = request.POST or request.GET
-    vhost = given.get("vhost", "" if whole else next(iter(vhosts), ""))
-    found: Comparison | None = None
+    manages_broker = rights.may(Role.ADMINISTRATOR, broker.pk)
+    params = request.POST or request.GET
+    vhost = params.get("vhost", "" if manages_broker else next(iter(vhosts), ""))
+    comparison: Comparison | None = None
     text = problem = beside = ""
     if request.method == "POST":
         require(rights, Role.ADMINISTRATOR, broker, vhost)
@@ -57,15 +57,15 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
                 return redirect(here)
             text, other, beside = _given(request, rights, broker, vhost)
             if beside:
-                found = compare(other, _read(beside, "The second file"), vhost or None)
+                comparison = compare(other, _read(beside, "The second file"), vhost or None)
             else:
-                there = acting.definitions_of(by_request(request), broker, vhost)
-                if not whole:
+                current = acting.definitions_of(by_request(request), broker, vhost)
+                if not manages_broker:
                     other = {name: value for name, value in other.items() if name != "parameters"}
-                found = compare(_without_own(broker, other), _without_own(broker, there), vhost or None)
+                comparison = compare(_without_own(broker, other), _without_own(broker, current), vhost or None)
             if "import" in request.POST and not beside:
                 ticked = set(request.POST.getlist("tick"))
-                steps = [one.step for one in found.differing if one.step is not None and one.key in ticked]
+                steps = [entry.step for entry in comparison.differing if entry.step is not None and entry.key in ticked]
                 tell_done(
                     request,
                     broker,
@@ -78,39 +78,39 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
         "broker": broker,
         "vhosts": vhosts,
         "vhost": vhost,
-        "whole": whole,
-        "source": given.get("source", _FILE),
-        "others": [one for one in Broker.objects.order_by("name") if one.pk != broker.pk and _administers(rights, one)],
+        "whole": manages_broker,
+        "source": params.get("source", _FILE),
+        "others": [row for row in Broker.objects.order_by("name") if row.pk != broker.pk and _administers(rights, row)],
         "copies": DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").defer("sealed")
-        if whole
+        if manages_broker
         else (),
-        "found": found,
-        "sections": _sections(found, files=bool(beside)) if found else (),
+        "found": comparison,
+        "sections": _sections(comparison, files=bool(beside)) if comparison else (),
         "files": bool(beside),
-        "text": text if found else "",
+        "text": text if comparison else "",
         "problem": problem,
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "operations/definitions.html", context, status=status)
 
 
-def _sections(found: Comparison, *, files: bool) -> list[tuple[Difference, str, str, list[Any]]]:
+def _sections(comparison: Comparison, *, files: bool) -> list[tuple[Difference, str, str, list[Any]]]:
     """Return the differences by what an import does with them."""
-    there = "in the second file" if files else "on the broker"
+    where = "in the second file" if files else "on the broker"
     words = (
         (Difference.CONFLICT, "Conflicts", "RabbitMQ keeps its own definition. Delete the queue or exchange first."),
-        (Difference.NEW, "New", f"Not {there}"),
-        (Difference.CHANGED, "Changed", f"Different {there}"),
-        (Difference.ONLY_THERE, f"Only {there}", "An import leaves these alone. Tick one to delete it."),
+        (Difference.NEW, "New", f"Not {where}"),
+        (Difference.CHANGED, "Changed", f"Different {where}"),
+        (Difference.ONLY_THERE, f"Only {where}", "An import leaves these alone. Tick one to delete it."),
     )
-    return [(one, title, "" if files else says, found.of(one)) for one, title, says in words]
+    return [(kind, title, "" if files else says, comparison.of(kind)) for kind, title, says in words]
 
 
-def _without_own(broker: Broker, found: dict[str, Any]) -> dict[str, Any]:
+def _without_own(broker: Broker, document: dict[str, Any]) -> dict[str, Any]:
     """Leave out the users as whom Warren signs in: a file must not lock it out."""
     own = {broker.username, broker.acting_username}
-    users = [one for one in found.get("users") or () if not (isinstance(one, dict) and one.get("name") in own)]
-    return {**found, "users": users}
+    users = [user for user in document.get("users") or () if not (isinstance(user, dict) and user.get("name") in own)]
+    return {**document, "users": users}
 
 
 def _administers(rights: Rights, broker: Broker) -> bool:
@@ -124,10 +124,10 @@ def export(request: HttpRequest, broker_id: int) -> HttpResponse:
     vhost = request.GET.get("vhost", "")
     broker = broker_or_404(rights_for(request), broker_id)
     try:
-        found = acting.definitions_of(by_request(request), broker, vhost)
+        document = acting.definitions_of(by_request(request), broker, vhost)
     except ActRefusedError as error:
         return HttpResponse(str(error), status=HTTPStatus.BAD_GATEWAY, content_type="text/plain; charset=utf-8")
-    answer = HttpResponse(json.dumps(found, indent=2, ensure_ascii=False), content_type="application/json")
+    answer = HttpResponse(json.dumps(document, indent=2, ensure_ascii=False), content_type="application/json")
     answer["Content-Disposition"] = 'attachment; filename="definitions.json"'
     return answer
 
@@ -165,12 +165,12 @@ def _text(request: HttpRequest, name: str) -> str:
 
 def _read(text: str, which: str) -> dict[str, Any]:
     try:
-        found: Any = json.loads(text)
+        document: Any = json.loads(text)
     except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
+        document = None
+    if not isinstance(document, dict):
         raise ActRefusedError(f"{which} is no definitions file. Choose one that RabbitMQ or Warren exported.")
-    return found
+    return document
 
 
 urlpatterns: list[URLPattern] = [

@@ -16,9 +16,9 @@ _DJANGOS_OWN = "matches the given query."
 @requires_csrf_token
 def not_found(request: HttpRequest, exception: Exception) -> HttpResponse:
     """Say that there is nothing at this address, in the sentence of whoever found that out."""
-    said = exception.args[0] if exception.args else ""
-    ours = isinstance(said, str) and not said.endswith(_DJANGOS_OWN)
-    return render(request, "404.html", {"sentence": said if ours else ""}, status=404)
+    sentence = exception.args[0] if exception.args else ""
+    ours = isinstance(sentence, str) and not sentence.endswith(_DJANGOS_OWN)
+    return render(request, "404.html", {"sentence": sentence if ours else ""}, status=404)
 
 
 def form_refused(request: HttpRequest, reason: str = "") -> HttpResponse:
@@ -31,5 +31,5 @@ def form_refused(request: HttpRequest, reason: str = "") -> HttpResponse:
 @requires_csrf_token
 def refused(request: HttpRequest, exception: Exception) -> HttpResponse:
     """Say which role is missing where."""
-    said = str(exception) if isinstance(exception, RefusedError) else ""
-    return render(request, "403.html", {"sentence": said}, status=403)
+    sentence = str(exception) if isinstance(exception, RefusedError) else ""
+    return render(request, "403.html", {"sentence": sentence}, status=403)

@@ -28,10 +28,10 @@ def find_page(request: HttpRequest) -> HttpResponse:
     """
     rights = rights_for(request)
     typing = request.headers.get("HX-Target") == TARGET
-    found = find(rights, request.GET.get("q", ""), time.time_ns() // 1_000_000)
-    if found.meant_url and not typing and "all" not in request.GET:
-        return redirect(found.meant_url)
-    context = {"found": found, "rights": rights}
+    hits = find(rights, request.GET.get("q", ""), time.time_ns() // 1_000_000)
+    if hits.meant_url and not typing and "all" not in request.GET:
+        return redirect(hits.meant_url)
+    context = {"found": hits, "rights": rights}
     answer = render(request, "pages/found.html" if typing else "pages/find.html", context)
     patch_vary_headers(answer, ["HX-Target"])
     return answer
@@ -41,8 +41,8 @@ def find_page(request: HttpRequest) -> HttpResponse:
 @require_safe
 def find_suggestions(request: HttpRequest) -> HttpResponse:
     """Answer with the best few, while somebody types into the field that every page has."""
-    found = find(rights_for(request), request.GET.get("q", ""), time.time_ns() // 1_000_000)
-    return render(request, "shell/suggestions.html", {"found": found})
+    hits = find(rights_for(request), request.GET.get("q", ""), time.time_ns() // 1_000_000)
+    return render(request, "shell/suggestions.html", {"found": hits})
 
 
 urlpatterns: list[URLPattern] = [

@@ -21,8 +21,8 @@ from dashboard.queries.fleet.page import fleet
 def fleet_page(request: HttpRequest) -> HttpResponse:
     """Show the fleet as the person sees it."""
     rights = rights_for(request)
-    shown = fleet(rights, timezone.get_current_timezone(), time.time_ns() // 1_000_000)
-    return render(request, "pages/fleet.html", {"fleet": shown, "live": shown.cells, "rights": rights})
+    page = fleet(rights, timezone.get_current_timezone(), time.time_ns() // 1_000_000)
+    return render(request, "pages/fleet.html", {"fleet": page, "live": page.cells, "rights": rights})
 
 
 urlpatterns: list[URLPattern] = [path("", fleet_page, name="fleet")]

@@ -41,7 +41,7 @@ def inbox_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     if broker is not None and "name" in request.GET:
         return _letters(request, broker, request.GET.get("vhost", ""), request.GET["name"])
     queues = kept_queues(rights, broker_id)
-    total = sum(one.count for one in queues)
+    total = sum(queue.count for queue in queues)
     return render(request, "letters/inbox.html", {"broker": broker, "queues": queues, "total": total})
 
 
@@ -66,16 +66,16 @@ def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> Htt
     problem = ""
     if request.method == "POST":
         try:
-            said = _leave(request, broker, vhost, name, text, nouns)
+            sentence = _leave(request, broker, vhost, name, text, nouns)
         except ActRefusedError as error:
             problem = str(error)
         else:
-            messages.success(request, said)
+            messages.success(request, sentence)
             return redirect("pages:inbox")
     group = request.GET.get("group", "")
     rows = inbox.search(inbox.letters_of(broker, vhost, name), text, group=group)
-    shown = rows.aggregate(count=Count("pk"), last=Max("pk"))
-    count = shown["count"]
+    totals = rows.aggregate(count=Count("pk"), last=Max("pk"))
+    count = totals["count"]
     new_replay = reverse("pages:new_replay", args=[broker.pk])
     chosen = {"vhost": vhost, "queue": name}
     if nouns is not LETTERS:
@@ -92,7 +92,7 @@ def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> Htt
         "dead": nouns is LETTERS,
         "text": text,
         "count": count,
-        "last": shown["last"],
+        "last": totals["last"],
         "found": found_in_inbox(rows, dt.datetime.now(dt.UTC), text) if count else None,
         "group": group,
         "group_title": titles.title_of(group) or "1 group" if group else "",
@@ -111,12 +111,12 @@ def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> Htt
 def _leave(request: HttpRequest, broker: Broker, vhost: str, queue: str, text: str, nouns: Nouns) -> str:
     """Put letters back or discard them, as `do` says, and say how many. Raises RefusedError and ActRefusedError.
 
-    Only those that the page counted: up to the id `last`, and `shown` at most, since some may have come back since.
+    Only those that the page counted: up to the id `last`, and `listed` at most, since some may have come back since.
     """
-    last, shown = number_of(request.POST.get("last")), number_of(request.POST.get("shown"))
+    last, listed = number_of(request.POST.get("last")), number_of(request.POST.get("shown"))
     letters = inbox.search(inbox.letters_of(broker, vhost, queue), text, group=request.GET.get("group", ""))
     letters = letters.filter(pk__lte=last or 0)
-    if not last or letters.count() > (shown or 0):
+    if not last or letters.count() > (listed or 0):
         raise ActRefusedError("The inbox has changed since you opened this page. Look at the letters, then try again.")
     if request.POST.get("do") == "back":
         count = acting.put_back(by_request(request), broker, vhost, queue, letters)

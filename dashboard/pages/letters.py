@@ -56,41 +56,41 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = rights_for(request)
     queue, broker = _queue(rights, broker_id, request)
     nouns = nouns_of(queue.detail)
-    asked = request.POST if request.method == "POST" else request.GET
+    params = request.POST if request.method == "POST" else request.GET
     # Reading a classic queue changes nothing, however many letters it has.
     usual = MOST if queue.detail.type == "classic" else USUAL
-    wanted, text = wanted_of(asked.get("count", ""), usual), asked.get("text", "").replace("\x00", "")
-    actor, found, problem = by_request(request), None, ""
+    count, text = wanted_of(params.get("count", ""), usual), params.get("text", "").replace("\x00", "")
+    actor, letters, problem = by_request(request), None, ""
     try:
-        if asked.get("do") == "look" and request.method == "POST":
-            which = WantedLetters(text, skip=count_of(asked.get("skip", "")), keep=SHOWN)
-            read = _read(actor, broker, queue, wanted, asked.get("from", ""), which)
-            found = found_by_look(read, dt.datetime.now(dt.UTC), which, _groups_before(broker, queue, read, which))
-        elif asked.get("do") == "take" and request.method == "POST":
+        if params.get("do") == "look" and request.method == "POST":
+            which = WantedLetters(text, skip=count_of(params.get("skip", "")), keep=SHOWN)
+            read = _read(actor, broker, queue, count, params.get("from", ""), which)
+            letters = found_by_look(read, dt.datetime.now(dt.UTC), which, _groups_before(broker, queue, read, which))
+        elif params.get("do") == "take" and request.method == "POST":
             if text:
                 # Who typed it would take others with them.
                 raise ActRefusedError(f"This takes the first {nouns.many}, whatever they hold. Clear the text first.")
-            if wanted > _TAKE_AT_ONCE and rights.can(Power.REPLAY, broker.pk, queue.vhost):
+            if count > _TAKE_AT_ONCE and rights.can(Power.REPLAY, broker.pk, queue.vhost):
                 # It goes on by itself, and its page says how far it is.
                 acting.refuse_while_replayed(broker, queue.vhost, queue.name)
-                archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=wanted)
+                archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
                 return _go(request, reverse("pages:replay", args=[replay(actor, broker, archive).pk]))
-            taken = acting.take(actor, broker, queue.vhost, queue.name, wanted, at_most_s=_TAKE_AT_MOST_S)
+            taken = acting.take(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
             messages.success(request, f"{nouns.counted(len(taken.ids))} taken into the inbox. {taken.fewer}".strip())
             return _go(request, _page_url(broker, queue))
-        elif asked.get("do") == "purge" and request.method == "POST":
-            gone = acting.purge(actor, broker, queue.vhost, queue.name, asked.get("typed", ""))
+        elif params.get("do") == "purge" and request.method == "POST":
+            gone = acting.purge(actor, broker, queue.vhost, queue.name, params.get("typed", ""))
             messages.success(request, f"{nouns.counted(gone)} deleted.")
             return redirect(_page_url(broker, queue))
     except (ActRefusedError, JobError) as error:
         problem = str(error)
     missing = _missing(rights, Power.LOOK, broker, queue.vhost)
-    if found is None and not missing:
-        found = _in_inbox(broker, queue)
+    if letters is None and not missing:
+        letters = _in_inbox(broker, queue)
     plan = shown_plan(
-        broker, queue.vhost, queue.name, wanted, missing, whole=queue.facts.whole, letters=nouns is LETTERS
+        broker, queue.vhost, queue.name, count, missing, whole=queue.facts.whole, letters=nouns is LETTERS
     )
-    return _page(request, broker, queue, plan, found, problem)
+    return _page(request, broker, queue, plan, letters, problem)
 
 
 def _go(request: HttpRequest, address: str) -> HttpResponse:
@@ -110,10 +110,10 @@ def reading(request: HttpRequest, broker_id: int) -> HttpResponse:
     if count is None:
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
     if count < total:
-        said = f"{count:,} of {total:,} read"
+        progress = f"{count:,} of {total:,} read"
     else:
-        said = f"{count:,} read. Returning them to the queue…" if total else f"{count:,} read"
-    return HttpResponse(said, content_type="text/plain; charset=utf-8")
+        progress = f"{count:,} read. Returning them to the queue…" if total else f"{count:,} read"
+    return HttpResponse(progress, content_type="text/plain; charset=utf-8")
 
 
 @require_POST
@@ -138,16 +138,16 @@ def whole_letter(request: HttpRequest, broker_id: int) -> HttpResponse:
     return answer
 
 
-def _read(actor: Actor, broker: Broker, queue: SeenQueue, wanted: int, begin: str, which: WantedLetters) -> Scan:
+def _read(actor: Actor, broker: Broker, queue: SeenQueue, count: int, begin: str, which: WantedLetters) -> Scan:
     """Look at letters; `begin` says where in a stream. Raises RefusedError and ActRefusedError."""
     if queue.detail.type != "stream":
-        return acting.scan(actor, broker, queue.vhost, queue.name, wanted, which)
+        return acting.scan(actor, broker, queue.vhost, queue.name, count, which)
     try:
         offset = start_of(begin, timezone.get_current_timezone())
     except ValueError as error:
         sentence = "Enter an offset (1200), a time (2026-11-23 03:04), first or last."
         raise ActRefusedError(sentence) from error
-    return grouped(acting.look(actor, broker, queue.vhost, queue.name, wanted, offset), which)
+    return grouped(acting.look(actor, broker, queue.vhost, queue.name, count, offset), which)
 
 
 def _groups_before(
@@ -161,7 +161,7 @@ def _groups_before(
 
 
 def _page(
-    request: HttpRequest, broker: Broker, queue: SeenQueue, plan: ShownPlan, found: FoundLetters | None, problem: str
+    request: HttpRequest, broker: Broker, queue: SeenQueue, plan: ShownPlan, letters: FoundLetters | None, problem: str
 ) -> HttpResponse:
     replay_off = _missing(rights_for(request), Power.REPLAY, broker, queue.vhost)
     new_replay = reverse("pages:new_replay", args=[broker.pk])
@@ -169,8 +169,8 @@ def _page(
     if not queue.detail.holds_letters:
         # Where an ordinary message came from is no place to send it again.
         chosen["to"] = "queue"
-    if found is not None and found.text:
-        chosen["text"] = found.text
+    if letters is not None and letters.text:
+        chosen["text"] = letters.text
     read = letters_read(broker, queue.vhost, queue.name)
     context = {
         "broker": broker,
@@ -178,7 +178,7 @@ def _page(
         "plan": plan,
         "read": read,
         "depth": _depth(queue, plan, read),
-        "found": found,
+        "found": letters,
         "begin": (request.POST or request.GET).get("from", ""),
         "text": (request.POST or request.GET).get("text", ""),
         # What was refused since the broker can't be asked is said by the plan.
@@ -204,12 +204,12 @@ def _page(
 
 
 def _queue(rights: Rights, broker_id: int, request: HttpRequest) -> tuple[SeenQueue, Broker]:
-    found = find_queue(
+    queue = find_queue(
         rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), time.time_ns() // 1_000_000
     )
-    if found is None:
+    if queue is None:
         raise Http404("There is no such queue, or none that you may see.")
-    return found, broker_or_404(rights, broker_id)
+    return queue, broker_or_404(rights, broker_id)
 
 
 def _in_inbox(broker: Broker, queue: SeenQueue) -> FoundLetters | None:

@@ -30,8 +30,8 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
     @require_safe
     def view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
         rights = rights_for(request)
-        asked = dict(request.GET.lists())
-        query, now_ms = listing.read(asked), time.time_ns() // 1_000_000
+        params = dict(request.GET.lists())
+        query, now_ms = listing.read(params), time.time_ns() // 1_000_000
         if request.GET.get("format") == "csv":
             lines = lines_of(listing, rights, query, now_ms, broker_id)
             if lines is None:
@@ -39,17 +39,17 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
             headers = {"Content-Disposition": f'attachment; filename="{listing.path}.csv"'}
             return HttpResponse(lines, content_type="text/csv; charset=utf-8", headers=headers)
         kept = getattr(request.user, listing.kept_columns, "").split(",") if listing.kept_columns else ()
-        shown = list_page(listing, rights, query, timezone.get_current_timezone(), now_ms, broker_id, kept=kept)
-        if shown is None:
+        page = list_page(listing, rights, query, timezone.get_current_timezone(), now_ms, broker_id, kept=kept)
+        if page is None:
             raise no_such_broker()
         context = {
-            "list": shown,
-            "page": shown,
-            "unread": listing.unread(asked),
-            "facts": shown.one,
-            "live": shown.cells,
+            "list": page,
+            "page": page,
+            "unread": listing.unread(params),
+            "facts": page.one,
+            "live": page.cells,
             "rights": rights,
-            "may": {"operator": shown.one is not None and rights.may(Role.OPERATOR, shown.one.id)},
+            "may": {"operator": page.one is not None and rights.may(Role.OPERATOR, page.one.id)},
         }
         if request.GET.get("part") == "rows":
             return render(request, listing.rows_template, context)
@@ -60,7 +60,7 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
         swapped = target and "HX-History-Restore-Request" not in request.headers
         answer = render(request, listing.swap_template if swapped else listing.template, context)
         if swapped:
-            answer["HX-Push-Url"] = f"{shown.base}{shown.params.query(page=shown.page)}"
+            answer["HX-Push-Url"] = f"{page.base}{page.params.query(page=page.page)}"
         patch_vary_headers(answer, ["HX-Target"])
         return answer
 

@@ -36,10 +36,10 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
     vhosts = vhosts_of(rights, broker.pk, _DECLARE)
-    given = (request.POST or request.GET).dict()
-    vhost, name = given.get("vhost") or next(iter(vhosts), ""), given.get("name", "")
-    kind = given.get("type", QUORUM) if given.get("type", QUORUM) in TYPES else CLASSIC
-    arguments, errors = read_arguments(given, kind)
+    params = (request.POST or request.GET).dict()
+    vhost, name = params.get("vhost") or next(iter(vhosts), ""), params.get("name", "")
+    kind = params.get("type", QUORUM) if params.get("type", QUORUM) in TYPES else CLASSIC
+    arguments, errors = read_arguments(params, kind)
     problem = ""
     if request.method == "POST" and not errors:
         check_vhost(rights, broker, vhost)
@@ -56,7 +56,7 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
             tell_done(request, broker, done)
             return redirect(queue_url(broker.pk, vhost, name))
     [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
-    fields = [(one, given.get(one.name, ""), errors.get(one.name, "")) for one in ARGUMENTS]
+    fields = [(spec, params.get(spec.name, ""), errors.get(spec.name, "")) for spec in ARGUMENTS]
     context = {
         "broker": broker,
         "vhosts": vhosts,

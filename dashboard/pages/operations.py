@@ -62,24 +62,24 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
             tell_done(request, broker, done)
             return redirect(_back(request) or page_of(broker.pk, operation, values, done=True))
     vhosts = vhosts_of(rights, broker.pk, operation)
-    given: Mapping[str, str] = request.POST or request.GET
+    params: Mapping[str, str] = request.POST or request.GET
     if request.method == "GET" and vhost and may(rights, operation, broker_id, vhost):
-        given = {**given.dict(), **current_values(broker, operation, given.dict())}  # type: ignore[attr-defined]
+        params = {**params.dict(), **current_values(broker, operation, params.dict())}  # type: ignore[attr-defined]
     [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
     choices = {"vhost": vhosts, "node": [node.name for node in facts.nodes]}
     context = {
         "broker": broker,
         "operation": operation,
-        "fields": fields_shown(operation, given, errors, choices, posted=request.method == "POST"),
+        "fields": fields_shown(operation, params, errors, choices, posted=request.method == "POST"),
         "problem": problem or errors.get(""),
-        "losses": losses(broker, operation, given)
+        "losses": losses(broker, operation, params)
         if operation.deletes and may(rights, operation, broker_id, vhost)
         else (),
         "may": may(rights, operation, broker_id, vhost) or bool(vhosts and not vhost),
         # The name of a replica is that of its queue: "Delete orders?" would mislead.
-        "subject": given.get("name", "") if operation.kind != "replica" else "",
+        "subject": params.get("name", "") if operation.kind != "replica" else "",
         "back": _back(request),
-        "leave": _back(request) or page_of(broker.pk, operation, given, done=False),
+        "leave": _back(request) or page_of(broker.pk, operation, params, done=False),
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if errors or problem else HTTPStatus.OK
     return render(request, "operations/form.html", context, status=status)
@@ -93,12 +93,12 @@ def operations_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = broker_or_404(rights, broker_id)
     [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
     offered = [
-        one
-        for one in OPERATIONS.values()
-        if not one.deletes
-        and one.kind not in _UNDER_ACCESS
-        and one.is_in(facts.version)
-        and vhosts_of(rights, broker.pk, one)
+        operation
+        for operation in OPERATIONS.values()
+        if not operation.deletes
+        and operation.kind not in _UNDER_ACCESS
+        and operation.is_in(facts.version)
+        and vhosts_of(rights, broker.pk, operation)
     ]
     return render(request, "operations/index.html", {"broker": broker, "offered": offered})
 
@@ -129,8 +129,8 @@ def undo_url(broker: Broker, done: acting.Done) -> str:
 
 def _back(request: HttpRequest) -> str:
     """Return the page from which somebody came, if the address names one of Warren's."""
-    given = (request.POST or request.GET).get("back", "")
-    return given if given.startswith("/") and url_has_allowed_host_and_scheme(given, None) else ""
+    back = (request.POST or request.GET).get("back", "")
+    return back if back.startswith("/") and url_has_allowed_host_and_scheme(back, None) else ""
 
 
 urlpatterns: list[URLPattern] = [

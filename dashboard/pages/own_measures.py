@@ -97,12 +97,12 @@ class Measures(Collector):
             if state_of(broker, self.now_ms).condition not in {Condition.LIVE, Condition.LATE}:
                 continue
             try:
-                shown = present(broker.pk)
-                if shown is None or is_past(broker, shown.at_ms, self.now_ms):
+                snapshot = present(broker.pk)
+                if snapshot is None or is_past(broker, snapshot.at_ms, self.now_ms):
                     continue
-                self._whole(families, broker.name, shown)
-                left_out.add_metric([broker.name], self._vhosts(families, broker.name, shown))
-                self._queues(families, broker.name, shown)
+                self._whole(families, broker.name, snapshot)
+                left_out.add_metric([broker.name], self._vhosts(families, broker.name, snapshot))
+                self._queues(families, broker.name, snapshot)
             except Exception:
                 # One broker's figures must not take everybody's scrape away.
                 logger.exception("The figures of %s can't be given to Prometheus.", broker.name)
@@ -113,36 +113,38 @@ class Measures(Collector):
         yield from (left_out, failed)
 
     @staticmethod
-    def _whole(families: _Families, broker: str, shown: LatestSnapshot) -> None:
-        for one in _exported(Kind.BROKER):
-            values = column(shown, Kind.BROKER, one.name)
+    def _whole(families: _Families, broker: str, snapshot: LatestSnapshot) -> None:
+        for measure in _exported(Kind.BROKER):
+            values = column(snapshot, Kind.BROKER, measure.name)
             if len(values):
-                families.add(Kind.BROKER, one, {"broker": broker}, float(values[0]))
+                families.add(Kind.BROKER, measure, {"broker": broker}, float(values[0]))
 
-    def _vhosts(self, families: _Families, broker: str, shown: LatestSnapshot) -> int:
-        table = shown.table(Kind.VHOST)
-        chosen = highest(column(shown, Kind.VHOST, "total"), self.bounds.vhosts, unknown_too=True)
-        for one in _exported(Kind.VHOST):
-            values = column(shown, Kind.VHOST, one.name)
+    def _vhosts(self, families: _Families, broker: str, snapshot: LatestSnapshot) -> int:
+        table = snapshot.table(Kind.VHOST)
+        chosen = highest(column(snapshot, Kind.VHOST, "total"), self.bounds.vhosts, unknown_too=True)
+        for measure in _exported(Kind.VHOST):
+            values = column(snapshot, Kind.VHOST, measure.name)
             for row in chosen.tolist():
-                families.add(Kind.VHOST, one, {"broker": broker, "vhost": table.objects[row].name}, float(values[row]))
+                families.add(
+                    Kind.VHOST, measure, {"broker": broker, "vhost": table.objects[row].name}, float(values[row])
+                )
         return len(table.objects) - len(chosen)
 
-    def _queues(self, families: _Families, broker: str, shown: LatestSnapshot) -> None:
-        table = shown.table(Kind.QUEUE)
-        for row in worst(shown, self.bounds.queues).tolist():
+    def _queues(self, families: _Families, broker: str, snapshot: LatestSnapshot) -> None:
+        table = snapshot.table(Kind.QUEUE)
+        for row in worst(snapshot, self.bounds.queues).tolist():
             queue = table.objects[row]
             labels = {"broker": broker, "vhost": queue.vhost, "queue": queue.name}
-            for one in _exported(Kind.QUEUE):
-                families.add(Kind.QUEUE, one, labels, float(column(shown, Kind.QUEUE, one.name)[row]))
+            for measure in _exported(Kind.QUEUE):
+                families.add(Kind.QUEUE, measure, labels, float(column(snapshot, Kind.QUEUE, measure.name)[row]))
 
 
-def worst(shown: LatestSnapshot, most: int) -> NDArray[np.intp]:
+def worst(snapshot: LatestSnapshot, most: int) -> NDArray[np.intp]:
     """Return the rows of the queues to look at, ascending: the worst by time lag, drain time and consumers' state."""
-    lag = column(shown, Kind.QUEUE, "time_lag")
-    total = column(shown, Kind.QUEUE, "total")
-    state = column(shown, Kind.QUEUE, "consumer_state")
-    drain = column(shown, Kind.QUEUE, "drain_time")
+    lag = column(snapshot, Kind.QUEUE, "time_lag")
+    total = column(snapshot, Kind.QUEUE, "total")
+    state = column(snapshot, Kind.QUEUE, "consumer_state")
+    drain = column(snapshot, Kind.QUEUE, "drain_time")
     lists = (
         highest(np.where(lag > 0, lag, np.nan), most),
         highest(np.where(drain > 0, drain, np.nan), most, then=total),
@@ -159,8 +161,8 @@ def highest(
     least = np.where(np.isnan(values), -np.inf, values)
     second = np.zeros(len(values)) if then is None else np.where(np.isnan(then), -np.inf, then)
     order = np.lexsort((places, -second[places], -least[places]))
-    found: NDArray[np.intp] = places[order[:most]].astype(np.intp)
-    return found
+    top: NDArray[np.intp] = places[order[:most]].astype(np.intp)
+    return top
 
 
 def family_name(kind: Kind, measure: Measure) -> str:
@@ -170,5 +172,5 @@ def family_name(kind: Kind, measure: Measure) -> str:
 
 
 def _exported(kind: Kind) -> list[Measure]:
-    every = [one for one in measures_of(kind) if one.form is not Form.COUNTER]
-    return [one for one in every if one.name in QUEUE_MEASURES] if kind is Kind.QUEUE else every
+    every = [measure for measure in measures_of(kind) if measure.form is not Form.COUNTER]
+    return [measure for measure in every if measure.name in QUEUE_MEASURES] if kind is Kind.QUEUE else every

@@ -23,11 +23,11 @@ from dashboard.pages.own_measures import Bounds, Measures
 
 def registry(now_ms: int) -> CollectorRegistry:
     """Return a registry of its own for one scrape: Warren's figures and this web process's."""
-    made = CollectorRegistry(auto_describe=False)
-    made.register(Health(now_ms))
-    made.register(Measures(now_ms, Bounds(settings.WARREN_METRICS_QUEUES, settings.WARREN_METRICS_VHOSTS)))
-    ProcessCollector(registry=made)
-    return made
+    collectors = CollectorRegistry(auto_describe=False)
+    collectors.register(Health(now_ms))
+    collectors.register(Measures(now_ms, Bounds(settings.WARREN_METRICS_QUEUES, settings.WARREN_METRICS_VHOSTS)))
+    ProcessCollector(registry=collectors)
+    return collectors
 
 
 class Health(Collector):
@@ -52,7 +52,7 @@ class Health(Collector):
     def _counted(conditions: dict[int, Condition]) -> Metric:
         family = GaugeMetricFamily("warren_brokers", "Brokers by how collecting from them stands.", labels=["state"])
         for condition in Condition:
-            family.add_metric([condition.value], sum(one is condition for one in conditions.values()))
+            family.add_metric([condition.value], sum(state is condition for state in conditions.values()))
         return family
 
     @staticmethod
@@ -72,7 +72,7 @@ class Health(Collector):
         age = family("poll_age_seconds", "Time since the last poll that ended in a snapshot.")
         failures = family("poll_failures", "Polls that failed in a row.")
         cadence = family("poll_cadence_seconds", "Time between two polls, stretched where the broker is slow.")
-        asked = family("tick_broker_seconds", "Time that the broker's nodes spent answering the last poll.")
+        answering = family("tick_broker_seconds", "Time that the broker's nodes spent answering the last poll.")
         cpu = family("tick_cpu_seconds", "CPU time of the worker in the last poll.")
         row = family("answer_to_row_seconds", "Time from the broker's last answer to the stored row, in the last poll.")
         share = family(
@@ -93,7 +93,7 @@ class Health(Collector):
             measures = decode(poll.measures)
             if not measures.began_ms:
                 continue
-            asked.add_metric(name, measures.broker_s)
+            answering.add_metric(name, measures.broker_s)
             share.add_metric(name, health_of(poll, broker.cadence_s).share)
             cpu.add_metric(name, measures.cpu_s)
             wire.add_metric(name, measures.wire_bytes)
@@ -102,7 +102,7 @@ class Health(Collector):
             for kind in Kind:
                 if kind.value in measures.rows:
                     objects.add_metric([broker.name, kind.value], measures.rows[kind.value])
-        yield from (age, failures, cadence, asked, share, cpu, row, wire, objects)
+        yield from (age, failures, cadence, answering, share, cpu, row, wire, objects)
 
     def _history(self, brokers: list[Broker]) -> Iterator[Metric]:
         """What is kept, and how far making blocks and roll-ups of it lies behind. Two queries for all brokers."""

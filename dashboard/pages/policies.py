@@ -40,7 +40,7 @@ _APPLIES = {
     "all": "Queues and exchanges",
 }
 # What policies set beside what queues take as arguments.
-_KEYS = sorted({one.key for one in ARGUMENTS} | {"alternate-exchange", "federation-upstream-set", "consumer-timeout"})
+_KEYS = sorted({spec.key for spec in ARGUMENTS} | {"alternate-exchange", "federation-upstream-set", "consumer-timeout"})
 _BLANK_ROWS = 2
 
 
@@ -51,25 +51,25 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
     [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
-    given = request.POST or request.GET
-    vhosts = [one.name for one in facts.vhosts]
-    vhost = given.get("vhost") or busiest_vhost(facts) or ""
+    params = request.POST or request.GET
+    vhosts = [row.name for row in facts.vhosts]
+    vhost = params.get("vhost") or busiest_vhost(facts) or ""
     if vhost:
         check_vhost(rights, broker, vhost)
-    operator = given.get("kind") == "operator"
+    operator = params.get("kind") == "operator"
     operation = OPERATIONS["operator_policy.set" if operator else "policy.set"]
     page = policies_page(broker, facts, vhost)
-    was = page.found(given.get("policy", ""), operator=operator)
-    wanted, errors = _entered(given, vhost) if "pattern" in given else (was, {})
+    was = page.found(params.get("policy", ""), operator=operator)
+    policy, errors = _entered(params, vhost) if "pattern" in params else (was, {})
     problem = ""
-    if request.method == "POST" and wanted is not None and not errors:
+    if request.method == "POST" and policy is not None and not errors:
         values = {
             "vhost": vhost,
-            "name": wanted.name,
-            "pattern": wanted.pattern,
-            "apply_to": wanted.apply_to,
-            "priority": wanted.priority,
-            "definition": wanted.keys,
+            "name": policy.name,
+            "pattern": policy.pattern,
+            "apply_to": policy.apply_to,
+            "priority": policy.priority,
+            "definition": policy.keys,
         }
         try:
             done = acting.run(by_request(request), broker, operation, values)
@@ -80,28 +80,28 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
         else:
             tell_done(request, broker, done)
             return redirect(f"{reverse('pages:policies', args=[broker.pk])}?{_query(vhost)}")
-    usable = wanted is not None and wanted.name and wanted.keys and not errors
-    changes = page.changes(vhost, wanted.name, wanted, operator=operator) if usable and wanted is not None else ()
+    usable = policy is not None and policy.name and policy.keys and not errors
+    changes = page.changes(vhost, policy.name, policy, operator=operator) if usable and policy is not None else ()
     context = {
         "broker": broker,
         "vhosts": vhosts,
         "vhost": vhost,
         "page": page,
         "kind": "operator" if operator else "policy",
-        "shown": wanted or (Policy(apply_to="queues") if "new" in given or "pattern" in given else None),
+        "shown": policy or (Policy(apply_to="queues") if "new" in params or "pattern" in params else None),
         "was": was,
-        "rows": _rows(given, wanted),
+        "rows": _rows(params, policy),
         "keys": _KEYS,
         "applies": _APPLIES,
         "errors": errors,
         "problem": problem,
         "changes": changes,
-        "changed": sum(one.number for one in changes),
+        "changed": sum(change.number for change in changes),
         "usable": usable,
         "things": _counted(changes),
         "may": may(rights, operation, broker.pk, vhost),
-        "queue": given.get("queue", ""),
-        "answer": page.of_queue(vhost, given["queue"]) if given.get("queue") else "",
+        "queue": params.get("queue", ""),
+        "answer": page.of_queue(vhost, params["queue"]) if params.get("queue") else "",
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if request.method == "POST" else HTTPStatus.OK
     return render(request, "operations/policies.html", context, status=status)
@@ -109,14 +109,14 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 def _counted(changes: Sequence[ShownTakeover]) -> str:
     """Return `3 queues and 1 exchange`."""
-    found = []
+    parts = []
     for what, number in (
-        ("queue", sum(one.queues for one in changes)),
-        ("exchange", sum(one.exchanges for one in changes)),
+        ("queue", sum(change.queues for change in changes)),
+        ("exchange", sum(change.exchanges for change in changes)),
     ):
         if number:
-            found.append(f"{number:,} {what}{'' if number == 1 else 's'}")
-    return " and ".join(found)
+            parts.append(f"{number:,} {what}{'' if number == 1 else 's'}")
+    return " and ".join(parts)
 
 
 def _query(vhost: str) -> str:
@@ -125,54 +125,54 @@ def _query(vhost: str) -> str:
     return query.urlencode()
 
 
-def _entered(given: QueryDict, vhost: str) -> tuple[Policy, dict[str, str]]:
+def _entered(params: QueryDict, vhost: str) -> tuple[Policy, dict[str, str]]:
     """Return the policy that was entered, and a sentence for each field that can't be used."""
     errors: dict[str, str] = {}
     definition = {}
-    for key, value in _pairs(given):
+    for key, value in _pairs(params):
         if key and value:
             definition[key] = _value(value)
         elif key or value:
             errors["definition"] = f"{key or value}: enter both a key and a value."
-    text = given.get("priority", "0").strip() or "0"
+    text = params.get("priority", "0").strip() or "0"
     if not re.fullmatch(r"-?\d{1,9}", text):
         errors["priority"] = "Enter a whole number."
-    if not given.get("name", ""):
+    if not params.get("name", ""):
         errors["name"] = "Enter a name."
     if not definition and "definition" not in errors:
         errors["definition"] = "A policy sets at least one key."
     policy = Policy(
         vhost=vhost,
-        name=given.get("name", ""),
-        pattern=given.get("pattern", ""),
-        apply_to=given.get("apply_to", "queues"),
+        name=params.get("name", ""),
+        pattern=params.get("pattern", ""),
+        apply_to=params.get("apply_to", "queues"),
         priority=0 if "priority" in errors else int(text),
         definition=definition,
     )
     return policy, errors
 
 
-def _pairs(given: QueryDict) -> list[tuple[str, str]]:
-    pairs = zip_longest(given.getlist("key"), given.getlist("value"), fillvalue="")
+def _pairs(params: QueryDict) -> list[tuple[str, str]]:
+    pairs = zip_longest(params.getlist("key"), params.getlist("value"), fillvalue="")
     return [(key.strip(), value.strip()) for key, value in pairs]
 
 
 def _value(text: str) -> Any:
     """Return a value as RabbitMQ takes it: a number, true or false, a list, else a text."""
     try:
-        found = json.loads(text.replace(",", "") if re.fullmatch(r"-?[\d,]+", text) else text)
+        value = json.loads(text.replace(",", "") if re.fullmatch(r"-?[\d,]+", text) else text)
     except ValueError:
         return text
-    return found if isinstance(found, int | float | bool | list) else text
+    return value if isinstance(value, int | float | bool | list) else text
 
 
-def _rows(given: QueryDict, policy: Policy | None) -> list[tuple[str, str]]:
+def _rows(params: QueryDict, policy: Policy | None) -> list[tuple[str, str]]:
     """Return the keys with their values as the form has them, and some blank lines."""
-    if "pattern" in given:
-        rows = [pair for pair in _pairs(given) if any(pair)]
+    if "pattern" in params:
+        rows = [pair for pair in _pairs(params) if any(pair)]
     else:
-        found = policy.keys if policy is not None else {}
-        rows = [(key, value if isinstance(value, str) else json.dumps(value)) for key, value in found.items()]
+        definition = policy.keys if policy is not None else {}
+        rows = [(key, value if isinstance(value, str) else json.dumps(value)) for key, value in definition.items()]
     return rows + [("", "")] * _BLANK_ROWS
 
 

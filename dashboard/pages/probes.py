@@ -96,16 +96,16 @@ def checked(now_ms: int) -> list[Check]:
         with connection.cursor() as cursor:
             cursor.execute("SELECT 1")
             cursor.fetchone()
-        found = [Check("database", True, True, "The database answers.")]
+        checks = [Check("database", True, True, "The database answers.")]
         missing = not _is_migrated()
-        found.append(
+        checks.append(
             Check(
                 "migrations", False, True, f"Migrations are missing: run `{COMMAND} migrate`, as `{COMMAND} up` does."
             )
             if missing
             else Check("migrations", True, True, "All migrations are applied.")
         )
-        return found if missing else [*found, _storing(), _collecting(now_ms)]
+        return checks if missing else [*checks, _storing(), _collecting(now_ms)]
     except DatabaseError as error:
         logger.warning("Not ready: the database does not answer (%s).", error)
         return [Check("database", False, True, "The database does not answer. See Warren's log.")]

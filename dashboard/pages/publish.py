@@ -85,13 +85,13 @@ def _sent(request: HttpRequest, broker: Broker, vhost: str, entered: form.Entere
     """Publish a message, and say what became of it. Raises RefusedError."""
     exchange, key = ("", entered.queue) if entered.to == "queue" else (entered.exchange, entered.key)
     to = entered.queue if entered.to == "queue" else exchange or "the default exchange"
-    told: list[Published] = []
+    outcomes: list[Published] = []
     try:
-        acting.publish(by_request(request), broker, vhost, exchange, [letter], key=key, told=told.append)
+        acting.publish(by_request(request), broker, vhost, exchange, [letter], key=key, told=outcomes.append)
     except ActRefusedError as error:
-        title = "Not confirmed. The message may have arrived." if told else "Nothing was published."
+        title = "Not confirmed. The message may have arrived." if outcomes else "Nothing was published."
         return Outcome("critical", title, str(error), to, dt.datetime.now(dt.UTC))
-    return outcome(told[0], to, dt.datetime.now(dt.UTC))
+    return outcome(outcomes[0], to, dt.datetime.now(dt.UTC))
 
 
 def _page(

@@ -44,16 +44,16 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a queue; 404 with the nearest names where there is none that the person may see."""
     rights, now_ms, zone = rights_for(request), leases.now_ms(), timezone.get_current_timezone()
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
-    known = find_queue(rights, broker_id, vhost, name, now_ms)
-    if known is None:
+    queue = find_queue(rights, broker_id, vhost, name, now_ms)
+    if queue is None:
         return _missing(request, rights, broker_id, vhost, name)
     noted = queue_marks(rights, broker_id, vhost, name, zone, now_ms)
-    page = queue_page(known, zone, now_ms, noted)
-    charts = queue_charts(known, request.GET.dict(), now_ms, timezone.get_current_timezone_name(), noted)
+    page = queue_page(queue, zone, now_ms, noted)
+    charts = queue_charts(queue, request.GET.dict(), now_ms, timezone.get_current_timezone_name(), noted)
     context = {
         "page": page,
-        "queue": known,
-        "facts": known.facts,
+        "queue": queue,
+        "facts": queue.facts,
         "live": page.cells,
         "charts": charts,
         "params": {"broker": broker_id, "vhost": vhost, "name": name, "range": charts.window.range},
@@ -65,8 +65,8 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         "definition": page.definition,
         "settings": page.settings,
         "asked": None,
-        "readers": _readers(known),
-        "purpose": purpose(known, zone),
+        "readers": _readers(queue),
+        "purpose": purpose(queue, zone),
         "may_mark": rights.may(Role.OPERATOR, broker_id, vhost),
         "may_publish": rights.can(Power.REPLAY, broker_id, vhost),
         "offers": offered(rights, broker_id, vhost, _OFFERED),
@@ -77,62 +77,62 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_POST
 def queue_newest_only(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Mark a queue as keeping only its newest messages, or take that back, and show it again."""
-    known = _known(request, broker_id)
+    queue = _known(request, broker_id)
     broker = broker_or_404(rights_for(request), broker_id)
     newest_only.mark(
-        by_request(request), broker, known.vhost, known.name, newest_only=request.POST.get("newest_only") == "yes"
+        by_request(request), broker, queue.vhost, queue.name, newest_only=request.POST.get("newest_only") == "yes"
     )
-    return redirect(queue_url(broker_id, known.vhost, known.name))
+    return redirect(queue_url(broker_id, queue.vhost, queue.name))
 
 
 @require_POST
 def queue_close_connection(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Close the connection of a consumer (`connection`), and show the queue again."""
-    known = _known(request, broker_id)
+    queue = _known(request, broker_id)
     broker = broker_or_404(rights_for(request), broker_id)
-    name = connection_of(request.POST.get("connection", ""), queue_asked.ask(known).consumers or ())
+    name = connection_of(request.POST.get("connection", ""), queue_asked.ask(queue).consumers or ())
     try:
-        messages.success(request, clients.close(by_request(request), broker, known.vhost, name))
+        messages.success(request, clients.close(by_request(request), broker, queue.vhost, name))
     except ActRefusedError as error:
         messages.warning(request, str(error))
     queue_asked.forget()
-    return redirect(queue_url(broker_id, known.vhost, known.name))
+    return redirect(queue_url(broker_id, queue.vhost, queue.name))
 
 
-def _readers(known: SeenQueue) -> ReaderTable | None:
-    if known.detail.type != "stream":
+def _readers(queue: SeenQueue) -> ReaderTable | None:
+    if queue.detail.type != "stream":
         return None
     zone = timezone.get_current_timezone()
-    return reading(known.facts.id, known.vhost, known.name, zone, whole=known.facts.whole)
+    return reading(queue.facts.id, queue.vhost, queue.name, zone, whole=queue.facts.whole)
 
 
 @never_cache
 @require_safe
 def queue_asked_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer what the broker itself is asked for: consumers, bindings, where settings come from."""
-    known = _known(request, broker_id)
-    asked = queue_asked.for_person(queue_asked.ask(known), known)
-    detail = queue_asked.detail_with(known.detail, asked.queue)
+    queue = _known(request, broker_id)
+    reading = queue_asked.for_person(queue_asked.ask(queue), queue)
+    detail = queue_asked.detail_with(queue.detail, reading.queue)
     context = {
-        "queue": known,
-        "facts": known.facts,
-        "asked": asked,
-        "at_fault": at_fault(asked.consumers),
-        "may_close": rights_for(request).can(Power.CLOSE, broker_id, known.vhost),
-        "address": urlencode({"vhost": known.vhost, "name": known.name}),
-        "readers": _readers(known),
+        "queue": queue,
+        "facts": queue.facts,
+        "asked": reading,
+        "at_fault": at_fault(reading.consumers),
+        "may_close": rights_for(request).can(Power.CLOSE, broker_id, queue.vhost),
+        "address": urlencode({"vhost": queue.vhost, "name": queue.name}),
+        "readers": _readers(queue),
         "definition": rows(
             detail,
-            whole=known.facts.whole,
+            whole=queue.facts.whole,
             why="The broker does not report it.",
-            nodes=[node.name for node in known.facts.nodes],
+            nodes=[node.name for node in queue.facts.nodes],
         ),
-        "settings": queue_asked.settings_of(asked, detail, known.facts.version.split(" ")[0]),
+        "settings": queue_asked.settings_of(reading, detail, queue.facts.version.split(" ")[0]),
         "at_ms": leases.now_ms(),
     }
-    if detail.type == "quorum" and len(known.facts.nodes) > 1:
-        offers = offered(rights_for(request), broker_id, known.vhost, ("replica.add", "replica.delete"))
-        context["replica_offers"] = [operation for operation in offers if operation.is_in(known.facts.version)]
+    if detail.type == "quorum" and len(queue.facts.nodes) > 1:
+        offers = offered(rights_for(request), broker_id, queue.vhost, ("replica.add", "replica.delete"))
+        context["replica_offers"] = [operation for operation in offers if operation.is_in(queue.facts.version)]
     return render(request, "pages/queue_asked.html", context)
 
 
@@ -140,27 +140,27 @@ def queue_asked_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def queue_points(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer the points of the queue's charts as JSON, for the window that the address names."""
-    known = _known(request, broker_id)
+    queue = _known(request, broker_id)
     return JsonResponse(
         asked_points(
-            subject_of(known), queue_figures(), request.GET.dict(), leases.now_ms(), int(known.facts.cadence_s * 1000)
+            subject_of(queue), queue_figures(), request.GET.dict(), leases.now_ms(), int(queue.facts.cadence_s * 1000)
         )
     )
 
 
 def _known(request: HttpRequest, broker_id: int) -> SeenQueue:
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
-    known = find_queue(rights_for(request), broker_id, vhost, name, leases.now_ms())
-    if known is None:
+    queue = find_queue(rights_for(request), broker_id, vhost, name, leases.now_ms())
+    if queue is None:
         raise Http404("There is no such queue, or none that you may see.")
-    return known
+    return queue
 
 
 def _missing(request: HttpRequest, rights: Rights, broker_id: int, vhost: str, name: str) -> HttpResponse:
-    found = facts_of(rights, leases.now_ms(), [broker_id])
-    if not found:
+    brokers = facts_of(rights, leases.now_ms(), [broker_id])
+    if not brokers:
         raise no_such_broker()
-    [facts] = found
+    [facts] = brokers
     context = {
         "facts": facts,
         "vhost": vhost,

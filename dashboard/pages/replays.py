@@ -52,16 +52,18 @@ _SHOWS = ((Show.ALL, "All"), (Show.LIVE, "Under way"), (Show.FAILED, "Failed"))
 def replays(request: HttpRequest) -> HttpResponse:
     """List the replays that the person sees; `show` and `page` as in the address."""
     rights = rights_for(request)
-    asked = request.GET
-    shown = replay_list(rights, timezone.get_current_timezone(), show_of(asked.get("show")), page_of(asked.get("page")))
-    return render(request, "replays/list.html", {"list": shown, "live": shown.cells, "shows": _SHOWS})
+    params = request.GET
+    page = replay_list(
+        rights, timezone.get_current_timezone(), show_of(params.get("show")), page_of(params.get("page"))
+    )
+    return render(request, "replays/list.html", {"list": page, "live": page.cells, "shows": _SHOWS})
 
 
 @never_cache
 @require_safe
 def replay(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Show a replay; `letters=open` lists those that were not confirmed."""
-    shown = replay_page(
+    page = replay_page(
         rights_for(request),
         replay_id,
         timezone.get_current_timezone(),
@@ -69,25 +71,25 @@ def replay(request: HttpRequest, replay_id: int) -> HttpResponse:
         open_only=request.GET.get("letters") == "open",
         number=page_of(request.GET.get("page")),
     )
-    if shown is None:
+    if page is None:
         raise Http404("There is no such replay, or none that you may see.")
-    return render(request, "replays/replay.html", {"page": shown, "live": shown.cells})
+    return render(request, "replays/replay.html", {"page": page, "live": page.cells})
 
 
 @require_POST
 def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Pause, resume or cancel, as `do` says; resuming takes the rate along that stands beside the button."""
-    found = replay_seen(rights_for(request), replay_id)
-    verb = next((one for one in acting.VERBS if one == request.POST.get("do")), None)
-    if found is None or verb is None:
+    replay = replay_seen(rights_for(request), replay_id)
+    verb = next((verb for verb in acting.VERBS if verb == request.POST.get("do")), None)
+    if replay is None or verb is None:
         raise Http404("There is no such replay, or none that you may see.")
     actor = by_request(request)
     try:
         if verb == "resume" and "rate" in request.POST:
             rate = form.rate_of(request.POST["rate"])
-            if rate != found.spec.rate:
-                acting.set_rate(actor, found.job, rate)
-        job = acting.steer(actor, found.job, verb)
+            if rate != replay.spec.rate:
+                acting.set_rate(actor, replay.job, rate)
+        job = acting.steer(actor, replay.job, verb)
     except (ActRefusedError, JobError) as error:
         messages.warning(request, str(error))
     else:
@@ -102,8 +104,8 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
 
     Those that are ticked (`line`), or with `all` every one. To delete takes the queue's name.
     """
-    found = replay_seen(rights_for(request), replay_id)
-    if found is None:
+    replay = replay_seen(rights_for(request), replay_id)
+    if replay is None:
         raise Http404("There is no such replay, or none that you may see.")
     again = request.POST.get("do") == "again"
     try:
@@ -111,11 +113,11 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
     except ValueError as error:
         raise Http404("This ledger entry does not exist.") from error
     problem = "Select at least one letter." if lines is not None and not lines else ""
-    if not again and request.POST.get("name", "").strip() != found.spec.queue.strip():
+    if not again and request.POST.get("name", "").strip() != replay.spec.queue.strip():
         problem = "The queue's name does not match. No letter was deleted."
     try:
         if not problem:
-            return redirect("pages:replay", acting.settle(by_request(request), found.job, lines, again=again).pk)
+            return redirect("pages:replay", acting.settle(by_request(request), replay.job, lines, again=again).pk)
     except (ActRefusedError, JobError) as error:
         problem = str(error)
     messages.warning(request, problem)
@@ -140,7 +142,7 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     entered, do = _other_target(request, entered)
     if do not in {"try", "start"}:
         return _form(request, broker, entered)
-    asked, errors = form.ask(entered, _target(rights, entered))
+    spec, errors = form.ask(entered, _target(rights, entered))
     if errors:
         return _form(request, broker, entered, errors=errors)
     before = _tried_before(request, entered)
@@ -150,15 +152,15 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
             if do == "start":
                 errors = {"typed": "The queue's name does not match. Nothing was deleted."}
         if do == "start" and before is not None:
-            return redirect("pages:replay", acting.replay(by_request(request), broker, asked, before).pk)
-        first = asked.first if asked.select.all else None
-        found = tried(acting.try_out(by_request(request), broker, asked), leases.now_ms(), first=first)
+            return redirect("pages:replay", acting.replay(by_request(request), broker, spec, before).pk)
+        first = spec.first if spec.select.all else None
+        dry_run = tried(acting.try_out(by_request(request), broker, spec), leases.now_ms(), first=first)
     except NotThereError as error:
         return _form(request, broker, entered, errors={error.field: str(error)})
     except (ActRefusedError, JobError) as error:
         return _form(request, broker, entered, problem=str(error))
     return _form(
-        request, broker, entered, asked=asked, found=found, errors=errors, changed=do == "start" and not errors
+        request, broker, entered, spec=spec, dry_run=dry_run, errors=errors, changed=do == "start" and not errors
     )
 
 
@@ -184,10 +186,10 @@ def _target(rights: Rights, entered: form.EnteredReplay) -> Broker | None:
 def _tried_before(request: HttpRequest, entered: form.EnteredReplay) -> Tried | None:
     """Return the dry run that the page showed, None where there was none or it was of other fields."""
     try:
-        mark, found = signing.loads(request.POST.get("tried", ""), salt=_SALT, max_age=_GOOD_FOR_S)
+        mark, stored = signing.loads(request.POST.get("tried", ""), salt=_SALT, max_age=_GOOD_FOR_S)
     except signing.BadSignature:
         return None
-    return msgspec.convert(found, Tried) if mark == entered.mark else None
+    return msgspec.convert(stored, Tried) if mark == entered.mark else None
 
 
 def _form(
@@ -195,16 +197,16 @@ def _form(
     broker: Broker,
     entered: form.EnteredReplay,
     *,
-    asked: ReplayRequest | None = None,
-    found: Tried | None = None,
+    spec: ReplayRequest | None = None,
+    dry_run: Tried | None = None,
     errors: dict[str, str] | None = None,
     **more: Any,
 ) -> HttpResponse:
-    signed = signing.dumps([entered.mark, msgspec.to_builtins(found)], salt=_SALT, compress=True) if found else ""
+    signed = signing.dumps([entered.mark, msgspec.to_builtins(dry_run)], salt=_SALT, compress=True) if dry_run else ""
     rights = rights_for(request)
     queue = find_queue(rights, broker.pk, entered.vhost, entered.queue, leases.now_ms())
     nouns = LETTERS if queue is None else nouns_of(queue.detail)
-    if nouns is not LETTERS and found is None and entered.to == "own_queue":
+    if nouns is not LETTERS and dry_run is None and entered.to == "own_queue":
         # Messages that never died have no such queue.
         entered = replace(entered, to="queue")
     begins = request.method == "GET" and queue is not None and _reads_at_once(entered, queue)
@@ -219,12 +221,12 @@ def _form(
         "nouns": nouns,
         "entered": entered,
         "groups": [title_of(key) or "1 group" for key in entered.groups],
-        "steps": first_steps(found),
+        "steps": first_steps(dry_run),
         "errors": errors or {},
         "places": places(rights),
         "queues": queue_names(broker.pk, entered.vhost, entered.queue),
-        "found": found,
-        "plan": _plan(found, asked, nouns) if found and asked else None,
+        "found": dry_run,
+        "plan": _plan(dry_run, spec, nouns) if dry_run and spec else None,
         "signed": signed,
         **more,
     }
@@ -248,9 +250,9 @@ def _reading_url(broker: Broker, entered: form.EnteredReplay, queue: SeenQueue) 
     return f"{reverse('pages:reading', args=[broker.pk])}?{urlencode(of)}"
 
 
-def _plan(found: Tried, asked: ReplayRequest, nouns: Nouns) -> TriedReplay:
-    ticked = None if asked.select.all else len(asked.select.digests)
-    return found.plan(nouns, first=asked.first, canary=asked.canary, ticked=ticked, away=asked.away)
+def _plan(dry_run: Tried, spec: ReplayRequest, nouns: Nouns) -> TriedReplay:
+    ticked = None if spec.select.all else len(spec.select.digests)
+    return dry_run.plan(nouns, first=spec.first, canary=spec.canary, ticked=ticked, away=spec.away)
 
 
 urlpatterns: list[URLPattern] = [

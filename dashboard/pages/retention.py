@@ -32,10 +32,10 @@ def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
     stored = retention_of(broker.pk)
     if request.method != "POST":
         return _page(request, broker, plan(broker, stored), asdict(stored))
-    wanted, errors = entered(request.POST, stored)
+    periods, errors = entered(request.POST, stored)
     if errors:
         return _page(request, broker, plan(broker, stored), request.POST, errors)
-    planned = plan(broker, wanted)
+    planned = plan(broker, periods)
     try:
         acting.keep(by_request(request), planned, request.POST.get("confirm", ""))
     except acting.UnconfirmedError:
@@ -49,8 +49,8 @@ def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
 def preview(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show what the fields mean, as they are typed, and change nothing."""
     broker = _mine(request, broker_id)
-    wanted, errors = entered(request.POST, retention_of(broker.pk))
-    context = _context(broker, None if errors else plan(broker, wanted), errors)
+    periods, errors = entered(request.POST, retention_of(broker.pk))
+    context = _context(broker, None if errors else plan(broker, periods), errors)
     return render(request, "pages/retention_plan.html", context)
 
 
@@ -71,7 +71,8 @@ def _page(
     unconfirmed: bool = False,
 ) -> HttpResponse:
     fields = [
-        {"field": one, "value": values.get(one.name, ""), "error": (errors or {}).get(one.name, "")} for one in FIELDS
+        {"field": field, "value": values.get(field.name, ""), "error": (errors or {}).get(field.name, "")}
+        for field in FIELDS
     ]
     context = _context(broker, None if errors else planned, errors or {})
     status = 422 if errors or unconfirmed else 200
@@ -84,25 +85,25 @@ def _context(broker: Broker, planned: RetentionPlan | None, errors: dict[str, st
     context: dict[str, Any] = {"broker": broker, "errors": errors, "plan": planned}
     if planned is not None:
         context |= {
-            "levels": [_row(one) for one in planned.levels],
+            "levels": [_row(level) for level in planned.levels],
             "used": formats.size(planned.used_bytes),
             "predicted": formats.size(planned.predicted_bytes),
             "changed": planned.retention != planned.stored,
-            "deleted": formats.size(sum(one.deleted_bytes for one in planned.deleted)),
+            "deleted": formats.size(sum(level.deleted_bytes for level in planned.deleted)),
         }
     return context
 
 
-def _row(one: Kept) -> dict[str, Any]:
+def _row(level: Kept) -> dict[str, Any]:
     zone = timezone.get_current_timezone()
     return {
-        "kept": one,
-        "used": formats.size(one.used_bytes),
-        "predicted": formats.size(one.predicted_bytes),
-        "since": formats.moment(one.oldest_ms, zone),
-        "deleted": formats.size(one.deleted_bytes) if one.deleted_bytes else "",
-        "from": formats.moment(one.deleted_from_ms, zone),
-        "to": formats.moment(one.deleted_to_ms, zone),
+        "kept": level,
+        "used": formats.size(level.used_bytes),
+        "predicted": formats.size(level.predicted_bytes),
+        "since": formats.moment(level.oldest_ms, zone),
+        "deleted": formats.size(level.deleted_bytes) if level.deleted_bytes else "",
+        "from": formats.moment(level.deleted_from_ms, zone),
+        "to": formats.moment(level.deleted_to_ms, zone),
     }
 
 

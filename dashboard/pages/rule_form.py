@@ -77,8 +77,8 @@ class RuleForm:
     def predictions(self) -> list[tuple[str, str]]:
         """How far ahead a rule may look, the one that it has among them."""
         own = self.values.get("predict", "")
-        known = [value for value, _ in _PREDICT]
-        return [*_PREDICT, *([] if own in known else [(own, f"will be within {own}")])]
+        usual = [value for value, _ in _PREDICT]
+        return [*_PREDICT, *([] if own in usual else [(own, f"will be within {own}")])]
 
     @property
     def can_predict(self) -> bool:
@@ -119,16 +119,16 @@ def of_rule(rule: Rule) -> RuleForm:
     )
 
 
-def read(given: QueryDict, rule: Rule | None = None) -> RuleForm:
+def read(params: QueryDict, rule: Rule | None = None) -> RuleForm:
     """Return the form as it was filled in, or as an address asks for it: `measure`, `kind`, `above` and so on.
 
     What a rule has and the form has not (whether it is on) stays.
     """
-    kind, measure = _measure(given)
+    kind, measure = _measure(params)
     scale = scale_of(kind, measure)
     # All are there: a template takes one that is missing from a dictionary for the dictionary's method.
-    names = {*given, *_TEXTS, "clear", "predict"}
-    values = {name: given.get(name, "").replace("\x00", "").strip() for name in names}
+    names = {*params, *_TEXTS, "clear", "predict"}
+    values = {name: params.get(name, "").replace("\x00", "").strip() for name in names}
     for side in ("above", "below"):
         if values.get(side):
             values |= {"compare": side, "threshold": _entered(values[side], scale)}
@@ -139,8 +139,8 @@ def read(given: QueryDict, rule: Rule | None = None) -> RuleForm:
         values["threshold"] = ""
     elif "threshold" not in values and measure != STATE_MEASURE:
         values["threshold"] = scale.entered(scale.usual)
-    states = given.getlist("is") or ([] if "compare" in given else ["stopped", "stalled"])
-    notify, dead_letters = given.getlist("notify"), kind is Kind.QUEUE and bool(given.get("dead_letters"))
+    states = params.getlist("is") or ([] if "compare" in params else ["stopped", "stalled"])
+    notify, dead_letters = params.getlist("notify"), kind is Kind.QUEUE and bool(params.get("dead_letters"))
     errors: dict[str, str] = {}
     fields = _fields(values, kind, measure, scale, states, errors)
     if rule is not None and (rule.kind, rule.measure) == (kind.value, measure):
@@ -151,31 +151,34 @@ def read(given: QueryDict, rule: Rule | None = None) -> RuleForm:
         try:
             document = RuleDocument.model_validate(fields)
         except ValidationError as error:
-            errors = {_FIELDS.get(name, name): said for name, said in by_field(error).items()}
+            errors = {_FIELDS.get(name, name): sentence for name, sentence in by_field(error).items()}
     return RuleForm(values, kind, measure, notify, states, dead_letters, document, errors)
 
 
 def _unchanged(values: Mapping[str, str], rule: Rule) -> dict[str, Any]:
     """Return the fields of a rule that stand in the form as they were shown: what is shown is rounded."""
-    shown, fields = of_rule(rule).values, {}
-    if values["for"] == shown["for"]:
+    displayed, fields = of_rule(rule).values, {}
+    if values["for"] == displayed["for"]:
         fields["for"] = rule.for_ms / 1000
-    if rule.clear is not None and values["clear"] == shown["clear"]:
+    if rule.clear is not None and values["clear"] == displayed["clear"]:
         fields["clear"] = rule.clear
-    side = shown["compare"]
-    if getattr(rule, side) is not None and (values["compare"], values.get("threshold")) == (side, shown["threshold"]):
+    side = displayed["compare"]
+    if getattr(rule, side) is not None and (values["compare"], values.get("threshold")) == (
+        side,
+        displayed["threshold"],
+    ):
         fields[side] = getattr(rule, side)
     return fields
 
 
-def _measure(given: QueryDict) -> tuple[Kind, str]:
+def _measure(params: QueryDict) -> tuple[Kind, str]:
     """Read `queue.time_lag`, or `time_lag` and its `kind`."""
-    kind, dot, name = given.get("measure", "").rpartition(".")
+    kind, dot, name = params.get("measure", "").rpartition(".")
     try:
-        found = Kind(kind if dot else given.get("kind", "queue"))
+        subject = Kind(kind if dot else params.get("kind", "queue"))
     except ValueError:
-        found = Kind.QUEUE
-    return (found, name) if has_measure(found, name) else (Kind.QUEUE, "time_lag")
+        subject = Kind.QUEUE
+    return (subject, name) if has_measure(subject, name) else (Kind.QUEUE, "time_lag")
 
 
 def _fields(
@@ -226,7 +229,7 @@ def _compared(
 
 def _name(fields: Mapping[str, Any]) -> str:
     """Name a rule after what it says: `Time lag above 300 s on orders`."""
-    said = meets(
+    condition = meets(
         Rule(
             kind=fields["kind"].value,
             measure=fields["measure"],
@@ -236,7 +239,7 @@ def _name(fields: Mapping[str, Any]) -> str:
         )
     )
     where = fields["object"] or fields["vhost"] or fields["broker"]
-    name = f"{said[:1].upper()}{said[1:]}{f' on {visible(where)}' if where else ''}"
+    name = f"{condition[:1].upper()}{condition[1:]}{f' on {visible(where)}' if where else ''}"
     return name if len(name) <= 200 else f"{name[:199]}…"
 
 
@@ -256,7 +259,7 @@ def _entered(text: str, scale: Scale) -> str:
 
 def _is_number(text: str) -> bool:
     try:
-        found = float(text)
+        number = float(text)
     except ValueError:
         return False
-    return abs(found) < 1e300
+    return abs(number) < 1e300

@@ -39,20 +39,20 @@ class SilenceForm:
 def blank(rights: Rights, entered: QueryDict | None = None, errors: Mapping[str, str] | None = None) -> SilenceForm:
     """Return the form for a person: with the brokers on which they may silence anything."""
     brokers = [
-        one
-        for one in Broker.objects.order_by("name")
-        if any(scope.role >= Role.OPERATOR and scope.broker_id in {None, one.pk} for scope in rights.scopes)
+        broker
+        for broker in Broker.objects.order_by("name")
+        if any(scope.role >= Role.OPERATOR and scope.broker_id in {None, broker.pk} for scope in rights.scopes)
     ]
     rules = list(Rule.objects.order_by("name")) if reads_rules(rights) else []
-    given = {name: entered.get(name, "") for name in entered} if entered is not None else {}
-    return SilenceForm(brokers, rights.may(Role.OPERATOR), rules, given, errors or {})
+    values = {name: entered.get(name, "") for name in entered} if entered is not None else {}
+    return SilenceForm(brokers, rights.may(Role.OPERATOR), rules, values, errors or {})
 
 
 def read(
-    given: QueryDict, rights: Rights, zone: dt.tzinfo, now_ms: int
+    post: QueryDict, rights: Rights, zone: dt.tzinfo, now_ms: int
 ) -> tuple[SilenceDocument | None, dict[str, str]]:
     """Return what was entered, None with a sentence for each field that can't be read."""
-    fields = {name: given.get(name, "").replace("\x00", "") for name in given}
+    fields = {name: post.get(name, "").replace("\x00", "") for name in post}
     if "what" in fields:
         fields |= QueryDict(fields["what"]).dict()
     starts, problems = _moment(fields.get("starts", ""), zone), {}
@@ -82,10 +82,10 @@ def read(
     ), {}
 
 
-def save(actor: Actor, wanted: SilenceDocument) -> dict[str, str]:
+def save(actor: Actor, document: SilenceDocument) -> dict[str, str]:
     """Make the silence; return a sentence for each field that can't be used."""
     try:
-        acting.silence(actor, wanted)
+        acting.silence(actor, document)
     except SilenceError as error:
         return {_FIELDS.get(name, name): sentence for name, sentence in error.problems.items()}
     return {}

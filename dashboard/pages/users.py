@@ -43,18 +43,18 @@ _any_method = require_http_methods(["GET", "POST"])
 @require_safe
 def user_list(request: HttpRequest) -> HttpResponse:
     """List people with their grants in words; `q` filters by name, `sort` and `page` as they say."""
-    wanted, sort = request.GET.get("q", ""), request.GET.get("sort", "name")
+    search, sort = request.GET.get("q", ""), request.GET.get("sort", "name")
     sort = sort if sort in SORTS else "name"
     rows = User.objects.annotate(token_count=Count("api_tokens")).order_by(SORTS[sort], "id")
-    if wanted:
-        rows = rows.filter(username__icontains=wanted.replace("\x00", ""))
+    if search:
+        rows = rows.filter(username__icontains=search.replace("\x00", ""))
     ordered = Grant.objects.select_related("broker").order_by("broker__name", "vhost_pattern")
     page = Paginator(rows.prefetch_related(Prefetch("grants", ordered)), PER_PAGE).get_page(request.GET.get("page"))
     listed = [
         {"person": person, "grants": [grant_words(grant) for grant in person.grants.all()]}
         for person in page.object_list
     ]
-    return render(request, "pages/users.html", {"listed": listed, "page": page, "wanted": wanted, "sort": sort})
+    return render(request, "pages/users.html", {"listed": listed, "page": page, "wanted": search, "sort": sort})
 
 
 @never_cache
@@ -203,10 +203,10 @@ def user_matches(request: HttpRequest) -> HttpResponse:
 def _changed(request: HttpRequest, person: User, change: Callable[[], str]) -> HttpResponse:
     """Make a change, and show on the person's page the sentence that it returns, or why it was refused."""
     try:
-        said = change()
+        sentence = change()
     except ActRefusedError as error:
         return _page(request, _person(person.pk), problem=str(error), status=409)
-    messages.success(request, said)
+    messages.success(request, sentence)
     return redirect("pages:user", person.pk)
 
 

@@ -23,5 +23,5 @@ def link(page: str, *place: object, **query: object) -> str:
 def declare_url(broker_id: int, operation: str, **values: object) -> str:
     """Return the address of an operation's form, filled with some values."""
     page = _PAGES.get(operation)
-    given = {name: value for name, value in values.items() if value}
-    return link(page, broker_id, **given) if page else link("pages:operation", broker_id, operation, **given)
+    query = {name: value for name, value in values.items() if value}
+    return link(page, broker_id, **query) if page else link("pages:operation", broker_id, operation, **query)

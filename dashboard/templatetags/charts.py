@@ -19,11 +19,11 @@ register = template.Library()
 
 
 @register.inclusion_tag("charts/card.html")
-def chart(shown: Charts, key: str, *, controls: bool = False) -> dict[str, Any]:
+def chart(charts: Charts, key: str, *, controls: bool = False) -> dict[str, Any]:
     """Draw the card of one chart; `controls`: with the control of the page's time in its head."""
-    card = shown[key]
+    card = charts[key]
     return {
-        "charts": shown,
+        "charts": charts,
         "card": card,
         "figure": card.figure,
         "controls": controls,
@@ -34,17 +34,17 @@ def chart(shown: Charts, key: str, *, controls: bool = False) -> dict[str, Any]:
 
 
 @register.inclusion_tag("charts/ranges.html")
-def chart_ranges(shown: Charts) -> dict[str, Any]:
+def chart_ranges(charts: Charts) -> dict[str, Any]:
     """Draw the control of the time that a page's charts show."""
-    return {"charts": shown, "style_ids": style_ids()}
+    return {"charts": charts, "style_ids": style_ids()}
 
 
 def _latest(card: ChartCard) -> list[tuple[str, str, str]]:
     """Return each trace's metric, name and last known figure in the window."""
     shape = formats.rate if card.figure.axis is Axis.FLOW else formats.count
-    found = []
+    rows = []
     for trace in card.figure.traces:
         values = card.points.values.get(trace.metric, []) if card.points else []
         last = next((value for value in reversed(values) if value is not None), None)
-        found.append((trace.metric, trace.name, "unknown" if last is None else shape(last)))
-    return found
+        rows.append((trace.metric, trace.name, "unknown" if last is None else shape(last)))
+    return rows

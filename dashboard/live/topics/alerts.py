@@ -25,11 +25,11 @@ def view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     tab = Tab.PENDING if params.get("tab") == Tab.PENDING.value else Tab.FIRING
     newest = Change.objects.aggregate(newest=Max("id"))["newest"]
     key = rights.scopes, tab, str(zone), newest
-    until, found = _held.get(key, (0.0, None))
+    until, cached = _held.get(key, (0.0, None))
     began = time.monotonic()
-    if found is None or began >= until:
-        found = alerts_page(rights, tab, zone, now_ms).view()
-        for old in [one for one, (ends, _) in _held.items() if ends < began]:
+    if cached is None or began >= until:
+        cached = alerts_page(rights, tab, zone, now_ms).view()
+        for old in [other for other, (ends, _) in _held.items() if ends < began]:
             _held.pop(old, None)
-        _held[key] = time.monotonic() + (time.monotonic() - began) / _SHARE, found
-    return found
+        _held[key] = time.monotonic() + (time.monotonic() - began) / _SHARE, cached
+    return cached

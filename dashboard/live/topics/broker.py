@@ -18,9 +18,9 @@ from dashboard.queries.broker.page import broker_page
 def view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return the broker's view. Raises Refused where the person does not see it or it is gone."""
     order = params.get("exchanges", "")
-    shown = broker_page(rights, broker_id(params), zone, now_ms, order if isinstance(order, str) else "")
-    if shown is None:
+    page = broker_page(rights, broker_id(params), zone, now_ms, order if isinstance(order, str) else "")
+    if page is None:
         raise no_such_broker()
     span = params.get("range", "")
-    asked = {"range": span if isinstance(span, str) else ""}
-    return msgspec.structs.replace(shown.view(), charts=broker_live(shown.facts, asked, now_ms))
+    window = {"range": span if isinstance(span, str) else ""}
+    return msgspec.structs.replace(page.view(), charts=broker_live(page.facts, window, now_ms))

@@ -20,8 +20,8 @@ def view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
 
 def brokers(params: Params) -> frozenset[int] | None:
     """Return the brokers whose news move the chart."""
-    asked = _asked(params, dt.UTC)
-    return frozenset(one.broker_id for one in asked.sources)
+    address = _asked(params, dt.UTC)
+    return frozenset(source.broker_id for source in address.sources)
 
 
 def _asked(params: Params, zone: dt.tzinfo) -> ChartAddress:

@@ -22,11 +22,11 @@ def view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     listing = LISTS.get(name) if isinstance(name, str) else None
     if listing is None:
         raise Refused("There is no such list. Reload the page.")
-    asked = broker_id(params) if params.get("broker") is not None else None
-    shown = list_page(listing, rights, listing.read(params), zone, now_ms, asked, live=True)
-    if shown is None:
+    only_broker = broker_id(params) if params.get("broker") is not None else None
+    page = list_page(listing, rights, listing.read(params), zone, now_ms, only_broker, live=True)
+    if page is None:
         raise no_such_broker()
-    return shown.view()
+    return page.view()
 
 
 def named(name: str) -> Callable[[Rights, Params, dt.tzinfo, int], View]:

@@ -13,16 +13,16 @@ Params = Mapping[str, Any]
 
 def broker_id(params: Params) -> int:
     """Return the broker that `params["broker"]` names. Raises Refused."""
-    found = _id(params.get("broker"))
-    if found is None:
+    pk = _id(params.get("broker"))
+    if pk is None:
         raise Refused("This page does not say which broker it shows. Reload it.")
-    return found
+    return pk
 
 
 def named_brokers(params: Params) -> frozenset[int] | None:
     """Return the broker of `params["broker"]`, by itself; None, every broker, where it names none."""
-    found = _id(params.get("broker"))
-    return None if found is None else frozenset({found})
+    pk = _id(params.get("broker"))
+    return None if pk is None else frozenset({pk})
 
 
 def _id(value: object) -> int | None:

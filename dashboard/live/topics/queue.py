@@ -17,13 +17,13 @@ from dashboard.queries.queue.visible_queue import find_queue
 def view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return the queue's view. Raises Refused alike where the person may not see it and where it never was."""
     vhost, name, span = (_text(params, key) for key in ("vhost", "name", "range"))
-    known = find_queue(rights, broker_id(params), vhost, name, now_ms)
-    if known is None:
+    queue = find_queue(rights, broker_id(params), vhost, name, now_ms)
+    if queue is None:
         raise Refused("There is no such queue, or none that you may see.")
-    noted = queue_marks(rights, known.facts.id, vhost, name, zone, now_ms)
-    return queue_page(known, zone, now_ms, noted).view(queue_live(known, {"range": span}, now_ms))
+    noted = queue_marks(rights, queue.facts.id, vhost, name, zone, now_ms)
+    return queue_page(queue, zone, now_ms, noted).view(queue_live(queue, {"range": span}, now_ms))
 
 
 def _text(params: Params, key: str) -> str:
-    found = params.get(key, "")
-    return found if isinstance(found, str) else ""
+    value = params.get(key, "")
+    return value if isinstance(value, str) else ""

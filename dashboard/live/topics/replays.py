@@ -31,11 +31,11 @@ def view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return a replay's view. Raises Refused where the person does not see it."""
     replay_id = params.get("replay")
     number = page_of(params.get("page"))
-    shown = (
+    page = (
         replay_page(rights, replay_id, zone, now_ms, open_only=params.get("open") is True, number=number)
         if isinstance(replay_id, int)
         else None
     )
-    if shown is None:
+    if page is None:
         raise Refused("There is no such replay any more, or none that you may see.")
-    return shown.view()
+    return page.view()
