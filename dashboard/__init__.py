@@ -3,7 +3,7 @@
 import contextlib
 import faulthandler
 
-# A process that dies by a fault in a library says where, in its log. Where there is no log, there is none to say it in.
+# A process that crashes in a library writes its traceback to the log. This fails where there is no standard error.
 if not faulthandler.is_enabled():
     with contextlib.suppress(OSError, RuntimeError):
         faulthandler.enable()

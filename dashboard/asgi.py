@@ -7,19 +7,20 @@ from importlib import import_module
 from typing import Any
 
 from channels.routing import ProtocolTypeRouter, URLRouter
-from channels.security.websocket import OriginValidator
+from channels.security.websocket import OriginValidator, WebsocketDenier
 from channels.sessions import CookieMiddleware
 from django.conf import settings
 from django.core.asgi import get_asgi_application
 from django.core.signals import request_finished
 from django.db import connections
+from django.urls import path, re_path
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
 _pages = get_asgi_application()
 
 from brokers.decoders import prepare_decoders  # noqa: E402 # models can be imported only now
-from dashboard.live.routing import websocket_urlpatterns  # noqa: E402
+from dashboard.live.socket import live_socket  # noqa: E402
 
 # All pages and the API are imported now, and not with the first request.
 import_module(settings.ROOT_URLCONF)
@@ -61,10 +62,15 @@ async def pages(scope: Any, receive: Any, send: Any) -> None:
     await answer(scope, receive, send)
 
 
+_sockets = [
+    path("ws/live", live_socket),  # type: ignore[arg-type] # Channels routes ASGI applications
+    re_path(r"", WebsocketDenier.as_asgi()),
+]
+
 application = ProtocolTypeRouter(
     {
         "http": pages,
         # The socket reads the session's cookie itself, since it must ask again whenever rights change.
-        "websocket": OriginValidator(CookieMiddleware(URLRouter(websocket_urlpatterns)), socket_origins()),
+        "websocket": OriginValidator(CookieMiddleware(URLRouter(_sockets)), socket_origins()),
     }
 )

@@ -1,7 +1,7 @@
-"""Celery's beat, in memory, which keeps to itself what nobody needs to hear.
+"""Celery's beat, in memory, which sends a frequent task only when it has work.
 
-Twice a second the moment comes to look whether a broker is due, and whether a job waits. Mostly none does: to ask the
-database that here takes a tenth of what a message to a worker takes, which would ask it there.
+Whether a broker is due or a job waits is checked twice a second, and mostly the answer is no. Asking the database
+here costs a tenth of sending a message to a worker that asks it.
 
 Beat runs no task, so it imports none: see dashboard.no_tasks.
 """
@@ -29,7 +29,7 @@ from dashboard.notifying.waiting import anything_to_tell  # noqa: E402 - as abov
 logger = logging.getLogger(__name__)
 
 # Tasks that are sent only where the database says that there is something to do.
-_ASKED_BEFORE: dict[str, Callable[[int], bool]] = {
+_HAS_WORK: dict[str, Callable[[int], bool]] = {
     "brokers.collect.tasks.dispatch": anything_due,
     "brokers.jobs.tasks.look": any_job_waits,
     "brokers.alerts.delivery.deliver": any_due,
@@ -44,12 +44,12 @@ class Scheduler(beat.Scheduler):
 
     def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
         """Send an entry's task, where it may find anything to do."""
-        has_work = _ASKED_BEFORE.get(entry.task or "")
-        if has_work is None or _may_be(has_work):
+        has_work = _HAS_WORK.get(entry.task or "")
+        if has_work is None or _may_have_work(has_work):
             super().apply_entry(entry, producer=producer)
 
 
-def _may_be(has_work: Callable[[int], bool]) -> bool:
+def _may_have_work(has_work: Callable[[int], bool]) -> bool:
     close_old_connections()
     try:
         return has_work(now_ms())

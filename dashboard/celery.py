@@ -46,6 +46,24 @@ def _transport() -> dict[str, Any]:
     }
 
 
+# Name → task, seconds between two runs, and seconds after which a run that has not begun is dropped.
+_SCHEDULE = {
+    "dispatch": ("brokers.collect.tasks.dispatch", 0.5, 2),
+    "take up jobs": ("brokers.jobs.tasks.look", 0.5, 2),
+    "notify": ("dashboard.notifying.tasks.notify", 1.0, 4),
+    "deliver notifications": ("brokers.alerts.delivery.deliver", 1.0, 4),
+    "look at silent brokers": ("brokers.alerts.tasks.look_at_silent", 10.0, 9),
+    "heartbeat": ("dashboard.notifying.heartbeat.beat", 60.0, 50),
+    "tidy up jobs": ("brokers.jobs.tasks.tidy", 3600.0, 600),
+    "tidy up alerts": ("brokers.alerts.tasks.tidy", 3600.0, 600),
+    "tidy up access": ("brokers.access.tasks.tidy", 3600.0, 600),
+    "tidy up after looks": ("brokers.messages.tasks.tidy", 60.0, 50),
+    "probe": ("brokers.probe.tasks.probe_due", 5.0, 30),
+    "tidy up probes": ("brokers.probe.tasks.tidy", 3600.0, 600),
+    "copy definitions": ("brokers.topology.tasks.copy_definitions", 1800.0, 600),
+    "keep history": ("brokers.series.tasks.keep_all", 60.0, 50),
+}
+
 app.conf.update(
     broker_url=settings.CELERY_BROKER_URL,
     broker_transport_options=_transport(),
@@ -70,76 +88,8 @@ app.conf.update(
     timezone="UTC",
     # Beat only says that a moment has come; what is due is decided from our tables.
     beat_schedule={
-        "dispatch": {
-            "task": "brokers.collect.tasks.dispatch",
-            "schedule": 0.5,
-            "options": {"expires": 2, "ignore_result": True},
-        },
-        "take up jobs": {
-            "task": "brokers.jobs.tasks.look",
-            "schedule": 0.5,
-            "options": {"expires": 2, "ignore_result": True},
-        },
-        "notify": {
-            "task": "dashboard.notifying.tasks.notify",
-            "schedule": 1.0,
-            "options": {"expires": 4, "ignore_result": True},
-        },
-        "deliver notifications": {
-            "task": "brokers.alerts.delivery.deliver",
-            "schedule": 1.0,
-            "options": {"expires": 4, "ignore_result": True},
-        },
-        "look at silent brokers": {
-            "task": "brokers.alerts.tasks.look_at_silent",
-            "schedule": 10.0,
-            "options": {"expires": 9, "ignore_result": True},
-        },
-        "heartbeat": {
-            "task": "dashboard.notifying.heartbeat.beat",
-            "schedule": 60.0,
-            "options": {"expires": 50, "ignore_result": True},
-        },
-        "tidy up jobs": {
-            "task": "brokers.jobs.tasks.tidy",
-            "schedule": 3600.0,
-            "options": {"expires": 600, "ignore_result": True},
-        },
-        "tidy up alerts": {
-            "task": "brokers.alerts.tasks.tidy",
-            "schedule": 3600.0,
-            "options": {"expires": 600, "ignore_result": True},
-        },
-        "tidy up access": {
-            "task": "brokers.access.tasks.tidy",
-            "schedule": 3600.0,
-            "options": {"expires": 600, "ignore_result": True},
-        },
-        "tidy up after looks": {
-            "task": "brokers.messages.tasks.tidy",
-            "schedule": 60.0,
-            "options": {"expires": 50, "ignore_result": True},
-        },
-        "probe": {
-            "task": "brokers.probe.tasks.probe_due",
-            "schedule": 5.0,
-            "options": {"expires": 30, "ignore_result": True},
-        },
-        "tidy up probes": {
-            "task": "brokers.probe.tasks.tidy",
-            "schedule": 3600.0,
-            "options": {"expires": 600, "ignore_result": True},
-        },
-        "copy definitions": {
-            "task": "brokers.topology.tasks.copy_definitions",
-            "schedule": 1800.0,
-            "options": {"expires": 600, "ignore_result": True},
-        },
-        "keep history": {
-            "task": "brokers.series.tasks.keep_all",
-            "schedule": 60.0,
-            "options": {"expires": 50, "ignore_result": True},
-        },
+        name: {"task": task, "schedule": every_s, "options": {"expires": expires_s, "ignore_result": True}}
+        for name, (task, every_s, expires_s) in _SCHEDULE.items()
     },
     beat_max_loop_interval=0.5,
 )

@@ -49,7 +49,7 @@ _LINES: dict[str, tuple[str, ...]] = {
     "flow": ("publish", "ack"),
     "lag": ("lag",),
 }
-_SPOKEN = {
+_ARIA_LABELS = {
     "unacked": "unacknowledged",
     "publish": "published",
     "in": "published",
@@ -143,7 +143,7 @@ def _spark(key: str, cell: Cell) -> str:
     spark = cell.spark or Spark()
     return (
         f'<svg class="spark{" spark--1" if len(lines) == 1 else ""}" data-live="{escape(key)}" viewBox="0 0 100 20" '
-        f'preserveAspectRatio="none" role="img" aria-label="{escape(_SPOKEN.get(figure, figure))}, last {span}"'
+        f'preserveAspectRatio="none" role="img" aria-label="{escape(_ARIA_LABELS.get(figure, figure))}, last {span}"'
         f"{' hidden' if cell.hidden else ''}>"
         f'<path class="ar ar--{first}" d="{escape(spark.area)}"></path>'
         f'<path class="ln ln--{second}" d="{escape(spark.line2)}"></path>'

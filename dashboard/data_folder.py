@@ -1,4 +1,4 @@
-"""Where an installation has its files and its data, and what to say to who looks in the wrong place. No Django."""
+"""Where an installation has its files and its data, and the hint for a wrong data folder. No Django."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FILES_DIR = _PACKAGED_FILES if INSTALLED else BASE_DIR
 COMMAND = "warren" if INSTALLED else "manage.py"
 DATABASE = "warren.sqlite3"
 # Commands about what is stored: without a database they can do nothing, and must not make an empty one.
-_ABOUT_WHAT_IS_STORED = frozenset(
+_NEED_DATABASE = frozenset(
     {
         "token",
         "user",
@@ -65,7 +65,7 @@ def nothing_stored(arguments: Sequence[str], environment: Mapping[str, str] = os
     Empty where there is a database, where the command makes one or needs none, and where only its help is asked for.
     """
     command = arguments[0] if arguments else ""
-    if command not in _ABOUT_WHAT_IS_STORED and not command.startswith("axes_"):
+    if command not in _NEED_DATABASE and not command.startswith("axes_"):
         return ""
     if any(argument.startswith("--definitions") for argument in arguments):
         return ""  # a definitions file is judged without a database

@@ -15,9 +15,9 @@ from django.utils import timezone
 
 UNKNOWN = "—"
 
-# First strong isolate and its end stand around names with letters of these classes.
 # Embeddings and overrides. Isolates turn nothing but what they hold.
 _TURNERS = {point: f"[U+{point:04X}]" for point in range(0x202A, 0x202F)}
+# Names with letters of these classes are put between a first strong isolate and its end.
 _TURNING = frozenset({"R", "AL", "AN", "LRE", "RLE", "LRO", "RLO", "PDF", "LRI", "RLI", "FSI", "PDI"})
 
 _MINUTE = 60

@@ -1,4 +1,4 @@
-"""Ids of stored rows, as addresses, forms and subscriptions have them."""
+"""Ids of stored rows and other numbers, as addresses, forms and subscriptions have them."""
 
 from __future__ import annotations
 
@@ -12,6 +12,11 @@ def id_of(text: str) -> int:
     """Return the id that a text is; 0, which no row has, where it is none."""
     number = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
     return number if number <= LARGEST_ID else 0
+
+
+def number_of(text: str | None) -> int | None:
+    """Return a whole number that a database column holds, None where the text is none."""
+    return int(text) if text and text.isascii() and text.isdigit() and len(text) < 19 else None
 
 
 class IdConverter(IntConverter):

@@ -7,7 +7,6 @@ an answer without a shell (a table's rows for htmx).
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -17,6 +16,7 @@ from django.http import HttpRequest
 from django.urls import reverse
 from django.utils.functional import SimpleLazyObject
 
+from brokers import leases
 from brokers.collect.answers.costs import decode
 from brokers.collect.state import state_of
 from brokers.registry.models import Broker, BrokerObject
@@ -40,7 +40,7 @@ _SEPARATORS = str.maketrans("@.-_+", "     ")
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class Link:
     """One entry of the sidebar. `key` is the letter that leads there after `g`; `phone` puts it into the bar below.
 
     `tone` colours the count: `dead` for dead letters, `critical` for alerts.
@@ -61,11 +61,11 @@ class Section:
     """Rooms under one heading; the first has none."""
 
     heading: str
-    rooms: tuple[Room, ...]
+    rooms: tuple[Link, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class BrokerChoice:
     """One broker of the switcher, with its state in a word and an icon. `url` is the present page, of that broker."""
 
     id: int
@@ -82,8 +82,8 @@ class Navigation:
     """The whole shell. `all_url` is the present page over all brokers; `here` is the broker that the page is of."""
 
     sections: tuple[Section, ...]
-    brokers: tuple[Choice, ...]
-    here: Choice | None
+    brokers: tuple[BrokerChoice, ...]
+    here: BrokerChoice | None
     all_url: str
     username: str
     initials: str
@@ -92,7 +92,7 @@ class Navigation:
     late: LateFigures | None = None
 
     @property
-    def rooms(self) -> list[Room]:
+    def rooms(self) -> list[Link]:
         """Every room, in the sidebar's order."""
         return [room for section in self.sections for room in section.rooms]
 
@@ -108,16 +108,16 @@ def _of_request(request: HttpRequest) -> Navigation | None:
         return None
     match = request.resolver_match
     broker_id = match.kwargs.get("broker_id") if match and request.path.startswith("/brokers/") else None
-    return shell(rights_for(request), request.path, broker_id, time.time_ns() // 1_000_000)
+    return shell(rights_for(request), request.path, broker_id, leases.now_ms())
 
 
 def shell(rights: Rights, path: str, broker_id: int | None, now_ms: int) -> Navigation:
     """Return the shell of a page at `path`, which is one of broker `broker_id` or of none. Three or four queries."""
     rows = [row for row in watched_brokers() if rights.sees_broker(row.pk)]
-    counted = _counted(rights, rows)
+    counted = _queue_counts(rights, rows)
     here_url, all_url = _same_page(path)
     brokers = tuple(
-        Choice(
+        BrokerChoice(
             id=row.pk,
             name=row.name,
             url=reverse(here_url if here_url != _ACCESS or may_see(rights, row.pk) else "pages:broker", args=[row.pk]),
@@ -185,7 +185,7 @@ def role_words(rights: Rights, names: dict[int, str]) -> str:
     return f"{len(scopes)} grants" if scopes else "no grants"
 
 
-def _counted(rights: Rights, rows: Sequence[Broker]) -> dict[int, int]:
+def _queue_counts(rights: Rights, rows: Sequence[Broker]) -> dict[int, int]:
     """Count each broker's queues as far as the person sees them: by its last poll, or one by one under a pattern."""
     counted: dict[int, int] = {}
     limited = []
@@ -206,38 +206,38 @@ def _counted(rights: Rights, rows: Sequence[Broker]) -> dict[int, int]:
     return counted
 
 
-def _everywhere(path: str, brokers: Sequence[Choice], here: Choice | None) -> tuple[Room, ...]:
+def _everywhere(path: str, brokers: Sequence[BrokerChoice], here: BrokerChoice | None) -> tuple[Link, ...]:
     counts = [choice.queues for choice in brokers if choice.queues is not None]
     queues = formats.count(sum(counts)) if counts else ""
-    fleet = Room("Fleet", "fleet", reverse("pages:fleet"), "f", formats.count(len(brokers)), path == "/", phone=True)
+    fleet = Link("Fleet", "fleet", reverse("pages:fleet"), "f", formats.count(len(brokers)), path == "/", phone=True)
     address = reverse("pages:queues")
-    charts = Room("Charts", "chart", reverse("pages:charts"), "h", current=path == reverse("pages:charts"))
+    charts = Link("Charts", "chart", reverse("pages:charts"), "h", current=path == reverse("pages:charts"))
     clients = reverse("pages:connections")
-    connections = Room("Connections", "conn", clients, "n", current=path.startswith(clients))
+    connections = Link("Connections", "conn", clients, "n", current=path.startswith(clients))
     # The phone's bar has one entry for queues: those of the broker that the page is of.
-    rooms = (Room("Queues", "queue", address, "q", queues, path == address, phone=here is None), connections, charts)
+    rooms = (Link("Queues", "queue", address, "q", queues, path == address, phone=here is None), connections, charts)
     return (fleet, *(rooms if brokers else (rooms[0], charts)))
 
 
-def _alerts(rights: Rights, path: str, brokers: Sequence[Choice]) -> tuple[Room, ...]:
+def _alerts(rights: Rights, path: str, brokers: Sequence[BrokerChoice]) -> tuple[Link, ...]:
     """Return the room of alerts with the number of those that fire; none for somebody who sees no broker."""
     if not brokers:
         return ()
     address = reverse("pages:alerts")
     firing = firing_count(rights, [choice.id for choice in brokers])
     here = path == address or path.startswith(f"{address}/")
-    return (Room("Alerts", "alert", address, "e", _number(firing), here, phone=True, tone="critical"),)
+    return (Link("Alerts", "alert", address, "e", _number(firing), here, phone=True, tone="critical"),)
 
 
-def _access(rights: Rights, path: str, brokers: Sequence[Choice]) -> tuple[Room, ...]:
+def _access(rights: Rights, path: str, brokers: Sequence[BrokerChoice]) -> tuple[Link, ...]:
     """Return the room of permissions on all brokers; none for somebody who may see none."""
     if not any(may_see(rights, choice.id) for choice in brokers):
         return ()
     address = reverse(_ACCESS_EVERYWHERE)
-    return (Room("Access", "access", address, "w", current=path == address),)
+    return (Link("Access", "access", address, "w", current=path == address),)
 
 
-def _of_broker(rights: Rights, path: str, here: Choice) -> tuple[Room, ...]:
+def _of_broker(rights: Rights, path: str, here: BrokerChoice) -> tuple[Link, ...]:
     may_manage = any(scope.role >= Role.ADMINISTRATOR and scope.broker_id in {None, here.id} for scope in rights.scopes)
     page = reverse("pages:broker", args=[here.id])
     queues = "" if here.queues is None else formats.count(here.queues)
@@ -250,24 +250,24 @@ def _of_broker(rights: Rights, path: str, here: Choice) -> tuple[Room, ...]:
     clients = reverse("pages:broker_connections", args=[here.id])
     shovels = reverse("pages:broker_shovels", args=[here.id])
     cluster = reverse("pages:cluster", args=[here.id])
-    nodes = Room("Cluster", "fleet", cluster, "z", current=path.startswith(cluster))
+    nodes = Link("Cluster", "fleet", cluster, "z", current=path.startswith(cluster))
     probe = reverse("pages:flow_probe", args=[here.id])
     return (
-        Room("Overview", "broker", page, "o", "", path == page),
-        Room("Queues", "queue", listed, "l", queues, path in of_queues, phone=True),
-        Room("Exchanges", "exchange", exchanges, "x", current=path.startswith(exchanges.removesuffix("s"))),
-        Room("Connections", "conn", clients, "k", current=path.startswith(clients.removesuffix("s"))),
-        Room("Shovels", "right", shovels, "s", current=path.startswith(shovels)),
-        Room("Topology", "topology", topology, "t", "", path.startswith(topology)),
-        Room("Policies", "filter", policies, "y", current=path == policies),
-        *([Room("Definitions", "copy", definitions, "v", current=path == definitions)] if may_manage else []),
-        *([Room("Access", "access", access, "p", "", path.startswith(access))] if may_see(rights, here.id) else []),
+        Link("Overview", "broker", page, "o", "", path == page),
+        Link("Queues", "queue", listed, "l", queues, path in of_queues, phone=True),
+        Link("Exchanges", "exchange", exchanges, "x", current=path.startswith(exchanges.removesuffix("s"))),
+        Link("Connections", "conn", clients, "k", current=path.startswith(clients.removesuffix("s"))),
+        Link("Shovels", "right", shovels, "s", current=path.startswith(shovels)),
+        Link("Topology", "topology", topology, "t", "", path.startswith(topology)),
+        Link("Policies", "filter", policies, "y", current=path == policies),
+        *([Link("Definitions", "copy", definitions, "v", current=path == definitions)] if may_manage else []),
+        *([Link("Access", "access", access, "p", "", path.startswith(access))] if may_see(rights, here.id) else []),
         *([nodes] if rights.sees_whole(here.id) else []),
-        Room("Flow probe", "pulse", probe, "m", "", path.startswith(probe)),
+        Link("Flow probe", "pulse", probe, "m", "", path.startswith(probe)),
     )
 
 
-def _messages(rights: Rights, path: str, brokers: Sequence[Choice], now_ms: int) -> tuple[Room, ...]:
+def _messages(rights: Rights, path: str, brokers: Sequence[BrokerChoice], now_ms: int) -> tuple[Link, ...]:
     """Return the rooms in which people deal with messages; none for somebody who sees no broker."""
     if not brokers:
         return ()
@@ -277,9 +277,9 @@ def _messages(rights: Rights, path: str, brokers: Sequence[Choice], now_ms: int)
     here = _same_page(path)[1] == "pages:dead_letters"
     replays = reverse("pages:replays")
     return (
-        Room("Dead letters", "dead", address, "d", number, here, phone=True, tone="dead"),
-        Room("Inbox", "inbox", reverse("pages:inbox"), "i", _number(inbox_count(rights)), _in_inbox(path)),
-        Room(
+        Link("Dead letters", "dead", address, "d", number, here, phone=True, tone="dead"),
+        Link("Inbox", "inbox", reverse("pages:inbox"), "i", _number(inbox_count(rights)), _in_inbox(path)),
+        Link(
             "Replays", "replay", replays, "r", under_way(rights), path.startswith(replays) or path.endswith("/replay")
         ),
     )
@@ -293,7 +293,7 @@ def _in_inbox(path: str) -> bool:
     return path == reverse("pages:inbox") or path.endswith("/inbox")
 
 
-def _settings(rights: Rights, path: str, rows: Sequence[Broker]) -> tuple[Room, ...]:
+def _settings(rights: Rights, path: str, rows: Sequence[Broker]) -> tuple[Link, ...]:
     rooms = []
     if rights.administers_all or any(rights.may(Role.ADMINISTRATOR, row.pk) for row in rows):
         rooms.append(("Brokers", "gear", "pages:brokers", "b"))
@@ -303,6 +303,6 @@ def _settings(rights: Rights, path: str, rows: Sequence[Broker]) -> tuple[Room, 
         rooms.append(("Users", "access", "pages:users", "u"))
     rooms.append(("Audit trail", "audit", "pages:audit", "a"))
     return tuple(
-        Room(label, icon, reverse(name), key, current=path.startswith(reverse(name)))
+        Link(label, icon, reverse(name), key, current=path.startswith(reverse(name)))
         for label, icon, name, key in rooms
     )

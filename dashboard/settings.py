@@ -130,6 +130,7 @@ MIDDLEWARE = [
 
 ROOT_URLCONF = "dashboard.urls"
 ASGI_APPLICATION = "dashboard.asgi.application"
+_loaders = ["dashboard.template_source.Loader", "django.template.loaders.app_directories.Loader"]
 TEMPLATES = [
     {
         "BACKEND": "django.template.backends.django.DjangoTemplates",
@@ -143,20 +144,7 @@ TEMPLATES = [
                 "dashboard.navigation.navigation",
             ],
             "builtins": ["dashboard.templatetags.addresses", "dashboard.templatetags.components"],
-            "loaders": [
-                (
-                    "django.template.loaders.cached.Loader",
-                    [
-                        "dashboard.template_source.Loader",
-                        "django.template.loaders.app_directories.Loader",
-                    ],
-                )
-            ]
-            if not DEBUG
-            else [
-                "dashboard.template_source.Loader",
-                "django.template.loaders.app_directories.Loader",
-            ],
+            "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
         },
     }
 ]

@@ -159,13 +159,13 @@ def act(
     with transaction.atomic(durable=True):
         entry = AuditEntry.objects.create(
             user_id=actor.rights.user_id,
-            who=_text(actor.who, 150),
+            who=_clean(actor.who, 150),
             via=actor.via.value,
             action=action[:60],
             broker=broker,
-            broker_name=_text(broker.name, 80) if broker else "",
-            vhost=_text(vhost, 255),
-            subject=_text(subject, 255),
+            broker_name=_clean(broker.name, 80) if broker else "",
+            vhost=_clean(vhost, 255),
+            subject=_clean(subject, 255),
             intent=redacted(intent or {}),
             address=actor.address,
             **({} if may else _ended(ActOutcome.REFUSED, sentence)),
@@ -195,14 +195,14 @@ def redacted(value: Any) -> Any:
     """
     if isinstance(value, Mapping):
         return {
-            _text(str(key), 100): HIDDEN if _SECRET_KEY.search(str(key)) and item else redacted(item)
+            _clean(str(key), 100): HIDDEN if _SECRET_KEY.search(str(key)) and item else redacted(item)
             for key, item in value.items()
         }
     if isinstance(value, (list, tuple, set, frozenset)):
         return [redacted(item) for item in value]
     if value is None or isinstance(value, (bool, int, float)):
         return value
-    return _text(str(value), _INTENT_TEXT_MOST)
+    return _clean(str(value), _INTENT_TEXT_MOST)
 
 
 def _refusal(rights: Rights, needs: Role | None, power: Power | None, broker: Broker | None, vhost: str) -> str:
@@ -234,7 +234,7 @@ job_ended.connect(_close_with_job, dispatch_uid="audit entry of a job")
 def _ended(outcome: ActOutcome, sentence: str) -> dict[str, Any]:
     return {
         "outcome": outcome.value,
-        "sentence": _text(sentence, _SENTENCE_MOST),
+        "sentence": _clean(sentence, _SENTENCE_MOST),
         "finished_at": timezone.now(),
     }
 
@@ -246,7 +246,7 @@ def _failure(error: BaseException) -> str:
     return f"Interrupted: {type(error).__name__}. Changes made before that remain."
 
 
-def _text(text: str, most: int) -> str:
+def _clean(text: str, most: int) -> str:
     """Hide secrets by form, and what a database can't store (NUL, lone surrogates); cut to `most` characters."""
     text = _BEARER.sub(HIDDEN, _USERINFO.sub(r"\1", text))
     text = text.replace("\x00", "\N{SYMBOL FOR NULL}").encode(errors="replace").decode()

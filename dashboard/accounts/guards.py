@@ -15,6 +15,7 @@ from django.http import Http404, HttpRequest
 from django.http.response import HttpResponseBase
 
 from brokers.access.models import Plan
+from brokers.alerts.models import Rule
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Power, Rights, Role, rights_for
 
@@ -87,6 +88,14 @@ def plan_or_404(broker: Broker, plan_id: int) -> Plan:
     return plan
 
 
+def rule_or_404(rule_id: int) -> Rule:
+    """Return an alert rule; check the person's role first. Raises Http404."""
+    rule = Rule.objects.filter(pk=rule_id).first()
+    if rule is None:
+        raise Http404("There is no such rule.")
+    return rule
+
+
 def check_vhost(rights: Rights, broker: Broker, vhost: str) -> None:
     """Raise Http404 where the person does not see the vhost, the same as for one that is not there."""
     if not rights.sees_vhost(broker.pk, vhost):
@@ -101,7 +110,7 @@ def require(rights: Rights, role: Role, broker: Broker | None = None, vhost: str
     """
     if rights.may(role, broker.pk if broker else None, vhost or None):
         return
-    _check_seen(rights, broker, vhost)
+    _check_visible(rights, broker, vhost)
     raise RefusedError(refusal(rights, role, broker, vhost))
 
 
@@ -109,11 +118,11 @@ def require_power(rights: Rights, power: Power, broker: Broker | None = None, vh
     """Raise RefusedError (403, with its sentence) unless `rights.can(power, …)`; Http404 as `require` does."""
     if rights.can(power, broker.pk if broker else None, vhost or None):
         return
-    _check_seen(rights, broker, vhost)
+    _check_visible(rights, broker, vhost)
     raise RefusedError(power_refusal(rights, power, broker, vhost))
 
 
-def _check_seen(rights: Rights, broker: Broker | None, vhost: str) -> None:
+def _check_visible(rights: Rights, broker: Broker | None, vhost: str) -> None:
     if broker is not None and not rights.sees_broker(broker.pk):
         raise no_such_broker()
     if broker is not None and vhost:

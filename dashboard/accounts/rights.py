@@ -12,8 +12,7 @@ too), `?` one character, `[abc]` and `[a-z]` one of these, `[!abc]` one of the o
 literal one is written `[[]`, a literal `*` `[*]`, a literal `?` `[?]`; a `[` that is never closed stands for itself.
 
 What a person may do with messages and clients (`Power`: look, replay, purge, close) is switched on per grant, and
-reaches as far as that
-grant does. Administrators have all powers, viewers none.
+reaches as far as that grant does. Administrators have all powers, viewers none.
 """
 
 from __future__ import annotations
@@ -145,12 +144,10 @@ class Rights:
     def _test(self, broker_id: int, counts: Callable[[Scope], bool]) -> Callable[[str], bool]:
         scopes = [scope for scope in self.scopes if counts(scope)]
         if any(scope.covers(broker_id, None) for scope in scopes):
-            return _every
+            return lambda _vhost: True
         patterns = sorted(
             {scope.vhost_pattern for scope in scopes if scope.broker_id == broker_id and scope.vhost_pattern}
         )
-        if not patterns:
-            return _none
         return lambda vhost: any(matches(pattern, vhost) for pattern in patterns)
 
     def broker_ids_seen(self, all_ids: Iterable[int]) -> list[int]:
@@ -236,11 +233,3 @@ def bump_epoch() -> None:
     if not RightsEpoch.objects.filter(pk=1).update(value=F("value") + 1):
         RightsEpoch.objects.get_or_create(pk=1)
         RightsEpoch.objects.filter(pk=1).update(value=F("value") + 1)
-
-
-def _every(_vhost: str) -> bool:
-    return True
-
-
-def _none(_vhost: str) -> bool:
-    return False

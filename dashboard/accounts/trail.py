@@ -15,6 +15,7 @@ from brokers.messages.replay.spec import REPLAY
 from dashboard.accounts.audit import ActOutcome
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role
+from dashboard.ids import number_of
 
 PER_PAGE = 50
 HIDDEN_PLACE = "a place that you may not see"
@@ -55,8 +56,8 @@ class Filter:
             broker=_plain(query.get("broker", "")),
             action=_plain(query.get("action", "")),
             outcome=outcome if outcome in OUTCOMES else "",
-            before=_number(query.get("before", "")),
-            after=_number(query.get("after", "")),
+            before=number_of(query.get("before", "")),
+            after=number_of(query.get("after", "")),
         )
 
     @property
@@ -109,7 +110,7 @@ def visible(rights: Rights) -> QuerySet[AuditEntry]:
 
 def page(rights: Rights, filters: Filter) -> Page:
     """Return one page of entries; each has `replay_id`, None where it started no replay."""
-    rows = _narrowed(visible(rights), filters)
+    rows = _filtered(visible(rights), filters)
     total = rows.count()
     rows = rows.annotate(has_live_job=_HAS_LIVE_JOB, replay_id=_REPLAY)
     if filters.after is not None:
@@ -165,7 +166,7 @@ def state_of(entry: AuditEntry) -> str:
     return RUNNING if getattr(entry, "has_live_job", False) or timezone.now() - entry.at < UNDER_WAY_FOR else DOUBT
 
 
-def _narrowed(rows: QuerySet[AuditEntry], filters: Filter) -> QuerySet[AuditEntry]:
+def _filtered(rows: QuerySet[AuditEntry], filters: Filter) -> QuerySet[AuditEntry]:
     if filters.who:
         rows = rows.filter(who=filters.who)
     if filters.broker:
@@ -182,7 +183,3 @@ def _narrowed(rows: QuerySet[AuditEntry], filters: Filter) -> QuerySet[AuditEntr
 
 def _plain(text: str) -> str:
     return text.replace("\x00", "")[:255]
-
-
-def _number(text: str) -> int | None:
-    return int(text) if text.isascii() and text.isdigit() and len(text) <= 18 else None

@@ -8,15 +8,15 @@ from typing import Any, TypeVar
 from django.db.models import Model, QuerySet
 
 Row = TypeVar("Row")
-Found = TypeVar("Found", bound=Model)
+Mark = TypeVar("Mark", bound=Model)
 
 
 def nearest(
-    rows: QuerySet[Found, Row],
+    rows: QuerySet[Mark, Row],
     field: str,
     end_ms: int | None,
     most: int,
-    take: Callable[[QuerySet[Found, Row], int], list[Row]] = lambda rows, most: list(rows[:most]),
+    take: Callable[[QuerySet[Mark, Row], int], list[Row]] = lambda rows, most: list(rows[:most]),
 ) -> list[Row]:
     """Return at most so many rows, newest first by `field` (Unix ms).
 

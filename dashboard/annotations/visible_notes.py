@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 
 from django.db.models import Q, QuerySet
+from django.http import Http404
 
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
@@ -15,9 +17,12 @@ from dashboard.annotations.models import Annotation
 Place = tuple[int, str | None]
 
 
-def sees(rights: Rights, note: Annotation) -> bool:
-    """Tell whether a person may read a note."""
-    return _sees_place(rights, note.broker_id, note.vhost)
+def note_or_404(rights: Rights, note_id: int) -> Annotation:
+    """Return a note that the person may read. Raises Http404."""
+    note = Annotation.objects.select_related("broker").filter(pk=note_id).first()
+    if note is None or not _sees_place(rights, note.broker_id, note.vhost):
+        raise Http404("There is no such note, or none that you may see.")
+    return note
 
 
 def _sees_place(rights: Rights, broker_id: int | None, vhost: str | None) -> bool:
@@ -41,7 +46,7 @@ def of_places(rights: Rights, places: Iterable[Place], most: int, end_ms: int | 
         here = Q(broker_id=broker_id)
         in_places |= here if vhost is None else here & (Q(vhost=None) | Q(vhost=vhost))
     candidates = Annotation.objects.filter(in_places)
-    return nearest(candidates, "at_ms", end_ms, most, lambda notes, most: _seen(rights, notes, most))
+    return nearest(candidates, "at_ms", end_ms, most, lambda notes, most: _first_visible(rights, notes, most))
 
 
 def ids_seen(rights: Rights, notes: QuerySet[Annotation]) -> list[int]:
@@ -53,11 +58,6 @@ def ids_seen(rights: Rights, notes: QuerySet[Annotation]) -> list[int]:
     return [pk for pk, broker_id, vhost in rows.iterator() if _sees_place(rights, broker_id, vhost)]
 
 
-def _seen(rights: Rights, notes: QuerySet[Annotation], most: int) -> list[Annotation]:
-    visible: list[Annotation] = []
-    for note in notes.select_related("broker").iterator(chunk_size=200):
-        if sees(rights, note):
-            visible.append(note)
-            if len(visible) == most:
-                break
-    return visible
+def _first_visible(rights: Rights, notes: QuerySet[Annotation], most: int) -> list[Annotation]:
+    rows = notes.select_related("broker").iterator(chunk_size=200)
+    return list(islice((note for note in rows if _sees_place(rights, note.broker_id, note.vhost)), most))

@@ -20,12 +20,7 @@ from dashboard.api.shapes import refuse_unknown
 router = Router(tags=["access"])
 
 
-@router.post(
-    "/brokers/{id:broker_id}/access/plans",
-    response={201: PlanItem},
-    operation_id="plan_access",
-    summary="Plan edits of access",
-)
+@router.post("/brokers/{id:broker_id}/access/plans", response={201: PlanItem}, summary="Plan edits of access")
 def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, body: PlanGiven) -> Status[PlanItem]:
     """Say what edits of users, vhosts, permissions and limits would do. Nothing is changed on the broker yet.
 
@@ -44,25 +39,17 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, bo
     return Status(HTTPStatus.CREATED, plan_item(plan))
 
 
-@router.get(
-    "/brokers/{id:broker_id}/access/plans/{id:plan_id}",
-    response=PlanItem,
-    operation_id="get_access_plan",
-    summary="Get a plan of access",
-)
-def get_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanItem:
+@router.get("/brokers/{id:broker_id}/access/plans/{id:plan_id}", response=PlanItem, summary="Get a plan of access")
+def get_access_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanItem:
     """One plan, what it means, and what became of it. Takes an operator of the broker."""
     refuse_unknown(request)
     return plan_item(_plan(request, broker_id, plan_id, Role.OPERATOR))
 
 
 @router.post(
-    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/apply",
-    response=PlanItem,
-    operation_id="apply_access_plan",
-    summary="Apply a plan of access",
+    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/apply", response=PlanItem, summary="Apply a plan of access"
 )
-def apply_plan(request: HttpRequest, broker_id: int, plan_id: int, body: Confirmation | None = None) -> PlanItem:
+def apply_access_plan(request: HttpRequest, broker_id: int, plan_id: int, body: Confirmation | None = None) -> PlanItem:
     """Make the plan's changes, or go on with those that are not made yet. Takes an administrator of the broker.
 
     A long plan goes on in the background: ask for it until its state is no longer `applying`. New passwords are in this
@@ -75,12 +62,9 @@ def apply_plan(request: HttpRequest, broker_id: int, plan_id: int, body: Confirm
 
 
 @router.post(
-    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/undo",
-    response={201: PlanItem},
-    operation_id="undo_access_plan",
-    summary="Plan the way back",
+    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/undo", response={201: PlanItem}, summary="Plan the way back"
 )
-def undo_plan(request: HttpRequest, response: HttpResponse, broker_id: int, plan_id: int) -> Status[PlanItem]:
+def undo_access_plan(request: HttpRequest, response: HttpResponse, broker_id: int, plan_id: int) -> Status[PlanItem]:
     """Make a plan that takes back what this one did; apply it like any other. Takes an administrator of the broker."""
     refuse_unknown(request)
     plan = acting.undo(actor(request), _plan(request, broker_id, plan_id, Role.ADMINISTRATOR))

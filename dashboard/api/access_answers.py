@@ -7,30 +7,28 @@ from typing import Any, Literal
 from django.http import HttpRequest
 from django.utils import timezone
 from ninja import Query, Router, Schema
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
+from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, question_of
 from dashboard.accounts.guards import broker_or_404
 from dashboard.api.auth import rights
-from dashboard.api.openapi import problem_answer
+from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Moment, Page, PageQuery, Text, cut, moment, next_page, refuse_unknown
+from dashboard.api.shapes import Moment, Page, PageQuery, StrictSchema, Text, moment, paged, refuse_unknown
 from dashboard.queries.access.ask import decided
 from dashboard.queries.access.findings import matching, open_findings
 from dashboard.queries.access.findings_once import findings_within
 from dashboard.queries.access.visible_permissions import SeenAccess, UnreadError, seen
 
 router = Router(tags=["access"])
-_MAY_FAIL = {"responses": {503: problem_answer(503)}}
 MOST_QUESTIONS = 1_000
 # A large broker's first findings take this long at most.
 _LONGEST_S = 60
 
 
-class QuestionGiven(Schema):
+class QuestionGiven(StrictSchema):
     """May this user do this? docs/access.md has a table of the arguments that each operation needs."""
-
-    model_config = ConfigDict(extra="forbid")
 
     user: Text
     vhost: Text
@@ -48,10 +46,8 @@ class QuestionGiven(Schema):
     headers: dict[str, Any] | None = Field(None, description="`CC` and `BCC` of a message.")
 
 
-class QuestionsGiven(Schema):
+class QuestionsGiven(StrictSchema):
     """Questions to be answered together."""
-
-    model_config = ConfigDict(extra="forbid")
 
     questions: list[QuestionGiven] = Field(max_length=MOST_QUESTIONS, description=f"At most {MOST_QUESTIONS:,}.")
 
@@ -92,16 +88,12 @@ class FindingItem(Schema):
 
 
 @router.post(
-    "/brokers/{id:broker_id}/access/ask",
-    response=Answers,
-    operation_id="ask_access",
-    summary="Ask who may do what",
-    openapi_extra=_MAY_FAIL,
+    "/brokers/{id:broker_id}/access/ask", response=Answers, summary="Ask who may do what", openapi_extra=MAY_FAIL
 )
-def ask(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> Answers:
+def ask_access(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> Answers:
     """Answer questions as the broker would. Nothing is tried there. Takes an operator of the broker or of a vhost."""
     refuse_unknown(request)
-    access = _seen(request, broker_id)
+    access = _visible_access(request, broker_id)
     index = access.index
     answers = []
     for number, question in enumerate(body.questions):
@@ -117,44 +109,38 @@ def ask(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> Answers:
 @router.get(
     "/brokers/{id:broker_id}/access/findings",
     response=Page[FindingItem],
-    operation_id="list_access_findings",
     summary="List what is wrong with permissions",
-    openapi_extra=_MAY_FAIL,
+    openapi_extra=MAY_FAIL,
 )
-def list_findings(request: HttpRequest, broker_id: int, query: Query[FindingsQuery]) -> Page[FindingItem]:
+def list_access_findings(request: HttpRequest, broker_id: int, query: Query[FindingsQuery]) -> dict[str, Any]:
     """What is wrong with a broker's permissions, worst first, without accepted risks.
 
     Takes an operator of the broker or of a vhost.
     """
     refuse_unknown(request, FindingsQuery)
-    access = _seen(request, broker_id)
+    access = _visible_access(request, broker_id)
     every = findings_within(access.index, _LONGEST_S)
     if every is None:
         raise ProblemError(503, "The findings of this broker are still being worked out. Ask again in a minute.")
     unaccepted, _ = open_findings(access.broker, every, timezone.now())
     findings = matching(unaccepted, query.model_dump(include={"kind", "user", "vhost"}))
-    return Page(
-        items=[
-            FindingItem(
-                code=finding.code,
-                severity=finding.severity.value,
-                says=finding.says,
-                user=finding.user or None,
-                vhost=finding.vhost or None,
-                permission=finding.permission or None,
-                expression=finding.expression or None,
-                fix=finding.fix or None,
-            )
-            for finding in cut(findings, query)
-        ],
-        total=len(findings),
-        page=query.page,
-        page_size=query.page_size,
-        next=next_page(request, query, len(findings)),
+    return paged(request, query, [_finding_item(finding) for finding in findings[query.span]], len(findings))
+
+
+def _finding_item(finding: AccessFinding) -> FindingItem:
+    return FindingItem(
+        code=finding.code,
+        severity=finding.severity.value,
+        says=finding.says,
+        user=finding.user or None,
+        vhost=finding.vhost or None,
+        permission=finding.permission or None,
+        expression=finding.expression or None,
+        fix=finding.fix or None,
     )
 
 
-def _seen(request: HttpRequest, broker_id: int) -> SeenAccess:
+def _visible_access(request: HttpRequest, broker_id: int) -> SeenAccess:
     person = rights(request)
     try:
         return seen(person, broker_or_404(person, broker_id))

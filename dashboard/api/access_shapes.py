@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any, Literal, cast
 
 from ninja import Schema
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from brokers.access.models import Plan, PlanState
 from brokers.access.plans.applying import standing
 from brokers.access.plans.edits import OPERATIONS
 from brokers.access.plans.making import MOST_EFFECTS, preview_in
 from dashboard.acting.access import confirmation
-from dashboard.api.shapes import Moment, Text, moment
+from dashboard.api.shapes import Moment, StrictSchema, Text, moment
 
 RecordKind = Literal["vhost", "user", "vhost_limits", "user_limits", "permissions", "topic_permissions"]
 StepOutcome = Literal["done", "failed"] | None
@@ -20,10 +20,8 @@ StepOutcome = Literal["done", "failed"] | None
 MOST_CHANGES = 5_000
 
 
-class EditGiven(Schema):
+class EditGiven(StrictSchema):
     """One edit. Which fields it needs hangs on the operation; docs/access.md has a table."""
-
-    model_config = ConfigDict(extra="forbid")
 
     operation: Text = Field(description=f"One of {', '.join(OPERATIONS)}.")
     user: Text | None = None
@@ -42,18 +40,14 @@ class EditGiven(Schema):
     without_password: bool | None = Field(None, description="For `add_user`: the user gets no password.")
 
 
-class PlanGiven(Schema):
+class PlanGiven(StrictSchema):
     """Edits to be planned together."""
-
-    model_config = ConfigDict(extra="forbid")
 
     edits: list[EditGiven]
 
 
-class Confirmation(Schema):
+class Confirmation(StrictSchema):
     """What `confirm` of the plan asks for."""
-
-    model_config = ConfigDict(extra="forbid")
 
     confirm: Text = Field("", description="The name that the plan's `confirm` tells; needed where that is not null.")
 

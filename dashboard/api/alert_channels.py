@@ -18,27 +18,21 @@ from dashboard.acting import alerts as acting
 from dashboard.api.alert_shapes import ChannelChange, ChannelItem, ChannelTest, NewChannel, channel_item
 from dashboard.api.auth import actor, rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Page, PageQuery, cut, next_page, refuse_unknown
+from dashboard.api.shapes import Page, PageQuery, paged, refuse_unknown
 
 router = Router(tags=["alerts"])
 
 
-@router.get("/alerts/channels", response=Page[ChannelItem], operation_id="list_channels", summary="List channels")
+@router.get("/alerts/channels", response=Page[ChannelItem], summary="List channels")
 def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """All channels by name, with how the last delivery went."""
     refuse_unknown(request, PageQuery)
     require(rights(request), Role.ADMINISTRATOR)
     channels = list(Channel.objects.order_by("name"))
-    return {
-        "items": [_item(channel) for channel in cut(channels, query)],
-        "total": len(channels),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(channels)),
-    }
+    return paged(request, query, [_item(channel) for channel in channels[query.span]], len(channels))
 
 
-@router.post("/alerts/channels", response={201: ChannelItem}, operation_id="add_channel", summary="Add a channel")
+@router.post("/alerts/channels", response={201: ChannelItem}, summary="Add a channel")
 def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[ChannelItem]:
     """Add a channel. Nothing is sent: `/test` does that."""
     refuse_unknown(request)
@@ -51,18 +45,14 @@ def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) 
     return Status(HTTPStatus.CREATED, _item(channel))
 
 
-@router.get(
-    "/alerts/channels/{id:channel_id}", response=ChannelItem, operation_id="get_channel", summary="Get a channel"
-)
+@router.get("/alerts/channels/{id:channel_id}", response=ChannelItem, summary="Get a channel")
 def get_channel(request: HttpRequest, channel_id: int) -> ChannelItem:
     """One channel."""
     refuse_unknown(request)
     return _item(_channel(request, channel_id))
 
 
-@router.patch(
-    "/alerts/channels/{id:channel_id}", response=ChannelItem, operation_id="change_channel", summary="Change a channel"
-)
+@router.patch("/alerts/channels/{id:channel_id}", response=ChannelItem, summary="Change a channel")
 def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -> ChannelItem:
     """Change what is given. When the receiver changes, secrets must be entered again."""
     refuse_unknown(request)
@@ -75,9 +65,7 @@ def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -
         raise ProblemError(422, errors=error.problems) from error
 
 
-@router.delete(
-    "/alerts/channels/{id:channel_id}", response={204: None}, operation_id="delete_channel", summary="Delete a channel"
-)
+@router.delete("/alerts/channels/{id:channel_id}", response={204: None}, summary="Delete a channel")
 def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
     """Delete a channel that no rule names."""
     refuse_unknown(request)
@@ -85,12 +73,7 @@ def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
-@router.post(
-    "/alerts/channels/{id:channel_id}/test",
-    response=ChannelTest,
-    operation_id="test_channel",
-    summary="Send a test",
-)
+@router.post("/alerts/channels/{id:channel_id}/test", response=ChannelTest, summary="Send a test")
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
     """Send a test notification, and say what came back. It takes up to ten seconds."""
     refuse_unknown(request)

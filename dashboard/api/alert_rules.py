@@ -5,7 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Any
 
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.alerts.backtest import Episode, backtest
@@ -16,40 +16,30 @@ from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from brokers.registry.slots import Directory
 from brokers.series.metrics import Kind
-from dashboard.accounts.guards import require
+from dashboard.accounts.guards import require, rule_or_404
 from dashboard.accounts.rights import Role
 from dashboard.acting import alerts as acting
 from dashboard.api import moments
 from dashboard.api.alert_shapes import Backtest, BacktestQuery, RuleItem, rule_item
 from dashboard.api.auth import actor, rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Page, PageQuery, cut, figure_or_never, moment, next_page, refuse_unknown
+from dashboard.api.shapes import Page, PageQuery, figure_or_never, moment, paged, refuse_unknown
 
 router = Router(tags=["alerts"])
 _SPAN_MS = 7 * 24 * 3_600_000
 _EPISODES = 1000
 
 
-@router.get(
-    "/alerts/rules", response=Page[RuleItem], by_alias=True, operation_id="list_rules", summary="List alert rules"
-)
+@router.get("/alerts/rules", response=Page[RuleItem], by_alias=True, summary="List alert rules")
 def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """All rules by name. Takes a viewer of all brokers."""
     refuse_unknown(request, PageQuery)
     require(rights(request), Role.VIEWER)
     rules = list(Rule.objects.order_by("name"))
-    return {
-        "items": [rule_item(rule) for rule in cut(rules, query)],
-        "total": len(rules),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(rules)),
-    }
+    return paged(request, query, [rule_item(rule) for rule in rules[query.span]], len(rules))
 
 
-@router.post(
-    "/alerts/rules", response={201: RuleItem}, by_alias=True, operation_id="add_rule", summary="Add an alert rule"
-)
+@router.post("/alerts/rules", response={201: RuleItem}, by_alias=True, summary="Add an alert rule")
 def add_rule(request: HttpRequest, response: HttpResponse, body: RuleDocument) -> Status[dict[str, Any]]:
     """Add a rule. Takes an administrator of all brokers."""
     refuse_unknown(request)
@@ -58,12 +48,7 @@ def add_rule(request: HttpRequest, response: HttpResponse, body: RuleDocument) -
     return Status(HTTPStatus.CREATED, rule_item(rule))
 
 
-@router.post(
-    "/alerts/rules/backtest",
-    response=Backtest,
-    operation_id="backtest_rule",
-    summary="Test a rule on the stored history",
-)
+@router.post("/alerts/rules/backtest", response=Backtest, summary="Test a rule on the stored history")
 def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[BacktestQuery]) -> dict[str, Any]:
     """Say when a rule would have fired, without storing it. Takes a viewer of all brokers."""
     refuse_unknown(request, BacktestQuery)
@@ -82,35 +67,21 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
     return {"total": len(episodes), "items": [_episode(body.kind, episode) for episode in episodes[:_EPISODES]]}
 
 
-@router.get(
-    "/alerts/rules/{id:rule_id}",
-    response=RuleItem,
-    by_alias=True,
-    operation_id="get_rule",
-    summary="Get an alert rule",
-)
+@router.get("/alerts/rules/{id:rule_id}", response=RuleItem, by_alias=True, summary="Get an alert rule")
 def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
     """One rule."""
     refuse_unknown(request)
     return rule_item(_rule(request, rule_id))
 
 
-@router.put(
-    "/alerts/rules/{id:rule_id}",
-    response=RuleItem,
-    by_alias=True,
-    operation_id="change_rule",
-    summary="Change an alert rule",
-)
+@router.put("/alerts/rules/{id:rule_id}", response=RuleItem, by_alias=True, summary="Change an alert rule")
 def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[str, Any]:
     """Replace a rule. Where it then watches or compares something else, its open alerts end."""
     refuse_unknown(request)
     return rule_item(acting.save_rule(actor(request), body, _rule(request, rule_id)))
 
 
-@router.delete(
-    "/alerts/rules/{id:rule_id}", response={204: None}, operation_id="delete_rule", summary="Delete an alert rule"
-)
+@router.delete("/alerts/rules/{id:rule_id}", response={204: None}, summary="Delete an alert rule")
 def delete_rule(request: HttpRequest, rule_id: int) -> Status[None]:
     """Delete a rule with its alerts and their history."""
     refuse_unknown(request)
@@ -120,10 +91,7 @@ def delete_rule(request: HttpRequest, rule_id: int) -> Status[None]:
 
 def _rule(request: HttpRequest, rule_id: int) -> Rule:
     require(rights(request), Role.VIEWER)
-    rule = Rule.objects.filter(pk=rule_id).first()
-    if rule is None:
-        raise Http404("There is no such rule.")
-    return rule
+    return rule_or_404(rule_id)
 
 
 def _episode(kind: Kind, episode: Episode) -> dict[str, Any]:

@@ -5,19 +5,19 @@ from __future__ import annotations
 from typing import Any, Literal, cast
 
 from ninja import Schema
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.document import RuleDocument, document_of
 from brokers.alerts.models import Alert, AlertPhase, AlertSeverity, Channel, Rule, Silence
 from brokers.alerts.silences import named
 from brokers.series.metrics import Kind
-from dashboard.api.shapes import Id, Moment, Number, PageQuery, Text, figure_or_never, moment
+from dashboard.api.moments import FORMATS
+from dashboard.api.shapes import Id, Moment, Number, PageQuery, StrictSchema, Text, figure_or_never, moment
 from dashboard.queries.alerts import words
 
 # A name of its own in the API's document, where queues have a State, too.
 AlertState = Literal["pending", "firing", "recovering", "ended"]
-_WHEN = "RFC 3339 or Unix seconds"
 
 
 class RuleItem(RuleDocument):
@@ -63,10 +63,8 @@ class AlertItem(Schema):
     comment: str
 
 
-class Acknowledgement(Schema):
+class Acknowledgement(StrictSchema):
     """Somebody looks after it."""
-
-    model_config = ConfigDict(extra="forbid")
 
     comment: Text = Field("", max_length=4000)
 
@@ -85,14 +83,12 @@ class SilenceItem(Schema):
     object: str = Field(description="A pattern as in grants; empty: all.")
 
 
-class NewSilence(Schema):
+class NewSilence(StrictSchema):
     """Silence alerts for a time."""
 
-    model_config = ConfigDict(extra="forbid")
-
     reason: Text = Field(min_length=1, max_length=2000)
-    ends: str = Field(max_length=40, description=f"{_WHEN}.")
-    starts: str = Field("", max_length=40, description=f"{_WHEN}; now where it is not given.")
+    ends: str = Field(max_length=40, description=f"{FORMATS}.")
+    starts: str = Field("", max_length=40, description=f"{FORMATS}; now where it is not given.")
     rule_id: Id | None = None
     broker_id: Id | None = Field(None, description="Null: all brokers.")
     vhost: Text = Field("", max_length=1020, description="One vhost of the broker; empty: all.")
@@ -114,10 +110,8 @@ class ChannelItem(Schema):
     failing_since: Moment | None
 
 
-class NewChannel(Schema):
+class NewChannel(StrictSchema):
     """A channel to add."""
-
-    model_config = ConfigDict(extra="forbid")
 
     name: Text = Field(min_length=1, max_length=200)
     kind: str = Field(max_length=20, json_schema_extra={"enum": list(KINDS)})
@@ -127,10 +121,8 @@ class NewChannel(Schema):
     least: AlertSeverity = AlertSeverity.NOTICE
 
 
-class ChannelChange(Schema):
+class ChannelChange(StrictSchema):
     """What changes of a channel; what is left out stays. So does a secret that is left out or empty."""
-
-    model_config = ConfigDict(extra="forbid")
 
     name: Text | None = Field(None, min_length=1, max_length=200)
     settings: dict[str, Any] | None = None
@@ -149,8 +141,8 @@ class ChannelTest(Schema):
 class BacktestQuery(Schema):
     """Over which time a rule is tested."""
 
-    from_: str = Field("", alias="from", description=f"{_WHEN}; 7 days before `to` where it is not given.")
-    to: str = Field("", description=f"{_WHEN}; now where it is not given.")
+    from_: str = Field("", alias="from", description=f"{FORMATS}; 7 days before `to` where it is not given.")
+    to: str = Field("", description=f"{FORMATS}; now where it is not given.")
 
 
 class EpisodeItem(Schema):

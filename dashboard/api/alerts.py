@@ -25,7 +25,7 @@ from dashboard.api.alert_shapes import (
 )
 from dashboard.api.auth import actor, rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Page, PageQuery, cut, next_page, refuse_unknown
+from dashboard.api.shapes import Page, PageQuery, paged, refuse_unknown
 from dashboard.queries.alerts.current_values import update_values
 from dashboard.queries.alerts.lists import sees_silence
 from dashboard.queries.alerts.visible_alerts import ids_seen, sees
@@ -33,7 +33,7 @@ from dashboard.queries.alerts.visible_alerts import ids_seen, sees
 router = Router(tags=["alerts"])
 
 
-@router.get("/alerts", response=Page[AlertItem], operation_id="list_alerts", summary="List alerts")
+@router.get("/alerts", response=Page[AlertItem], summary="List alerts")
 def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, Any]:
     """The alerts on what you see, newest first. An alert that ended before it fired is listed with the ended ones."""
     refuse_unknown(request, AlertsQuery)
@@ -41,41 +41,30 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
     filters = {name: value for name, value in chosen.items() if value is not None}
     alerts = Alert.objects.filter(state__in=[query.state] if query.state else OPEN).order_by("-began_ms", "-id")
     ids = ids_seen(rights(request), alerts.filter(**filters))
-    page_ids = cut(ids, query)
+    page_ids = ids[query.span]
     rows = Alert.objects.select_related("rule", "broker").in_bulk(page_ids)
     moment = now_ms()
     update_values(rows.values(), moment)
-    return {
-        "items": [alert_item(rows[pk], moment) for pk in page_ids if pk in rows],
-        "total": len(ids),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(ids)),
-    }
+    return paged(request, query, [alert_item(rows[pk], moment) for pk in page_ids if pk in rows], len(ids))
 
 
-@router.get("/alerts/{id:alert_id}", response=AlertItem, operation_id="get_alert", summary="Get an alert")
+@router.get("/alerts/{id:alert_id}", response=AlertItem, summary="Get an alert")
 def get_alert(request: HttpRequest, alert_id: int) -> AlertItem:
     """One alert, also after its end."""
     refuse_unknown(request)
-    return _item(_seen(request, alert_id))
+    return _item(_alert_or_404(request, alert_id))
 
 
-@router.post(
-    "/alerts/{id:alert_id}/acknowledge",
-    response=AlertItem,
-    operation_id="acknowledge_alert",
-    summary="Acknowledge an alert",
-)
+@router.post("/alerts/{id:alert_id}/acknowledge", response=AlertItem, summary="Acknowledge an alert")
 def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement) -> AlertItem:
     """Say that you look after it: nobody is told of it again. Takes an operator of its vhost or broker."""
     refuse_unknown(request)
-    if not acting.acknowledge(actor(request), [_seen(request, alert_id)], body.comment):
+    if not acting.acknowledge(actor(request), [_alert_or_404(request, alert_id)], body.comment):
         raise ProblemError(409, "This alert is over.")
-    return _item(_seen(request, alert_id))
+    return _item(_alert_or_404(request, alert_id))
 
 
-@router.get("/alerts/silences", response=Page[SilenceItem], operation_id="list_silences", summary="List silences")
+@router.get("/alerts/silences", response=Page[SilenceItem], summary="List silences")
 def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """The silences that are on or still to come, the first to end first."""
     refuse_unknown(request, PageQuery)
@@ -86,16 +75,10 @@ def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
         if sees_silence(person, silence)
     ]
     names = dict(Broker.objects.values_list("name", "pk"))
-    return {
-        "items": [silence_item(silence, names) for silence in cut(silences, query)],
-        "total": len(silences),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(silences)),
-    }
+    return paged(request, query, [silence_item(silence, names) for silence in silences[query.span]], len(silences))
 
 
-@router.post("/alerts/silences", response={201: SilenceItem}, operation_id="add_silence", summary="Silence alerts")
+@router.post("/alerts/silences", response={201: SilenceItem}, summary="Silence alerts")
 def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) -> Status[SilenceItem]:
     """Tell nobody of some alerts for a time. What still fires at the end is told then.
 
@@ -119,9 +102,7 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
     return Status(HTTPStatus.CREATED, silence_item(silence, dict(Broker.objects.values_list("name", "pk"))))
 
 
-@router.delete(
-    "/alerts/silences/{id:silence_id}", response={204: None}, operation_id="end_silence", summary="End a silence"
-)
+@router.delete("/alerts/silences/{id:silence_id}", response={204: None}, summary="End a silence")
 def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
     """End a silence now."""
     refuse_unknown(request)
@@ -138,7 +119,7 @@ def _item(alert: Alert) -> AlertItem:
     return alert_item(alert, moment)
 
 
-def _seen(request: HttpRequest, alert_id: int) -> Alert:
+def _alert_or_404(request: HttpRequest, alert_id: int) -> Alert:
     alert = Alert.objects.select_related("rule", "broker").filter(pk=alert_id).first()
     if alert is None or not sees(rights(request), alert):
         raise Http404("There is no such alert, or none that you may see.")

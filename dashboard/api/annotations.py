@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import time
 from http import HTTPStatus
 from typing import Any, Literal
 
 from django.db.models import Q
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
+from brokers import leases
 from dashboard.acting import annotations as acting
 from dashboard.annotations.document import NoteDocument, problems
 from dashboard.annotations.models import LONGEST, Annotation
-from dashboard.annotations.visible_notes import ids_seen, sees
+from dashboard.annotations.visible_notes import ids_seen, note_or_404
 from dashboard.api import moments
 from dashboard.api.auth import actor, rights
+from dashboard.api.moments import FORMATS
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Id, Moment, Page, PageQuery, SentId, Text, cut, moment, next_page, refuse_unknown
+from dashboard.api.shapes import Id, Moment, Page, PageQuery, SentId, StrictSchema, Text, moment, paged, refuse_unknown
 
 router = Router(tags=["annotations"])
 Kind = Literal["deploy", "incident", "note"]
-_WHEN = "RFC 3339 or Unix seconds"
 
 
 class Note(Schema):
@@ -38,15 +38,13 @@ class Note(Schema):
     who: str = Field(description="Who wrote it.")
 
 
-class NewNote(Schema):
+class NewNote(StrictSchema):
     """A note to write."""
-
-    model_config = ConfigDict(extra="forbid")
 
     text: Text = Field(max_length=4 * LONGEST, description=f"One line, at most {LONGEST} characters.")
     kind: Kind = "note"
-    at: str = Field("", max_length=40, description=f"{_WHEN}; now where it is not given.")
-    end: str | None = Field(None, max_length=40, description=f"{_WHEN}, where it is about a span of time.")
+    at: str = Field("", max_length=40, description=f"{FORMATS}; now where it is not given.")
+    end: str | None = Field(None, max_length=40, description=f"{FORMATS}, where it is about a span of time.")
     broker_id: SentId | None = Field(None, description="Null: on all brokers.")
     vhost: Text | None = Field(None, max_length=255, description="Null: on the whole broker.")
 
@@ -54,13 +52,13 @@ class NewNote(Schema):
 class NotesQuery(PageQuery):
     """Which notes."""
 
-    from_: str = Field("", alias="from", description=f"Only what ended no earlier. {_WHEN}.")
-    to: str = Field("", description=f"Only what began no later. {_WHEN}.")
+    from_: str = Field("", alias="from", description=f"Only what ended no earlier. {FORMATS}.")
+    to: str = Field("", description=f"Only what began no later. {FORMATS}.")
     kind: Kind | None = None
     broker_id: Id | None = Field(None, description="Those of one broker, and of all brokers.")
 
 
-@router.get("/annotations", response=Page[Note], operation_id="list_annotations", summary="List notes")
+@router.get("/annotations", response=Page[Note], summary="List notes")
 def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str, Any]:
     """The notes that you may see, newest first: those on all brokers, on brokers and on vhosts that you see."""
     refuse_unknown(request, NotesQuery)
@@ -77,25 +75,19 @@ def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str
     if query.broker_id is not None:
         matching = matching.filter(Q(broker=None) | Q(broker=query.broker_id))
     ids = ids_seen(rights(request), matching)
-    page_ids = cut(ids, query)
+    page_ids = ids[query.span]
     notes = Annotation.objects.in_bulk(page_ids)
-    return {
-        "items": [_note(notes[pk]) for pk in page_ids if pk in notes],
-        "total": len(ids),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(ids)),
-    }
+    return paged(request, query, [_note(notes[pk]) for pk in page_ids if pk in notes], len(ids))
 
 
-@router.post("/annotations", response={201: Note}, operation_id="add_annotation", summary="Write a note")
+@router.post("/annotations", response={201: Note}, summary="Write a note")
 def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) -> Status[Note]:
     """Write a note on all brokers, on one broker or on one vhost of it. Takes an operator of that scope.
 
     Everybody who sees the broker (or the vhost) sees it, and reads its text.
     """
     refuse_unknown(request)
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = leases.now_ms()
     at_ms = moments.of_field("at", body.at)
     entered = NoteDocument(
         kind=body.kind,
@@ -113,31 +105,19 @@ def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) 
     return Status(HTTPStatus.CREATED, _note(note))
 
 
-@router.get("/annotations/{id:annotation_id}", response=Note, operation_id="get_annotation", summary="Get a note")
+@router.get("/annotations/{id:annotation_id}", response=Note, summary="Get a note")
 def get_annotation(request: HttpRequest, annotation_id: int) -> Note:
     """One note."""
     refuse_unknown(request)
-    return _note(_seen(request, annotation_id))
+    return _note(note_or_404(rights(request), annotation_id))
 
 
-@router.delete(
-    "/annotations/{id:annotation_id}",
-    response={204: None},
-    operation_id="remove_annotation",
-    summary="Remove a note",
-)
+@router.delete("/annotations/{id:annotation_id}", response={204: None}, summary="Remove a note")
 def remove_annotation(request: HttpRequest, annotation_id: int) -> Status[None]:
     """Remove a note. Takes an operator of its scope."""
     refuse_unknown(request)
-    acting.remove(actor(request), _seen(request, annotation_id))
+    acting.remove(actor(request), note_or_404(rights(request), annotation_id))
     return Status(HTTPStatus.NO_CONTENT, None)
-
-
-def _seen(request: HttpRequest, annotation_id: int) -> Annotation:
-    note = Annotation.objects.select_related("broker").filter(pk=annotation_id).first()
-    if note is None or not sees(rights(request), note):
-        raise Http404("There is no such note, or none that you may see.")
-    return note
 
 
 def _note(note: Annotation) -> Note:

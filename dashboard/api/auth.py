@@ -56,7 +56,7 @@ def rights(request: HttpRequest) -> Rights:
 
 def actor(request: HttpRequest) -> Actor:
     """Return whoever asks as the actor of an audited act."""
-    return by_request(request, Via.API, rights_for(request))
+    return by_request(request, Via.API)
 
 
 def _of_token(header: str) -> User:

@@ -10,22 +10,22 @@ from typing import Annotated, Any, TypeVar, get_type_hints
 
 import numpy as np
 from ninja import Schema
-from pydantic import ConfigDict, Field, create_model
+from pydantic import Field, create_model
 from pydantic.fields import FieldInfo
 
 from brokers.collect.state import Condition
 from brokers.health.analysis import VhostFigures
 from brokers.health.nodes import NodeFigures
 from brokers.measures.current_values import PACE, value
-from brokers.measures.registry import measure
+from brokers.measures.registry import measure, names_of
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput
 from brokers.series.metrics import METRICS, Kind, Shape
 from dashboard.acting.brokers import stored
 from dashboard.acting.connection import StepShown
-from dashboard.api import measured
-from dashboard.api.shapes import Figures, Moment, Shown, Text, Unknown, figures, moment, reasons
+from dashboard.api.measure_names import default_measures
+from dashboard.api.shapes import Figures, FigureValues, Moment, StrictSchema, Text, Unknown, figures, moment, reasons
 from dashboard.queries.figures.cell_of import why_unknown
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.fleet.page import grows
@@ -138,10 +138,8 @@ class BrokerFull(BrokerItem):
 
 
 @takes_settings()
-class BrokerChange(Schema):
+class BrokerChange(StrictSchema):
     """What is to change of a broker's settings; what is not sent stays."""
-
-    model_config = ConfigDict(extra="forbid")
 
 
 @takes_settings("name", "management_url")
@@ -215,13 +213,13 @@ def steps(checks: Sequence[StepShown]) -> Tested:
     )
 
 
-def _figures(facts: BrokerFacts) -> tuple[Shown, dict[str, str]]:
-    names = measured.shown(Kind.BROKER)
+def _figures(facts: BrokerFacts) -> tuple[FigureValues, dict[str, str]]:
+    names = default_measures(Kind.BROKER)
     values = figures(_broker_values(facts, names), names)
     kind = Kind.BROKER if facts.whole else Kind.VHOST
     unknown = reasons(values, kind, facts.unknown, why_unknown(facts))
     if not facts.whole:
-        of_vhosts = {*measured.names(Kind.VHOST), "vhosts"} - {"drain_time_recent"}
+        of_vhosts = {*names_of(Kind.VHOST), "vhosts"} - {"drain_time_recent"}
         unknown = {name: why if name in of_vhosts else _LIMITED for name, why in unknown.items()}
     return values, unknown
 
@@ -263,7 +261,7 @@ def _node(facts: BrokerFacts, node: NodeFigures) -> Node:
 
 
 def _vhost(facts: BrokerFacts, vhost: VhostFigures) -> Vhost:
-    names = measured.shown(Kind.VHOST)
+    names = default_measures(Kind.VHOST)
     snapshot = facts.shown if facts.fresh else None
     values = figures({name: value(snapshot, Kind.VHOST, vhost.slot, name) for name in names} if snapshot else {}, names)
     return Vhost(

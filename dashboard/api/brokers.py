@@ -12,20 +12,20 @@ from ninja import Query, Router, Status
 from brokers import leases
 from brokers.registry.models import Broker
 from brokers.registry.settings import BrokerInput
-from dashboard.accounts.guards import broker_or_404, require
+from dashboard.accounts.guards import broker_for, broker_or_404, require
 from dashboard.accounts.rights import Role
 from dashboard.acting import broker_form as form
 from dashboard.acting import brokers as acting
 from dashboard.api.auth import actor, rights
 from dashboard.api.broker_shapes import BrokerChange, BrokerFull, BrokerItem, BrokerNew, Tested, full, item, steps
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Page, PageQuery, cut, next_page, refuse_unknown
+from dashboard.api.shapes import Page, PageQuery, paged, refuse_unknown
 from dashboard.queries.figures.facts import facts_of
 
 router = Router(tags=["brokers"])
 
 
-@router.get("/brokers", response=Page[BrokerItem], operation_id="list_brokers", summary="List brokers")
+@router.get("/brokers", response=Page[BrokerItem], summary="List brokers")
 def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """The brokers that you may see, by name, with their state and figures.
 
@@ -33,16 +33,10 @@ def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
     """
     refuse_unknown(request, PageQuery)
     brokers = facts_of(rights(request), leases.now_ms())
-    return {
-        "items": [item(facts) for facts in cut(brokers, query)],
-        "total": len(brokers),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(brokers)),
-    }
+    return paged(request, query, [item(facts) for facts in brokers[query.span]], len(brokers))
 
 
-@router.post("/brokers", response={201: BrokerFull}, operation_id="add_broker", summary="Add a broker")
+@router.post("/brokers", response={201: BrokerFull}, summary="Add a broker")
 def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) -> Status[BrokerFull]:
     """Add a broker; polling it begins within a second. Takes an administrator of all brokers.
 
@@ -60,14 +54,14 @@ def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) ->
     return Status(HTTPStatus.CREATED, _full(request, broker))
 
 
-@router.get("/brokers/{id:broker_id}", response=BrokerFull, operation_id="get_broker", summary="Get a broker")
+@router.get("/brokers/{id:broker_id}", response=BrokerFull, summary="Get a broker")
 def get_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
     """One broker with its nodes, its vhosts and, for its administrators, its settings (without secrets)."""
     refuse_unknown(request)
     return _full(request, broker_or_404(rights(request), broker_id))
 
 
-@router.patch("/brokers/{id:broker_id}", response=BrokerFull, operation_id="edit_broker", summary="Edit a broker")
+@router.patch("/brokers/{id:broker_id}", response=BrokerFull, summary="Edit a broker")
 def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> BrokerFull:
     """Change what is sent and leave the rest. Takes an administrator of the broker, for a new address of all brokers.
 
@@ -75,7 +69,7 @@ def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> Bro
     or turns off the check of certificates has to send the secret along.
     """
     refuse_unknown(request)
-    broker = _administered(request, broker_id)
+    broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     entered, stored = _changed(broker, body)
     try:
         acting.edit(actor(request), broker, entered, stored)
@@ -86,7 +80,7 @@ def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> Bro
     return _full(request, broker)
 
 
-@router.delete("/brokers/{id:broker_id}", response={204: None}, operation_id="remove_broker", summary="Remove a broker")
+@router.delete("/brokers/{id:broker_id}", response={204: None}, summary="Remove a broker")
 def remove_broker(request: HttpRequest, broker_id: int, name: str = "") -> Status[None]:
     """Remove a broker with its history, its credentials and the grants on it; on the broker itself nothing changes.
 
@@ -103,22 +97,20 @@ def remove_broker(request: HttpRequest, broker_id: int, name: str = "") -> Statu
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
-@router.post("/brokers/{id:broker_id}/pause", response=BrokerFull, operation_id="pause_broker", summary="Pause polling")
+@router.post("/brokers/{id:broker_id}/pause", response=BrokerFull, summary="Pause polling")
 def pause_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
     """Ask nothing of the broker until it is resumed. Takes an administrator of the broker."""
     refuse_unknown(request)
-    broker = _administered(request, broker_id)
+    broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     acting.pause(actor(request), broker)
     return _full(request, broker)
 
 
-@router.post(
-    "/brokers/{id:broker_id}/resume", response=BrokerFull, operation_id="resume_broker", summary="Resume polling"
-)
+@router.post("/brokers/{id:broker_id}/resume", response=BrokerFull, summary="Resume polling")
 def resume_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
     """Poll a paused broker again. Takes an administrator of the broker."""
     refuse_unknown(request)
-    broker = _administered(request, broker_id)
+    broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     acting.resume(actor(request), broker)
     return _full(request, broker)
 
@@ -131,16 +123,9 @@ def check_broker(request: HttpRequest, broker_id: int, body: BrokerChange | None
     `ok` tells.
     """
     refuse_unknown(request)
-    broker = _administered(request, broker_id)
+    broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     entered, stored = _changed(broker, body or BrokerChange.model_validate({}))
     return steps(acting.test(actor(request), broker, entered, stored))
-
-
-def _administered(request: HttpRequest, broker_id: int) -> Broker:
-    person = rights(request)
-    broker = broker_or_404(person, broker_id)
-    require(person, Role.ADMINISTRATOR, broker)
-    return broker
 
 
 def _full(request: HttpRequest, broker: Broker) -> BrokerFull:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from functools import cache
@@ -13,6 +12,7 @@ from ninja import Router, Schema
 from ninja.params.functions import Query
 from pydantic import Field, create_model
 
+from brokers import leases
 from dashboard.accounts.guards import no_such_broker
 from dashboard.api.auth import rights
 from dashboard.api.problems import ProblemError
@@ -25,7 +25,7 @@ from dashboard.api.shapes import (
     Unknown,
     figures,
     moment,
-    next_page,
+    paged,
     plain,
     refuse_unknown,
 )
@@ -34,7 +34,7 @@ from dashboard.lists.query import filters_of
 from dashboard.lists.registry import LISTS
 from dashboard.queries.figures.facts import facts_of
 
-Many = Listing[Any, Any, Any]
+AnyListing = Listing[Any, Any, Any]
 router = Router()
 
 
@@ -49,7 +49,7 @@ class Order(StrEnum):
 
 
 @cache
-def item_schema(listing: Many) -> type[Schema]:
+def item_schema(listing: AnyListing) -> type[Schema]:
     """Return the schema of an item: a field for each column with a value, and the figures."""
     fields: dict[str, Any] = {"broker_id": (int, ...), "at": (Moment, Field(description=_AT))}
     for column in listing.columns:
@@ -60,10 +60,10 @@ def item_schema(listing: Many) -> type[Schema]:
     return create_model(listing.api_names[0], __base__=Schema, __doc__=type(listing).__doc__, **fields)
 
 
-def item(listing: Many, line: Line) -> dict[str, Any]:
+def item(listing: AnyListing, line: Line) -> dict[str, Any]:
     """Return an item as its schema has it."""
     fields = {column.key: column.value(line) for column in listing.columns if column.value}
-    measures = measures_told(listing)
+    measures = measures_listed(listing)
     if measures:
         fields |= figures_of(line, measures)
     return {"broker_id": line.broker_id, **fields, "at": moment(line.at_ms) or ""}
@@ -75,13 +75,13 @@ def figures_of(line: Line, measures: Sequence[str]) -> dict[str, Any]:
     return {"figures": values, "unknown": {name: line.why(name) for name, value in values.items() if value is None}}
 
 
-def sorts_of(listing: Many) -> dict[str, str]:
+def sorts_of(listing: AnyListing) -> dict[str, str]:
     """Return what the list may be ordered by in the API, with the columns' keys: what it tells and pages order by."""
     columns = [column for column in listing.columns if column.value or column.measure]
     return {column.api or column.key: column.key for column in columns if column.order}
 
 
-def _add(listing: Many) -> None:
+def _add(listing: AnyListing) -> None:
     sorts = sorts_of(listing)
     schema = _query_schema(listing, sorts)
     names = {spec.api or name: name for name, spec in filters_of(listing.query).items()}
@@ -95,7 +95,7 @@ def _add(listing: Many) -> None:
     def view(request: HttpRequest, broker_id: int, query: Any) -> HttpResponse:
         refuse_unknown(request, schema)
         person = rights(request)
-        brokers = facts_of(person, time.time_ns() // 1_000_000, [broker_id])
+        brokers = facts_of(person, leases.now_ms(), [broker_id])
         if not brokers:
             raise no_such_broker()
         rows = listing.rows(person, brokers)
@@ -104,20 +104,9 @@ def _add(listing: Many) -> None:
         selection = listing.select(rows, listing.query(**filters, sort=f"{falls}{sorts[query.sort]}"))
         if selection.name_error:
             raise ProblemError(422, errors={"name": selection.name_error})
-        total, first = len(selection.ordered), (query.page - 1) * query.page_size
-        return plain(
-            {
-                "items": [
-                    item(listing, line)
-                    for line in listing.lines(rows, selection.ordered[first : first + query.page_size])
-                ],
-                "total": total,
-                "page": query.page,
-                "page_size": query.page_size,
-                "next": next_page(request, query, total),
-                **listing.api_beside(person, brokers),
-            }
-        )
+        lines = listing.lines(rows, selection.ordered[query.span])
+        page = paged(request, query, [item(listing, line) for line in lines], len(selection.ordered))
+        return plain({**page, **listing.api_beside(person, brokers)})
 
     # Ninja reads from the annotations what the view takes.
     view.__annotations__ |= {"request": HttpRequest, "broker_id": int, "query": Annotated[schema, Query()]}
@@ -131,7 +120,7 @@ def _add(listing: Many) -> None:
     )(view)
 
 
-def _query_schema(listing: Many, sorts: Mapping[str, str]) -> type[PageQuery]:
+def _query_schema(listing: AnyListing, sorts: Mapping[str, str]) -> type[PageQuery]:
     fields: dict[str, Any] = {}
     for name, spec in filters_of(listing.query).items():
         described = Field(description=spec.says)
@@ -157,10 +146,10 @@ def _query_schema(listing: Many, sorts: Mapping[str, str]) -> type[PageQuery]:
     )
 
 
-def measures_told(listing: Many) -> tuple[str, ...]:
+def measures_listed(listing: AnyListing) -> tuple[str, ...]:
     """Return the measures that the API tells of a list."""
     return tuple(column.measure for column in listing.columns if column.measure)
 
 
-for one in LISTS.values():
-    _add(one)
+for _listing in LISTS.values():
+    _add(_listing)

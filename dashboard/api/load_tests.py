@@ -15,7 +15,7 @@ from dashboard.accounts.guards import broker_for, broker_or_404
 from dashboard.accounts.rights import Role
 from dashboard.acting import load_tests as acting
 from dashboard.api.auth import actor, rights
-from dashboard.api.shapes import Id, Moment, Page, PageQuery, Text, cut, moment, next_page, refuse_unknown
+from dashboard.api.shapes import Id, Moment, Page, PageQuery, Text, moment, paged, refuse_unknown
 from dashboard.queries.probe.load_runs import run_or_404
 from dashboard.queries.probe.load_words import warnings
 
@@ -74,7 +74,7 @@ class LoadTestFull(LoadTest):
     broker_samples: list[BrokerSample]
 
 
-@router.post(_PATH, response={201: LoadTest}, operation_id="start_load_test", summary="Start a load test")
+@router.post(_PATH, response={201: LoadTest}, summary="Start a load test")
 def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> Status[dict[str, Any]]:
     """Send messages through a temporary queue. Other clients may slow down. Takes an administrator of the broker."""
     broker = broker_or_404(rights(request), broker_id)
@@ -82,21 +82,15 @@ def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> S
     return Status(201, _summary(LoadRun(job)))
 
 
-@router.get(_PATH, response=Page[LoadTest], operation_id="list_load_tests", summary="List load tests")
+@router.get(_PATH, response=Page[LoadTest], summary="List load tests")
 def list_load_tests(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
     """The runs of a broker, newest first. Takes a viewer of the whole broker."""
     refuse_unknown(request, PageQuery)
     jobs = list(jobs_of(broker_for(rights(request), broker_id, Role.VIEWER)).defer("progress"))
-    return {
-        "items": [_summary(LoadRun(job)) for job in cut(jobs, query)],
-        "total": len(jobs),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(jobs)),
-    }
+    return paged(request, query, [_summary(LoadRun(job)) for job in jobs[query.span]], len(jobs))
 
 
-@router.get(_PATH + "/{run_id}", response=LoadTestFull, operation_id="get_load_test", summary="Get a load test")
+@router.get(_PATH + "/{run_id}", response=LoadTestFull, summary="Get a load test")
 def get_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, Any]:
     """A run with each of its seconds so far. Takes a viewer of the whole broker."""
     refuse_unknown(request)
@@ -104,7 +98,7 @@ def get_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, 
     return {**_summary(run), "seconds": run.seconds, "broker_samples": run.broker_samples}
 
 
-@router.post(_PATH + "/{run_id}/stop", response=LoadTest, operation_id="stop_load_test", summary="Stop a load test")
+@router.post(_PATH + "/{run_id}/stop", response=LoadTest, summary="Stop a load test")
 def stop_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, Any]:
     """End a run after its present second. Its figures stay. Takes an administrator of the broker."""
     broker = broker_for(rights(request), broker_id, Role.VIEWER)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Literal
 
 from ninja import Schema
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from brokers.messages.export import from_inbox
 from brokers.messages.look import FoundLetter
@@ -14,7 +14,7 @@ from brokers.messages.look_words import words
 from brokers.messages.models import InboxLetter
 from brokers.messages.queue_lock import LeftGuard
 from brokers.rabbitmq.amqp.letter import to_json
-from dashboard.api.shapes import Moment, PageQuery, SentId, Text, moment
+from dashboard.api.shapes import Moment, PageQuery, SentId, StrictSchema, Text, moment
 
 MOST_LOOKED_AT = 1000
 MOST_TAKEN = 10_000
@@ -86,10 +86,8 @@ class LookQuery(Schema):
     offset: Text = Field("", max_length=40, description="Of a stream: first, last, a number, or a time (RFC 3339).")
 
 
-class Take(Schema):
+class Take(StrictSchema):
     """How many letters to take."""
-
-    model_config = ConfigDict(extra="forbid")
 
     count: int = Field(strict=True, ge=1, le=MOST_TAKEN)
 
@@ -103,10 +101,8 @@ class Taken(Schema):
     fewer: str
 
 
-class Publish(Schema):
+class Publish(StrictSchema):
     """Messages to publish."""
-
-    model_config = ConfigDict(extra="forbid")
 
     messages: list[dict[str, Any]] = Field(
         min_length=1,
@@ -160,10 +156,8 @@ class InboxMessage(Envelope):
     note: str = Field(description="Why it is here or could not leave.")
 
 
-class Chosen(Schema):
+class Chosen(StrictSchema):
     """Letters of the inbox."""
-
-    model_config = ConfigDict(extra="forbid")
 
     vhost: Text
     queue: Text
@@ -176,7 +170,7 @@ class PutBack(Schema):
     put_back: int
 
 
-def seen(message: FoundLetter) -> dict[str, Any]:
+def queue_message(message: FoundLetter) -> dict[str, Any]:
     """Return a message of a look."""
     return {
         **to_json(message.letter),
@@ -189,7 +183,7 @@ def seen(message: FoundLetter) -> dict[str, Any]:
     }
 
 
-def kept(row: InboxLetter, *, full_body: bool = False) -> dict[str, Any]:
+def inbox_message(row: InboxLetter, *, full_body: bool = False) -> dict[str, Any]:
     """Return a letter of the inbox. `full_body`: its body too, however long it is."""
     with_body = full_body or row.size <= MOST_IN_A_LIST
     if not with_body:
@@ -206,7 +200,7 @@ def kept(row: InboxLetter, *, full_body: bool = False) -> dict[str, Any]:
     }
 
 
-def planned(plan: WayToLook, facts: QueueFacts, queue: str, left: LeftGuard | None) -> dict[str, Any]:
+def look_plan(plan: WayToLook, facts: QueueFacts, queue: str, left: LeftGuard | None) -> dict[str, Any]:
     """Return a look plan."""
     wording = words(plan, facts, queue)
     return {

@@ -26,9 +26,9 @@ from dashboard.accounts.rights import Power
 from dashboard.acting import messages as acting
 from dashboard.api import message_shapes as shapes
 from dashboard.api.auth import actor, rights
-from dashboard.api.openapi import problem_answer
+from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import Page, next_page, plain, refuse_unknown
+from dashboard.api.shapes import Page, paged, plain, refuse_unknown
 from dashboard.api.undecoded import decoded
 
 router = Router(tags=["messages"])
@@ -37,19 +37,14 @@ _INBOX = "/brokers/{id:broker_id}/inbox"
 # Under this name RabbitMQ's own API knows the default exchange, too.
 _DEFAULT_EXCHANGE = "amq.default"
 _TAKEN_WITHIN_S = 50.0
-_MAY_FAIL = {"responses": {503: problem_answer(503)}}
 # What `messages look` writes beside a letter's own fields, and what looks answer.
 _BESIDE = frozenset(shapes.SeenMessage.model_fields) - frozenset(shapes.Message.model_fields)
 
 
-@router.get(
-    f"{_QUEUE}/messages",
-    response=shapes.Looked,
-    operation_id="look_at_messages",
-    summary="Look at messages",
-    openapi_extra=_MAY_FAIL,
-)
-def look(request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]) -> HttpResponse:
+@router.get(f"{_QUEUE}/messages", response=shapes.Looked, summary="Look at messages", openapi_extra=MAY_FAIL)
+def look_at_messages(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]
+) -> HttpResponse:
     """Read the first messages of a queue, and return them to it. Takes the power to look.
 
     Reading leaves traces, which `plan` tells. Where returning messages could destroy them none is read, and the answer
@@ -62,60 +57,51 @@ def look(request: HttpRequest, broker_id: int, vhost: str, name: str, query: Que
         offset = start_of(query.offset)
     except BadStartError as error:
         raise ProblemError(422, errors={"offset": str(error)}) from error
-    with _answered():
+    with _refusal_as_problem():
         reading = acting.look(actor(request), broker, place, queue, query.count, offset)
     return plain(
         {
-            "messages": [shapes.seen(letter) for letter in reading.letters],
-            "plan": shapes.planned(reading.plan, reading.facts, queue, left_on_broker(broker, place, queue)),
+            "messages": [shapes.queue_message(letter) for letter in reading.letters],
+            "plan": shapes.look_plan(reading.plan, reading.facts, queue, left_on_broker(broker, place, queue)),
             "fewer": reading.fewer,
         }
     )
 
 
 @router.get(
-    f"{_QUEUE}/messages/plan",
-    response=shapes.LookPlan,
-    operation_id="plan_look",
-    summary="Get the plan of a look",
-    openapi_extra=_MAY_FAIL,
+    f"{_QUEUE}/messages/plan", response=shapes.LookPlan, summary="Get the plan of a look", openapi_extra=MAY_FAIL
 )
-def plan(request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]) -> dict[str, Any]:
+def plan_look(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]
+) -> dict[str, Any]:
     """What a look would do to the messages of a queue. Reads none of them. Takes the power to look."""
     refuse_unknown(request, shapes.LookQuery)
     broker, place, queue = _place(request, broker_id, vhost, name)
-    with _answered():
+    with _refusal_as_problem():
         facts, way = acting.plan(actor(request), broker, place, queue, query.count)
-    return shapes.planned(way, facts, queue, left_on_broker(broker, place, queue))
+    return shapes.look_plan(way, facts, queue, left_on_broker(broker, place, queue))
 
 
-@router.post(
-    f"{_QUEUE}/messages/take",
-    response=shapes.Taken,
-    operation_id="take_messages",
-    summary="Take letters into the inbox",
-)
-def take(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Take) -> shapes.Taken:
+@router.post(f"{_QUEUE}/messages/take", response=shapes.Taken, summary="Take letters into the inbox")
+def take_messages(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Take) -> shapes.Taken:
     """Store the first letters of a queue in Warren's inbox, then acknowledge them. Takes the power to look."""
     refuse_unknown(request)
     broker, place, queue = _place(request, broker_id, vhost, name)
-    with _there():
+    with _missing_as_404():
         taken = acting.take(actor(request), broker, place, queue, body.count, at_most_s=_TAKEN_WITHIN_S)
     return shapes.Taken(ids=taken.ids, again=taken.again, doubtful=taken.doubtful, fewer=taken.fewer)
 
 
-@router.delete(f"{_QUEUE}/messages", response=shapes.Deleted, operation_id="purge_queue", summary="Purge a queue")
-def purge(request: HttpRequest, broker_id: int, vhost: str, name: str, confirm: str = "") -> shapes.Deleted:
+@router.delete(f"{_QUEUE}/messages", response=shapes.Deleted, summary="Purge a queue")
+def purge_queue(request: HttpRequest, broker_id: int, vhost: str, name: str, confirm: str = "") -> shapes.Deleted:
     """Delete all messages that are ready in a queue. Takes the power to purge, and the queue's name as `confirm`."""
     refuse_unknown(request, "confirm")
     broker, place, queue = _place(request, broker_id, vhost, name)
-    with _there():
+    with _missing_as_404():
         return shapes.Deleted(deleted=acting.purge(actor(request), broker, place, queue, confirm))
 
 
-@router.post(
-    f"{_QUEUE}/publish", response=shapes.Published, operation_id="publish_to_queue", summary="Publish to a queue"
-)
+@router.post(f"{_QUEUE}/publish", response=shapes.Published, summary="Publish to a queue")
 def publish_to_queue(
     request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Publish
 ) -> shapes.Published:
@@ -133,7 +119,6 @@ def publish_to_queue(
 @router.post(
     "/brokers/{id:broker_id}/exchanges/{vhost}/{name}/publish",
     response=shapes.Published,
-    operation_id="publish",
     summary="Publish to an exchange",
 )
 def publish(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Publish) -> shapes.Published:
@@ -146,7 +131,7 @@ def publish(request: HttpRequest, broker_id: int, vhost: str, name: str, body: s
     return _publish(request, broker, place, "" if exchange == _DEFAULT_EXCHANGE else exchange, body, body.key)
 
 
-@router.get(_INBOX, response=Page[shapes.InboxMessage], operation_id="list_inbox", summary="List letters of the inbox")
+@router.get(_INBOX, response=Page[shapes.InboxMessage], summary="List letters of the inbox")
 def list_inbox(request: HttpRequest, broker_id: int, query: Query[shapes.InboxQuery]) -> HttpResponse:
     """The letters that were taken out of a queue and are still in the inbox, oldest first. Takes the power to look."""
     refuse_unknown(request, shapes.InboxQuery)
@@ -155,26 +140,12 @@ def list_inbox(request: HttpRequest, broker_id: int, query: Query[shapes.InboxQu
     require_power(person, Power.LOOK, broker, query.vhost)
     letters = inbox.search(inbox.letters_of(broker, query.vhost, query.queue), query.text, group=query.group)
     total = letters.count()
-    start = (query.page - 1) * query.page_size
-    rows = letters.defer("body")[start : start + query.page_size]
-    return plain(
-        {
-            "items": [shapes.kept(row) for row in rows],
-            "total": total,
-            "page": query.page,
-            "page_size": query.page_size,
-            "next": next_page(request, query, total),
-        }
-    )
+    rows = letters.defer("body")[query.span]
+    return plain(paged(request, query, [shapes.inbox_message(row) for row in rows], total))
 
 
-@router.get(
-    f"{_INBOX}/{{id:letter_id}}",
-    response=shapes.InboxMessage,
-    operation_id="get_inbox_letter",
-    summary="Get a letter of the inbox",
-)
-def get_letter(request: HttpRequest, broker_id: int, letter_id: int) -> HttpResponse:
+@router.get(f"{_INBOX}/{{id:letter_id}}", response=shapes.InboxMessage, summary="Get a letter of the inbox")
+def get_inbox_letter(request: HttpRequest, broker_id: int, letter_id: int) -> HttpResponse:
     """One letter with all of its body. Takes the power to look."""
     refuse_unknown(request)
     person = rights(request)
@@ -183,23 +154,23 @@ def get_letter(request: HttpRequest, broker_id: int, letter_id: int) -> HttpResp
     if row is None or not person.sees_vhost(broker.pk, row.vhost):
         raise Http404("There is no such letter in the inbox, or none that you may see.")
     require_power(person, Power.LOOK, broker, row.vhost)
-    return plain(shapes.kept(row, full_body=True))
+    return plain(shapes.inbox_message(row, full_body=True))
 
 
-@router.post(f"{_INBOX}/put-back", response=shapes.PutBack, operation_id="put_back", summary="Put letters back")
+@router.post(f"{_INBOX}/put-back", response=shapes.PutBack, summary="Put letters back")
 def put_back(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
     """Publish letters of the inbox to their queue again, behind those that are in it. Takes the power to replay."""
     refuse_unknown(request)
-    broker, letters = _chosen(request, broker_id, body)
+    broker, letters = _chosen_letters(request, broker_id, body)
     back = acting.put_back(actor(request), broker, body.vhost, body.queue, letters)
     return shapes.PutBack(put_back=back)
 
 
-@router.post(f"{_INBOX}/discard", response=shapes.Deleted, operation_id="discard_letters", summary="Delete letters")
-def discard(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.Deleted:
+@router.post(f"{_INBOX}/discard", response=shapes.Deleted, summary="Delete letters")
+def discard_letters(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.Deleted:
     """Delete letters of the inbox for good. Takes the power to purge."""
     refuse_unknown(request)
-    broker, letters = _chosen(request, broker_id, body)
+    broker, letters = _chosen_letters(request, broker_id, body)
     return shapes.Deleted(deleted=acting.discard(actor(request), broker, body.vhost, body.queue, letters))
 
 
@@ -211,7 +182,7 @@ def _place(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple
     return broker, place, decoded(name)
 
 
-def _chosen(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> tuple[Broker, Any]:
+def _chosen_letters(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> tuple[Broker, Any]:
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     check_vhost(person, broker, body.vhost)
@@ -223,7 +194,7 @@ def _publish(
     request: HttpRequest, broker: Broker, vhost: str, exchange: str, body: shapes.Publish, key: str | None
 ) -> shapes.Published:
     outcomes: list[Told] = []
-    with _there():
+    with _missing_as_404():
         counts = acting.publish(
             actor(request), broker, vhost, exchange, _letters(body.messages), key=key, told=outcomes.append
         )
@@ -252,17 +223,17 @@ def _refuse_other_sites(request: HttpRequest) -> None:
 
 
 @contextmanager
-def _answered() -> Iterator[None]:
+def _refusal_as_problem() -> Iterator[None]:
     """Answer 422 where the queue can't be looked at, and 503 where it can't be for now: a GET has no conflicts."""
     try:
-        with _there():
+        with _missing_as_404():
             yield
     except ActRefusedError as error:
         raise ProblemError(422 if isinstance(error.__cause__, LookRefusedError) else 503, str(error)) from error
 
 
 @contextmanager
-def _there() -> Iterator[None]:
+def _missing_as_404() -> Iterator[None]:
     """Answer 404 where the broker has no such queue, vhost or exchange."""
     try:
         yield

@@ -8,6 +8,8 @@ import re
 
 from dashboard.api.problems import ProblemError
 
+FORMATS = "RFC 3339 or Unix seconds"
+
 _SECONDS = re.compile(r"[+-]?\d{1,15}(\.\d{1,9})?", re.ASCII)
 _RFC3339 = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d:\d\d(\.\d{1,9})?([Zz]|[+ -]\d\d:\d\d)", re.ASCII)
 _WRONG = "Enter a moment by RFC 3339 (2026-11-24T18:00:00Z) or in Unix seconds."

@@ -24,11 +24,11 @@ _OF_AN_OBJECT = (404,)
 _OF_A_CHANGE = (409, 413)
 
 
-def room(api: NinjaAPI) -> Router:
+def router_of(api: NinjaAPI) -> Router:
     """Return the router of the description of an API."""
     router = Router(tags=["description"])
 
-    @router.get("/openapi.json", operation_id="get_openapi", summary="This description", response=dict[str, Any])
+    @router.get("/openapi.json", summary="This description", response=dict[str, Any])
     def get_openapi(request: HttpRequest) -> JsonResponse:
         """The OpenAPI document of this API."""
         refuse_unknown(request)
@@ -64,3 +64,7 @@ def problem_answer(status: int) -> dict[str, Any]:
         "description": SENTENCES[status],
         "content": {CONTENT_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
     }
+
+
+# For `openapi_extra` of operations that ask the broker, which may not answer.
+MAY_FAIL = {"responses": {503: problem_answer(503)}}

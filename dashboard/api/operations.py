@@ -47,17 +47,11 @@ class Undo(Schema):
     entry: int = Field(description="The entry of an operation.")
 
 
-@router.post(
-    "/brokers/{id:broker_id}/operations/undo",
-    response=Done,
-    operation_id="undo",
-    summary="Undo an operation",
-    tags=["operations"],
-)
+@router.post("/brokers/{id:broker_id}/operations/undo", response=Done, summary="Undo an operation", tags=["operations"])
 def undo(request: HttpRequest, broker_id: int, body: Undo) -> Done:
     """Undo an operation once. Takes the same right as the operation."""
     refuse_unknown(request)
-    return _told(acting.undo(actor(request), broker_or_404(rights(request), broker_id), body.entry))
+    return _answer(acting.undo(actor(request), broker_or_404(rights(request), broker_id), body.entry))
 
 
 def schema_of(operation: Operation) -> type[Schema]:
@@ -83,7 +77,7 @@ def _add(operation: Operation) -> None:
         if "vhost" in values:
             check_vhost(person, broker, values["vhost"])
         try:
-            return _told(acting.run(actor(request), broker, operation, values))
+            return _answer(acting.run(actor(request), broker, operation, values))
         except InvalidValuesError as error:
             raise ProblemError(422, errors=error.errors) from error
 
@@ -101,9 +95,9 @@ def _add(operation: Operation) -> None:
     )(view)
 
 
-def _told(done: acting.Done) -> Done:
+def _answer(done: acting.Done) -> Done:
     return Done(sentence=done.sentence, entry=done.entry_id, undoable=done.undoable)
 
 
-for one in OPERATIONS.values():
-    _add(one)
+for _operation in OPERATIONS.values():
+    _add(_operation)

@@ -6,14 +6,14 @@ from typing import Any, Literal
 
 from django.http import HttpRequest
 from ninja import Query, Router, Schema, Status
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from brokers.probe.models import ProbeRound
 from brokers.probe.services import Probe
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.acting import probes as acting
 from dashboard.api.auth import actor, rights
-from dashboard.api.shapes import Id, Moment, Page, PageQuery, Text, cut, moment, next_page, refuse_unknown
+from dashboard.api.shapes import Id, Moment, Page, PageQuery, StrictSchema, Text, moment, paged, refuse_unknown
 from dashboard.queries.probe.page import as_seen
 
 router = Router(tags=["probe"])
@@ -43,10 +43,8 @@ class Round(Schema):
     remedy: str
 
 
-class NewProbe(Schema):
+class NewProbe(StrictSchema):
     """Where the message goes."""
-
-    model_config = ConfigDict(extra="forbid")
 
     vhost: Text = Field("/", max_length=255)
     queue_type: Literal["quorum", "classic"] = "quorum"
@@ -54,7 +52,7 @@ class NewProbe(Schema):
     tls: bool = Field(False, description="Probe the TLS listeners instead of those that Warren uses for messages.")
 
 
-@router.post("/brokers/{broker_id}/probe", response={201: list[Round]}, operation_id="probe", summary="Probe a broker")
+@router.post("/brokers/{broker_id}/probe", response={201: list[Round]}, summary="Probe a broker")
 def probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[list[Round]]:
     """Send a message through each node, and say how long each step took. Takes the role operator on the vhost.
 
@@ -66,7 +64,7 @@ def probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[list[Ro
     return Status(201, [_round(as_seen(rights(request), row)) for row in rounds])
 
 
-@router.get("/brokers/{broker_id}/probe", response=Page[Round], operation_id="list_probes", summary="List probes")
+@router.get("/brokers/{broker_id}/probe", response=Page[Round], summary="List probes")
 def list_probes(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
     """The rounds of the last 30 days in vhosts that you see, newest first."""
     refuse_unknown(request, PageQuery)
@@ -74,15 +72,10 @@ def list_probes(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) ->
     sees = rights(request).vhost_test(broker.pk)
     rows = ProbeRound.objects.filter(broker=broker).order_by("-at_ms", "-pk").values_list("pk", "vhost")
     ids = [pk for pk, vhost in rows if sees(vhost)]
-    page_ids = cut(ids, query)
+    page_ids = ids[query.span]
     rounds = ProbeRound.objects.in_bulk(page_ids)
-    return {
-        "items": [_round(as_seen(rights(request), rounds[pk])) for pk in page_ids if pk in rounds],
-        "total": len(ids),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(ids)),
-    }
+    items = [_round(as_seen(rights(request), rounds[pk])) for pk in page_ids if pk in rounds]
+    return paged(request, query, items, len(ids))
 
 
 def _round(row: ProbeRound) -> Round:

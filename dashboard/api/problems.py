@@ -92,39 +92,18 @@ def install(api: NinjaAPI) -> None:
 
     What it does not know goes on to Django, which logs it; the middleware then answers 500 without internals.
     """
-    api.exception_handler(ProblemError)(_problem_error)
-    api.exception_handler(Http404)(_not_found)
-    api.exception_handler(PermissionDenied)(_refused)
-    api.exception_handler(ActRefusedError)(_as_things_stand)
-    api.exception_handler(InvalidBrokerError)(_invalid_broker)
-    api.exception_handler(ValidationError)(_invalid)
-    api.exception_handler(HttpError)(_http_error)
-    api.exception_handler(Exception)(_unknown)
-
-
-def _problem_error(_request: HttpRequest, error: ProblemError) -> HttpResponse:
-    return problem(error.status, error.detail, error.errors, error.headers)
-
-
-def _not_found(_request: HttpRequest, error: Http404) -> HttpResponse:
-    return problem(404, str(error))
-
-
-def _refused(_request: HttpRequest, error: PermissionDenied) -> HttpResponse:
-    return problem(403, str(error))
-
-
-def _as_things_stand(_request: HttpRequest, error: ActRefusedError) -> HttpResponse:
-    return problem(409, str(error))
-
-
-def _invalid_broker(_request: HttpRequest, error: InvalidBrokerError) -> HttpResponse:
-    return problem(422, errors=error.errors)
-
-
-def _http_error(_request: HttpRequest, error: HttpError) -> HttpResponse:
+    handle = api.exception_handler
+    handle(ProblemError)(lambda _, error: problem(error.status, error.detail, error.errors, error.headers))
+    handle(Http404)(lambda _, error: problem(404, str(error)))
+    handle(PermissionDenied)(lambda _, error: problem(403, str(error)))
+    handle(ActRefusedError)(lambda _, error: problem(409, str(error)))
+    handle(InvalidBrokerError)(lambda _, error: problem(422, errors=error.errors))
+    handle(ValidationError)(_invalid)
     # Ninja's own: a missing sign-in, a body that is not JSON.
-    return problem(error.status_code, "The body is not JSON." if error.status_code == 400 else "")
+    handle(HttpError)(
+        lambda _, error: problem(error.status_code, "The body is not JSON." if error.status_code == 400 else "")
+    )
+    handle(Exception)(_unknown)
 
 
 def _invalid(_request: HttpRequest, error: ValidationError) -> HttpResponse:

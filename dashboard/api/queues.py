@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Router, Schema
 from pydantic import Field, create_model
 
+from brokers import leases
 from brokers.measures.registry import measures_of
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.guards import no_such_broker
 from dashboard.api.auth import rights
-from dashboard.api.lists import figures_of, item, item_schema, measures_told
+from dashboard.api.lists import figures_of, item, item_schema, measures_listed
 from dashboard.api.shapes import Moment, moment, plain, refuse_unknown
 from dashboard.api.undecoded import decoded
 from dashboard.lists.queues.listing import QUEUES
@@ -22,7 +22,7 @@ from dashboard.queries.figures.facts import BrokerFacts, facts_of
 from dashboard.queries.queue.readers import readers_of, without_address
 
 router = Router(tags=["queues"])
-_FIGURES = tuple(dict.fromkeys((*measures_told(QUEUES), *(measure.name for measure in measures_of(Kind.QUEUE)))))
+_FIGURES = tuple(dict.fromkeys((*measures_listed(QUEUES), *(measure.name for measure in measures_of(Kind.QUEUE)))))
 
 
 class StreamReader(Schema):
@@ -70,17 +70,12 @@ QueueFull = create_model(
 )
 
 
-@router.get(
-    "/brokers/{id:broker_id}/queues/{vhost}/{name}",
-    response=QueueFull,
-    operation_id="get_queue",
-    summary="Get a queue",
-)
+@router.get("/brokers/{id:broker_id}/queues/{vhost}/{name}", response=QueueFull, summary="Get a queue")
 def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> HttpResponse:
     """One queue by its vhost and name, both percent-encoded: the queue `a/b` of the vhost `/` is `%2F/a%2Fb`."""
     refuse_unknown(request)
     person = rights(request)
-    brokers = facts_of(person, time.time_ns() // 1_000_000, [broker_id])
+    brokers = facts_of(person, leases.now_ms(), [broker_id])
     if not brokers:
         raise no_such_broker()
     [facts] = brokers

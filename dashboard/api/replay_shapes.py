@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
 from typing import Annotated, Literal
 
 from ninja import Schema
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from brokers.jobs.models import JobState
-from brokers.messages.replay.dry import DryRun
-from dashboard.api.shapes import Id, Moment, Number, PageQuery, SentId, Text, moment
+from dashboard.api.moments import FORMATS
+from dashboard.api.shapes import Id, Moment, Number, PageQuery, SentId, StrictSchema, Text, moment
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, Letter
 from dashboard.queries.replays.visible_replays import Replay
 
-Whole = Annotated[int, Field(strict=True, ge=1, le=2**53)]
+Positive = Annotated[int, Field(strict=True, ge=1, le=2**53)]
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
-_WHEN = "RFC 3339 or Unix seconds"
 StateName = Literal["queued", "running", "waiting", "paused", "done", "failed", "cancelled"]
 OutcomeName = Literal[
     "sending",
@@ -35,10 +33,8 @@ OutcomeName = Literal[
 ]
 
 
-class Filters(Schema):
+class Filters(StrictSchema):
     """Which letters: those that fit every field that is given. An empty field is refused: it would choose them all."""
-
-    model_config = ConfigDict(extra="forbid")
 
     # Made by factories, since the document would name an empty default, which the field itself refuses.
     digests: list[Digest] = Field(
@@ -66,23 +62,24 @@ class Filters(Schema):
         default_factory=str, min_length=1, max_length=255, description="The queue in which it died first."
     )
     died_after: str = Field(
-        default_factory=str, min_length=1, max_length=40, description=f"It died last at this moment or later. {_WHEN}."
+        default_factory=str,
+        min_length=1,
+        max_length=40,
+        description=f"It died last at this moment or later. {FORMATS}.",
     )
     died_before: str = Field(
-        default_factory=str, min_length=1, max_length=40, description=f"It died last before this moment. {_WHEN}."
+        default_factory=str, min_length=1, max_length=40, description=f"It died last before this moment. {FORMATS}."
     )
     text: Text = Field(
         default_factory=str, min_length=1, max_length=10_000, description="Text in the body or in the headers."
     )
 
 
-class NewReplay(Schema):
+class NewReplay(StrictSchema):
     """A replay to start. Without a target, each letter goes to the exchange and key that it was first published with.
 
     Every queue that is bound there gets it again: `to_own_queue` sends it only to the queue in which it died.
     """
-
-    model_config = ConfigDict(extra="forbid")
 
     broker_id: SentId
     vhost: Text
@@ -96,19 +93,17 @@ class NewReplay(Schema):
     key: Text | None = Field(None, description="The routing key for `to_exchange`; null: each letter's own.")
     to_vhost: Text | None = Field(None, description="The target's vhost; null: the same.")
     to_broker_id: SentId | None = Field(None, description="The target's broker; null: the same.")
-    first: Whole | None = Field(None, description="Only so many letters from the head of the queue.")
+    first: Positive | None = Field(None, description="Only so many letters from the head of the queue.")
     rate: float | None = Field(None, gt=0, le=1_000_000, description="Letters a second at most.")
     canary: int = Field(0, strict=True, ge=0, le=2**31, description="Send so many, then wait for `resume`.")
-    stop_after: Whole | None = Field(None, description="End after so many letters that could not be delivered.")
+    stop_after: Positive | None = Field(None, description="End after so many letters that could not be delivered.")
     often: bool = Field(False, strict=True, description="Also letters that were replayed 3 times or more.")
     filters: Filters | None = Field(None, description="Only some of the letters; null: all.")
     dry_run: bool = Field(False, strict=True, description="Send nothing, and answer what would go where.")
 
 
-class Decision(Schema):
+class Decision(StrictSchema):
     """What is to become of letters in doubt."""
-
-    model_config = ConfigDict(extra="forbid")
 
     again: bool = Field(
         strict=True, description="True: send them once more. False: they arrived, so delete them from their queue."
@@ -279,32 +274,13 @@ def item(replay: Replay) -> ReplayItem:
         counts=Counts(
             total=job.counts.get("total"),
             left=job.counts.get("left"),
-            **{
-                name: replay.count(name)
-                for name in (
-                    "sent",
-                    "in_doubt",
-                    "unroutable",
-                    "held",
-                    "came_back",
-                    "deleted",
-                    "to_inbox",
-                    "sent_before",
-                    "missing",
-                    "in_doubt_gone",
-                )
-            },
+            **{name: replay.count(name) for name in Counts.model_fields if name not in {"total", "left"}},
         ),
         started_by=job.by_whom,
         created_at=moment(job.created_ms) or "",
         started_at=moment(job.started_ms),
         ended_at=moment(job.ended_ms),
     )
-
-
-def dry_run(run: DryRun) -> DryRunAnswer:
-    """Return what a dry run found as the API shows it."""
-    return DryRunAnswer.model_validate(asdict(run))
 
 
 def letter(entry: Letter) -> LedgerLetter:

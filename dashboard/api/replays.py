@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import csv
-import io
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import asdict
 from http import HTTPStatus
 from itertools import islice
 from typing import Any
@@ -33,12 +32,11 @@ from dashboard.api.replay_shapes import (
     NewReplay,
     ReplayItem,
     ReplaysQuery,
-    dry_run,
     item,
     letter,
 )
-from dashboard.api.series_rows import BrokenOffError, harmless
-from dashboard.api.shapes import Page, cut, next_page, refuse_unknown
+from dashboard.api.series_rows import BrokenOffError, csv_bytes, harmless
+from dashboard.api.shapes import Page, paged, refuse_unknown
 from dashboard.api.streaming import going_on, stream
 from dashboard.queries.replays import ledger, visible_replays
 
@@ -50,24 +48,17 @@ _COLUMNS = (
 )
 
 
-@router.get("/replays", response=Page[ReplayItem], operation_id="list_replays", summary="List replays")
+@router.get("/replays", response=Page[ReplayItem], summary="List replays")
 def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, Any]:
     """The replays of letters from vhosts that you see, newest first."""
     refuse_unknown(request, ReplaysQuery)
     person = rights(request)
     ids = visible_replays.ids_seen(person, states=[query.state] if query.state else (), broker_id=query.broker_id)
-    return {
-        "items": [item(replay) for replay in visible_replays.replays(person, cut(ids, query))],
-        "total": len(ids),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(ids)),
-    }
+    items = [item(replay) for replay in visible_replays.replays(person, ids[query.span])]
+    return paged(request, query, items, len(ids))
 
 
-@router.post(
-    "/replays", response={201: ReplayItem, 200: DryRunAnswer}, operation_id="start_replay", summary="Start a replay"
-)
+@router.post("/replays", response={201: ReplayItem, 200: DryRunAnswer}, summary="Start a replay")
 def start_replay(
     request: HttpRequest, response: HttpResponse, body: NewReplay
 ) -> Status[ReplayItem] | Status[DryRunAnswer]:
@@ -83,13 +74,14 @@ def start_replay(
     person = rights(request)
     broker = broker_or_404(person, body.broker_id)
     check_vhost(person, broker, body.vhost)
-    spec = _asked(person, body).of(broker)
+    spec = _replay_request(person, body).of(broker)
     problem = spec.problem()
     if problem:
         raise ProblemError(422, problem)
     try:
         if body.dry_run:
-            return Status(HTTPStatus.OK, dry_run(acting.try_out(actor(request), broker, spec)))
+            dry_run = acting.try_out(actor(request), broker, spec)
+            return Status(HTTPStatus.OK, DryRunAnswer.model_validate(asdict(dry_run)))
         job = acting.replay(actor(request), broker, spec)
     except NotThereError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
@@ -97,14 +89,14 @@ def start_replay(
     except JobError as error:
         raise ProblemError(409, error.sentence) from error
     response.headers["Location"] = f"/api/v1/replays/{job.pk}"
-    return Status(HTTPStatus.CREATED, item(_seen(request, job.pk)))
+    return Status(HTTPStatus.CREATED, item(_replay_or_404(request, job.pk)))
 
 
-@router.get("/replays/{id:replay_id}", response=ReplayItem, operation_id="get_replay", summary="Get a replay")
+@router.get("/replays/{id:replay_id}", response=ReplayItem, summary="Get a replay")
 def get_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """One replay with its state and counts. It goes on whether or not somebody asks."""
     refuse_unknown(request)
-    return item(_seen(request, replay_id))
+    return item(_replay_or_404(request, replay_id))
 
 
 @router.get(
@@ -126,84 +118,67 @@ def list_letters(request: HttpRequest, replay_id: int, query: Query[LedgerQuery]
     In CSV, a text that a spreadsheet would take for a formula begins with an apostrophe.
     """
     refuse_unknown(request, LedgerQuery)
-    replay = _seen(request, replay_id)
+    replay = _replay_or_404(request, replay_id)
     outcomes = [ledger.BY_NAME[query.outcome]] if query.outcome else []
     if query.format == "csv":
         person = rights(request)
         pieces = _table(replay, outcomes, going_on(request, person))
         return stream(request, person, pieces, "text/csv", f"replay-{replay.job.pk}.csv")
     total = ledger.total(replay.job.pk, outcomes)
-    start = (query.page - 1) * query.page_size
-    return {
-        "items": [letter(entry) for entry in ledger.letters(replay, outcomes, start=start, count=query.page_size)],
-        "total": total,
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, total),
-    }
+    entries = ledger.letters(replay, outcomes, start=query.span.start, count=query.page_size)
+    return paged(request, query, [letter(entry) for entry in entries], total)
 
 
-@router.post(
-    "/replays/{id:replay_id}/pause", response=ReplayItem, operation_id="pause_replay", summary="Pause a replay"
-)
+@router.post("/replays/{id:replay_id}/pause", response=ReplayItem, summary="Pause a replay")
 def pause_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """Let it stop after the letters that are under way. The rest stays in the queue until it is resumed."""
     return _steer(request, replay_id, "pause")
 
 
-@router.post(
-    "/replays/{id:replay_id}/resume", response=ReplayItem, operation_id="resume_replay", summary="Resume a replay"
-)
+@router.post("/replays/{id:replay_id}/resume", response=ReplayItem, summary="Resume a replay")
 def resume_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """Let a paused replay go on, or one that waits after its canary. Takes the power to replay at the target too."""
     return _steer(request, replay_id, "resume")
 
 
-@router.post(
-    "/replays/{id:replay_id}/cancel", response=ReplayItem, operation_id="cancel_replay", summary="Cancel a replay"
-)
+@router.post("/replays/{id:replay_id}/cancel", response=ReplayItem, summary="Cancel a replay")
 def cancel_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """End it after the letters that are under way. What was not sent stays in the queue."""
     return _steer(request, replay_id, "cancel")
 
 
-@router.post(
-    "/replays/{id:replay_id}/settle",
-    response={201: ReplayItem},
-    operation_id="settle_replay",
-    summary="Decide on letters in doubt",
-)
+@router.post("/replays/{id:replay_id}/settle", response={201: ReplayItem}, summary="Decide on letters in doubt")
 def settle_replay(request: HttpRequest, response: HttpResponse, replay_id: int, body: Decision) -> Status[ReplayItem]:
     """Send letters in doubt once more, or count them as arrived. The answer is the replay that does it."""
     refuse_unknown(request)
-    replay = _seen(request, replay_id)
+    replay = _replay_or_404(request, replay_id)
     lines = None if body.lines is None else [ledger.place_of(line) for line in body.lines]
     try:
         job = acting.settle(actor(request), replay.job, lines, again=body.again)
     except JobError as error:
         raise ProblemError(409, error.sentence) from error
     response.headers["Location"] = f"/api/v1/replays/{job.pk}"
-    return Status(HTTPStatus.CREATED, item(_seen(request, job.pk)))
+    return Status(HTTPStatus.CREATED, item(_replay_or_404(request, job.pk)))
 
 
 def _steer(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayItem:
     refuse_unknown(request)
-    replay = _seen(request, replay_id)
+    replay = _replay_or_404(request, replay_id)
     try:
         acting.steer(actor(request), replay.job, verb)
     except JobError as error:
         raise ProblemError(409, error.sentence) from error
-    return item(_seen(request, replay_id))
+    return item(_replay_or_404(request, replay_id))
 
 
-def _seen(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
+def _replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
     replay = visible_replays.replay_seen(rights(request), replay_id)
     if replay is None:
         raise Http404("There is no such replay, or none that you may see.")
     return replay
 
 
-def _asked(person: Rights, body: NewReplay) -> ReplayRequest:
+def _replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
     return ReplayRequest(
         vhost=body.vhost,
         queue=body.queue,
@@ -238,29 +213,21 @@ def _selection(filters: Filters) -> ChosenLetters:
 
 
 def _seconds(field: str, text: str) -> int | None:
-    try:
-        return moments.parse(text) // 1000 if text else None
-    except ValueError as error:
-        raise ProblemError(422, errors={field: str(error)}) from error
+    at_ms = moments.of_field(field, text)
+    return None if at_ms is None else at_ms // 1000
 
 
 def _table(
     replay: visible_replays.Replay, outcomes: list[LetterOutcome], why_not: Callable[[], str]
 ) -> Iterator[bytes]:
-    yield _rows([_COLUMNS])
+    yield csv_bytes([_COLUMNS])
     letters = map(letter, ledger.letters(replay, outcomes))
     while some := list(islice(letters, _ROWS_A_PIECE)):
-        yield _rows([_cell(getattr(entry, name)) for name in _COLUMNS] for entry in some)
+        yield csv_bytes([_cell(getattr(entry, name)) for name in _COLUMNS] for entry in some)
         if sentence := why_not():
-            yield _rows([[f"error: {sentence}"]])
+            yield csv_bytes([[f"error: {sentence}"]])
             raise BrokenOffError
 
 
 def _cell(value: object) -> object:
     return harmless(value) if isinstance(value, str) else value
-
-
-def _rows(rows: Iterable[Iterable[object]]) -> bytes:
-    text = io.StringIO()
-    csv.writer(text, lineterminator="\r\n").writerows(rows)
-    return text.getvalue().encode()

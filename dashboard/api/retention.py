@@ -8,9 +8,8 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import ConfigDict, Field
 
-from brokers.registry.models import Broker
 from brokers.series.retention import retention_of
-from dashboard.accounts.guards import broker_or_404, require
+from dashboard.accounts.guards import broker_for
 from dashboard.accounts.rights import Role
 from dashboard.acting import retention as acting
 from dashboard.api.auth import actor, rights
@@ -65,12 +64,7 @@ class RetentionAnswer(Schema):
     levels: list[LevelKept]
 
 
-@router.get(
-    "/brokers/{id:broker_id}/retention",
-    response=RetentionAnswer,
-    operation_id="get_retention",
-    summary="How long history is kept",
-)
+@router.get("/brokers/{id:broker_id}/retention", response=RetentionAnswer, summary="How long history is kept")
 def get_retention(request: HttpRequest, broker_id: int, query: Query[RetentionFields]) -> RetentionAnswer:
     """How long a broker's history is kept, and the disk that takes. Takes an administrator of the broker.
 
@@ -80,12 +74,7 @@ def get_retention(request: HttpRequest, broker_id: int, query: Query[RetentionFi
     return _answer(_plan(request, broker_id, query.model_dump(exclude_none=True)))
 
 
-@router.put(
-    "/brokers/{id:broker_id}/retention",
-    response=RetentionAnswer,
-    operation_id="set_retention",
-    summary="Keep history for so long",
-)
+@router.put("/brokers/{id:broker_id}/retention", response=RetentionAnswer, summary="Keep history for so long")
 def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -> RetentionAnswer:
     """Keep a broker's history for so long from now on. Takes an administrator of the broker.
 
@@ -102,14 +91,8 @@ def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -
 
 
 def _plan(request: HttpRequest, broker_id: int, fields: dict[str, object]) -> RetentionPlan:
-    person = rights(request)
-    broker = broker_or_404(person, broker_id)
-    require(person, Role.ADMINISTRATOR, broker)
-    return planned(broker, fields)
-
-
-def planned(broker: Broker, fields: dict[str, object]) -> RetentionPlan:
-    """Return what fields mean for a broker. Raises ProblemError (422)."""
+    """Return what the fields would mean for a broker. Raises ProblemError (422)."""
+    broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     retention, errors = entered(fields, retention_of(broker.pk))
     if errors:
         raise ProblemError(422, errors=errors)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 
 import numpy as np
 from django.http import HttpRequest, HttpResponse
@@ -12,18 +11,20 @@ from ninja import Query, Router, Schema
 from numpy.typing import NDArray
 from pydantic import Field
 
+from brokers import leases
 from brokers.collect.models import PollState
+from brokers.measures.read import Series, read
+from brokers.measures.registry import names_of
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.guards import broker_or_404
 from dashboard.accounts.rights import Rights
-from dashboard.api import measured
 from dashboard.api.auth import rights
-from dashboard.api.measured import Series
+from dashboard.api.measure_names import unit_of
 from dashboard.api.openapi import content, problem_answer
-from dashboard.api.series_asked import Form, SeriesQuery, SeriesRequest, ask, check_amount, form_of
 from dashboard.api.series_objects import Subject, subject_of
-from dashboard.api.series_rows import Wanted, content_type, rows
+from dashboard.api.series_request import Form, SeriesQuery, SeriesRequest, check_amount, form_of, request_of
+from dashboard.api.series_rows import Export, content_type, rows
 from dashboard.api.shapes import Moment, Number, figure_or_never, moment, plain, reason, refuse_unknown
 from dashboard.api.streaming import going_on, stream
 
@@ -61,7 +62,6 @@ class SeriesAnswer(Schema):
     "/brokers/{id:broker_id}/series",
     response=SeriesAnswer,
     by_alias=True,
-    operation_id="get_series",
     summary="Figures over time",
     openapi_extra={
         "responses": {
@@ -90,12 +90,12 @@ def get_series(request: HttpRequest, broker_id: int, query: Query[SeriesQuery]) 
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     form = form_of(query, request.headers.get("Accept", ""))
-    spec = ask(query, time.time_ns() // 1_000_000, form)
+    spec = request_of(query, leases.now_ms(), form)
     subject = subject_of(person, broker, query.kind, query.vhost, query.name)
     if form is not Form.JSON:
         return _streamed(request, person, broker, query, spec, subject, form)
-    possible = measured.names(subject.kind)
-    series = measured.read(
+    possible = names_of(subject.kind)
+    series = read(
         broker.pk,
         subject.kind,
         subject.slots,
@@ -117,7 +117,7 @@ def _streamed(
     form: Form,
 ) -> HttpResponseBase:
     check_amount(spec, query.kind, len(subject.objects))
-    export = Wanted(broker.pk, query.kind, subject, spec, form, query.spread)
+    export = Export(broker.pk, query.kind, subject, spec, form, query.spread)
     plain_name = re.sub(r"[^A-Za-z0-9-]+", "-", broker.name).strip("-")[:40] or "broker"
     name = f"{plain_name}-{query.kind}-{spec.start_ms // 1000}-{spec.end_ms // 1000}.{form}"
     return stream(request, person, rows(export, going_on(request, person)), content_type(form), name)
@@ -132,16 +132,16 @@ def _answer(
     low: Values = {}
     high: Values = {}
     unknown: dict[str, str] = {}
-    possible = measured.names(subject.kind)
-    reasons = _told(broker) if person.sees_whole(broker.pk) else {}
+    possible = names_of(subject.kind)
+    reasons = _stored_reasons(broker) if person.sees_whole(broker.pk) else {}
     for name in spec.metrics:
         if name not in possible:
             values[name] = low[name] = high[name] = nothing
             unknown[name] = "This belongs to the broker as a whole; you see some of its vhosts."
             continue
         column = series.values[name]
-        values[name] = _shown(column)
-        low[name], high[name] = _shown(series.low[name]), _shown(series.high[name])
+        values[name] = _json_values(column)
+        low[name], high[name] = _json_values(series.low[name]), _json_values(series.high[name])
         if not len(column) or np.isnan(column).all():
             unknown[name] = reason(subject.kind, name, reasons) or "Warren has no value of it in this span."
     return plain(
@@ -158,16 +158,16 @@ def _answer(
             "values": values,
             "low": low,
             "high": high,
-            "units": {name: measured.unit(query.kind, name) for name in spec.metrics},
+            "units": {name: unit_of(query.kind, name) for name in spec.metrics},
             "unknown": unknown,
         }
     )
 
 
-def _shown(column: NDArray[np.float64]) -> list[Number | str | None]:
+def _json_values(column: NDArray[np.float64]) -> list[Number | str | None]:
     return [figure_or_never(value) for value in column.tolist()]
 
 
-def _told(broker: Broker) -> dict[str, str]:
+def _stored_reasons(broker: Broker) -> dict[str, str]:
     stored = PollState.objects.filter(broker=broker).values_list("unknown", flat=True).first()
     return dict(stored or {})

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from enum import StrEnum
 from typing import Any
 
@@ -10,16 +9,18 @@ from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
+from brokers import leases
+from brokers.measures.read import top
 from brokers.measures.registry import Form, Measure, measures_of
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.guards import broker_or_404
 from dashboard.accounts.rights import Rights
-from dashboard.api import measured
 from dashboard.api.auth import rights
+from dashboard.api.measure_names import unit_of
 from dashboard.api.problems import ProblemError
-from dashboard.api.series_asked import measures_wrong, span_of
 from dashboard.api.series_objects import subject_of
+from dashboard.api.series_request import measures_wrong, span_of
 from dashboard.api.shapes import Moment, Number, Text, figure_or_never, moment, refuse_unknown
 
 router = Router(tags=["series"])
@@ -90,7 +91,7 @@ class TopAnswer(Schema):
     items: list[RankedItem]
 
 
-@router.get("/measures", response=list[MeasureItem], operation_id="list_measures", summary="List measures")
+@router.get("/measures", response=list[MeasureItem], summary="List measures")
 def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dict[str, Any]]:
     """Everything that Warren measures, stored and derived, with formula, unit and where the numbers come from."""
     refuse_unknown(request, MeasuresQuery)
@@ -102,20 +103,14 @@ def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dic
     return [_item(measure, kinds) for measure, kinds in measures.values() if query.kind is None or query.kind in kinds]
 
 
-@router.get(
-    "/brokers/{id:broker_id}/top",
-    response=TopAnswer,
-    by_alias=True,
-    operation_id="get_top",
-    summary="The highest by a measure",
-)
+@router.get("/brokers/{id:broker_id}/top", response=TopAnswer, by_alias=True, summary="The highest by a measure")
 def get_top(request: HttpRequest, broker_id: int, query: Query[TopQuery]) -> dict[str, Any]:
     """The objects of a kind with the highest mean, greatest, least or last value of a measure between two moments."""
     refuse_unknown(request, TopQuery)
     person = rights(request)
     broker = broker_or_404(person, broker_id)
-    start_ms, end_ms = _asked(query)
-    ranked = measured.top(
+    start_ms, end_ms = _checked_span(query)
+    ranked = top(
         broker.pk,
         query.kind,
         query.measure,
@@ -132,7 +127,7 @@ def get_top(request: HttpRequest, broker_id: int, query: Query[TopQuery]) -> dic
         "broker_id": broker.pk,
         "kind": query.kind,
         "measure": query.measure,
-        "unit": measured.unit(query.kind, query.measure),
+        "unit": unit_of(query.kind, query.measure),
         "by": query.by,
         "from": moment(start_ms),
         "to": moment(end_ms),
@@ -162,8 +157,8 @@ def _item(measure: Measure, kinds: list[Kind]) -> dict[str, Any]:
     }
 
 
-def _asked(query: TopQuery) -> tuple[int, int]:
-    start_ms, end_ms, errors = span_of(query.from_, query.to, time.time_ns() // 1_000_000)
+def _checked_span(query: TopQuery) -> tuple[int, int]:
+    start_ms, end_ms, errors = span_of(query.from_, query.to, leases.now_ms())
     if query.kind is Kind.BROKER:
         errors["kind"] = "A broker is one: rank its nodes, vhosts, exchanges or queues."
     elif "," in query.measure or measures_wrong(query.kind, query.measure) or not query.measure.strip():

@@ -14,7 +14,7 @@ from dashboard.accounts.rights import Rights
 
 
 @dataclass(frozen=True, slots=True)
-class Named:
+class ObjectName:
     """An object as an answer names it: of a vhost `name` is empty, of a node `vhost`, of a broker both."""
 
     slot: int
@@ -30,7 +30,7 @@ class Subject:
     """
 
     kind: Kind
-    objects: tuple[Named, ...]
+    objects: tuple[ObjectName, ...]
     summed: bool = False
 
     @property
@@ -48,25 +48,25 @@ def subject_of(person: Rights, broker: Broker, kind: Kind, vhosts: Sequence[str]
     sees = person.vhost_test(broker.pk)
     if kind is Kind.BROKER:
         if sees_all_vhosts:
-            return Subject(Kind.BROKER, (Named(0, "", ""),))
+            return Subject(Kind.BROKER, (ObjectName(0, "", ""),))
         every = _rows(broker, Kind.VHOST).values_list("slot", "name")
-        return Subject(Kind.VHOST, tuple(Named(slot, name, "") for slot, name in every if sees(name)), summed=True)
+        return Subject(Kind.VHOST, tuple(ObjectName(slot, name, "") for slot, name in every if sees(name)), summed=True)
     nothing = Http404(f"{broker.name} has no such {kind}, or none that you may see.")
     if kind is Kind.NODE:
         if not sees_all_vhosts:
             raise nothing
         rows = _named(_rows(broker, kind), "name", names)
-        objects = [Named(slot, "", name) for slot, name in rows.values_list("slot", "name")]
+        objects = [ObjectName(slot, "", name) for slot, name in rows.values_list("slot", "name")]
     elif kind is Kind.VHOST:
         # The registry names a vhost as an object without a vhost.
         rows = _named(_rows(broker, kind), "name", vhosts)
-        objects = [Named(slot, name, "") for slot, name in rows.values_list("slot", "name") if sees(name)]
+        objects = [ObjectName(slot, name, "") for slot, name in rows.values_list("slot", "name") if sees(name)]
     else:
         rows = _named(_named(_rows(broker, kind), "vhost", vhosts), "name", names)
-        objects = [Named(*row) for row in rows.values_list("slot", "vhost", "name") if sees(row[1])]
+        objects = [ObjectName(*row) for row in rows.values_list("slot", "vhost", "name") if sees(row[1])]
     if kind in {Kind.EXCHANGE, Kind.QUEUE} and not names:
         without = set(vhosts) - {named.vhost for named in objects}
-        missing = not all(map(sees, vhosts)) or not _are_there(broker, without)
+        missing = not all(map(sees, vhosts)) or not _vhosts_exist(broker, without)
     else:
         missing = len(objects) < len(set(vhosts if kind is Kind.VHOST else names))
     if missing:
@@ -82,5 +82,5 @@ def _named(rows: QuerySet[BrokerObject], field: str, names: Sequence[str]) -> Qu
     return rows.filter(**{f"{field}__in": list(names)}) if names else rows
 
 
-def _are_there(broker: Broker, vhosts: Set[str]) -> bool:
+def _vhosts_exist(broker: Broker, vhosts: Set[str]) -> bool:
     return not vhosts or _named(_rows(broker, Kind.VHOST), "name", list(vhosts)).count() == len(vhosts)

@@ -10,18 +10,19 @@ import csv
 import io
 import logging
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.measures.read import Many, read, read_each
+from brokers.measures.registry import names_of
 from brokers.series.metrics import Kind
-from dashboard.api import measured
-from dashboard.api.measured import Many
-from dashboard.api.series_asked import Form, SeriesRequest
-from dashboard.api.series_objects import Named, Subject
+from dashboard.api.measure_names import unit_of
+from dashboard.api.series_objects import ObjectName, Subject
+from dashboard.api.series_request import Form, SeriesRequest
 from dashboard.api.shapes import figure, figure_or_never, moment
 
 logger = logging.getLogger(__name__)
@@ -36,27 +37,27 @@ _LOW, _HIGH = "_low", "_high"
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class Export:
     """What a stream is to hold. `spread`: least and greatest within each step too."""
 
     broker_id: int
     kind: Kind
     subject: Subject
-    asked: SeriesRequest
+    spec: SeriesRequest
     form: Form
     spread: bool = False
 
     @property
-    def objects(self) -> tuple[Named, ...]:
+    def objects(self) -> tuple[ObjectName, ...]:
         """Return what there are rows of: the objects, or the broker where one figure for all of them is asked for."""
-        return (Named(0, "", ""),) if self.subject.summed else self.subject.objects
+        return (ObjectName(0, "", ""),) if self.subject.summed else self.subject.objects
 
     @property
     def columns(self) -> tuple[str, ...]:
         """Return the names of the figures of a row."""
         if not self.spread:
-            return self.asked.metrics
-        return tuple(name + end for name in self.asked.metrics for end in ("", _LOW, _HIGH))
+            return self.spec.metrics
+        return tuple(name + end for name in self.spec.metrics for end in ("", _LOW, _HIGH))
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,18 +87,18 @@ def pieces(objects: int, spec: SeriesRequest, most: int = PIECE_VALUES) -> Itera
         start_ms = end_ms
 
 
-def rows(export: Wanted, may_go_on: Callable[[], str]) -> Iterator[bytes]:
+def rows(export: Export, may_go_on: Callable[[], str]) -> Iterator[bytes]:
     """Yield the text of a range, a piece at a time, with a line at the end that says that it is whole.
 
     `may_go_on` is asked before each piece; where it answers with a sentence, the text ends with that. So it does
     where reading fails. Raises BrokenOffError after such a line, so that the transfer itself ends unfinished too.
     """
-    writer = _Csv(export) if export.form is Form.CSV else _Lines(export)
+    writer = _Csv(export) if export.form is Form.CSV else _JsonLines(export)
     yield writer.begin()
     count = 0
     resolution_ms = 0
     try:
-        for piece in pieces(len(export.objects), export.asked):
+        for piece in pieces(len(export.objects), export.spec):
             sentence = may_go_on()
             if sentence:
                 yield writer.broken(sentence)
@@ -105,7 +106,7 @@ def rows(export: Wanted, may_go_on: Callable[[], str]) -> Iterator[bytes]:
             many = _read(export, piece)
             resolution_ms = max(resolution_ms, many.resolution_ms)
             objects = export.objects[piece.first : piece.last]
-            for text, written in _written(writer, export, objects, many):
+            for text, written in _batches(writer, export, objects, many):
                 count += written
                 yield text
     except (BrokenOffError, GeneratorExit):
@@ -123,18 +124,18 @@ class BrokenOffError(Exception):
 
 def content_type(form: Form) -> str:
     """Return the media type of a form that is streamed."""
-    return (_Csv if form is Form.CSV else _Lines).content_type
+    return (_Csv if form is Form.CSV else _JsonLines).content_type
 
 
-def _read(export: Wanted, piece: Piece) -> Many:
-    subject, spec = export.subject, export.asked
+def _read(export: Export, piece: Piece) -> Many:
+    subject, spec = export.subject, export.spec
     if not subject.summed:
         slots = subject.slots[piece.first : piece.last]
-        return measured.read_each(
+        return read_each(
             export.broker_id, subject.kind, slots, spec.metrics, piece.start_ms, piece.end_ms, step_ms=spec.step_ms
         )
-    names = [name for name in spec.metrics if name in measured.names(subject.kind)]
-    series = measured.read(
+    names = [name for name in spec.metrics if name in names_of(subject.kind)]
+    series = read(
         export.broker_id, subject.kind, subject.slots, names, piece.start_ms, piece.end_ms, step_ms=spec.step_ms
     )
 
@@ -153,15 +154,15 @@ def _read(export: Wanted, piece: Piece) -> Many:
     )
 
 
-def _written(
-    writer: _Csv | _Lines, export: Wanted, objects: Sequence[Named], many: Many
+def _batches(
+    writer: _Csv | _JsonLines, export: Export, objects: Sequence[ObjectName], many: Many
 ) -> Iterator[tuple[bytes, int]]:
     """Yield text and how many rows it has; a row in which nothing is known is left out."""
     by_slot = {entry.slot: entry for entry in objects}
     named = [by_slot[slot] for slot in many.slots.tolist()]
     columns = _columns(export, many)
     has_value = np.zeros((len(named), len(many.times_ms)), dtype=np.bool_)
-    for name in export.asked.metrics:
+    for name in export.spec.metrics:
         has_value |= ~np.isnan(many.values[name])
     buffer: list[bytes] = []
     count = 0
@@ -179,37 +180,37 @@ def _written(
         yield b"".join(buffer), count
 
 
-def _columns(export: Wanted, many: Many) -> list[NDArray[np.float64]]:
+def _columns(export: Export, many: Many) -> list[NDArray[np.float64]]:
     if not export.spread:
-        return [many.values[name] for name in export.asked.metrics]
-    return [part[name] for name in export.asked.metrics for part in (many.values, many.low, many.high)]
+        return [many.values[name] for name in export.spec.metrics]
+    return [part[name] for name in export.spec.metrics for part in (many.values, many.low, many.high)]
 
 
-class _Lines:
+class _JsonLines:
     """JSON lines: the first says what follows, the last that it is whole, or why it is not."""
 
     content_type = "application/x-ndjson"
 
-    def __init__(self, export: Wanted) -> None:
-        self._wanted = export
+    def __init__(self, export: Export) -> None:
+        self._export = export
         self._keys = [f',"{name}":'.encode() for name in export.columns]
-        self._names: dict[Named, bytes] = {}
+        self._names: dict[ObjectName, bytes] = {}
 
     def begin(self) -> bytes:
-        spec, kind = self._wanted.asked, self._wanted.kind
+        spec, kind = self._export.spec, self._export.kind
         return _line(
             {
-                "broker_id": self._wanted.broker_id,
-                "kind": self._wanted.kind.value,
-                "objects": len(self._wanted.objects),
+                "broker_id": self._export.broker_id,
+                "kind": self._export.kind.value,
+                "objects": len(self._export.objects),
                 "from": moment(spec.start_ms),
                 "to": moment(spec.end_ms),
                 "step": spec.step_ms / 1000,
-                "units": {name: measured.unit(kind, name) for name in spec.metrics},
+                "units": {name: unit_of(kind, name) for name in spec.metrics},
             }
         )
 
-    def rows(self, at: str, objects: Sequence[Named], figures: Sequence[Sequence[float]]) -> bytes:
+    def rows(self, at: str, objects: Sequence[ObjectName], figures: Sequence[Sequence[float]]) -> bytes:
         begin = b'{"at":"' + at.encode() + b'"'
         lines: list[bytes] = []
         for row, named in enumerate(objects):
@@ -226,10 +227,10 @@ class _Lines:
     def end(self, count: int, resolution_ms: int) -> bytes:
         return _line({"end": True, "rows": count, "resolution": resolution_ms / 1000})
 
-    def _name(self, named: Named) -> bytes:
+    def _name(self, named: ObjectName) -> bytes:
         text = self._names.get(named)
         if text is None:
-            fields = _fields(self._wanted.kind, named)
+            fields = _fields(self._export.kind, named)
             encoded = (f',"{key}":'.encode() + msgspec.json.encode(text) for key, text in fields.items())
             text = self._names[named] = b"".join(encoded)
         return text
@@ -243,21 +244,24 @@ class _Csv:
 
     content_type = "text/csv"
 
-    def __init__(self, export: Wanted) -> None:
-        self._wanted = export
-        self._kind = export.kind
+    def __init__(self, export: Export) -> None:
+        self._export = export
 
     def begin(self) -> bytes:
-        return _csv([["at", *_fields(self._kind, Named(0, "", "")), *self._wanted.columns]])
+        return csv_bytes([["at", *_fields(self._export.kind, ObjectName(0, "", "")), *self._export.columns]])
 
-    def rows(self, at: str, objects: Sequence[Named], figures: Sequence[Sequence[float]]) -> bytes:
-        return _csv(
-            [at, *map(harmless, _fields(self._kind, named).values()), *(_plain(column[row]) for column in figures)]
+    def rows(self, at: str, objects: Sequence[ObjectName], figures: Sequence[Sequence[float]]) -> bytes:
+        return csv_bytes(
+            [
+                at,
+                *map(harmless, _fields(self._export.kind, named).values()),
+                *(_plain(column[row]) for column in figures),
+            ]
             for row, named in enumerate(objects)
         )
 
     def broken(self, sentence: str) -> bytes:
-        return _csv([[f"error: {sentence}"]])
+        return csv_bytes([[f"error: {sentence}"]])
 
     def end(self, _count: int, _resolution_ms: int) -> bytes:
         # A table has no line that is no row; that it is whole, the end of the transfer says.
@@ -270,7 +274,7 @@ def harmless(text: str) -> str:
     return f"'{text}" if bad else text
 
 
-def _fields(kind: Kind, named: Named) -> dict[str, str]:
+def _fields(kind: Kind, named: ObjectName) -> dict[str, str]:
     fields = {
         Kind.BROKER: {},
         Kind.NODE: {"name": named.name},
@@ -285,7 +289,8 @@ def _line(fields: dict[str, object]) -> bytes:
     return msgspec.json.encode(fields) + b"\n"
 
 
-def _csv(table: Iterator[Sequence[object]] | Sequence[Sequence[object]]) -> bytes:
+def csv_bytes(table: Iterable[Iterable[object]]) -> bytes:
+    """Return rows as CSV (RFC 4180, UTF-8)."""
     text = io.StringIO()
     csv.writer(text, lineterminator="\r\n").writerows(table)
     return text.getvalue().encode(errors="replace")

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 import msgspec
 from django.http import HttpRequest, HttpResponse
 from ninja import Schema
-from pydantic import AfterValidator, Field, WithJsonSchema
+from pydantic import AfterValidator, ConfigDict, Field, WithJsonSchema
 
 from brokers.measures.registry import measure
 from brokers.series.metrics import Kind
@@ -27,9 +27,9 @@ SentId = Annotated[int, Field(strict=True, ge=1, le=LARGEST_ID)]
 Moment = Annotated[str, Field(json_schema_extra={"format": "date-time"}, examples=["2026-11-24T18:05:10.250Z"])]
 # Whole figures stay whole: 5, not 5.0.
 Number = Annotated[int | float, WithJsonSchema({"type": "number"})]
-Shown = dict[str, Number | Literal["never"] | None]
+FigureValues = dict[str, Number | Literal["never"] | None]
 Figures = Annotated[
-    Shown,
+    FigureValues,
     Field(
         description="Figures by name; null is unknown, and `unknown` says why. `never` is a time that does not end "
         "(`drain_time` of a queue that grows)."
@@ -51,11 +51,22 @@ def _storable(text: str) -> str:
 Text = Annotated[str, AfterValidator(_storable)]
 
 
+class StrictSchema(Schema):
+    """A request body in which an unknown field is an error."""
+
+    model_config = ConfigDict(extra="forbid")
+
+
 class PageQuery(Schema):
     """Which page of a list."""
 
     page: int = Field(1, ge=1, le=1_000_000, description="Counts from 1.")
     page_size: int = Field(USUAL_A_PAGE, ge=1, le=MOST_A_PAGE, description=f"At most {MOST_A_PAGE}.")
+
+    @property
+    def span(self) -> slice:
+        """The part of the whole list that is on this page."""
+        return slice((self.page - 1) * self.page_size, self.page * self.page_size)
 
 
 class Page(Schema, Generic[Item]):
@@ -68,13 +79,14 @@ class Page(Schema, Generic[Item]):
     next: str | None = Field(description="The next page's address, null on the last.")
 
 
-def next_page(request: HttpRequest, query: PageQuery, total: int) -> str | None:
-    """Return the address of the page after this one, None where this is the last. Without scheme and host."""
-    if query.page * query.page_size >= total:
-        return None
-    params = request.GET.copy()
-    params["page"] = str(query.page + 1)
-    return f"{request.META.get('SCRIPT_NAME', '')}{request.path_info}?{params.urlencode()}"
+def paged(request: HttpRequest, query: PageQuery, items: Sequence[object], total: int) -> dict[str, Any]:
+    """Return a `Page` with these items. The address of the next page has no scheme and host."""
+    next_url = None
+    if query.span.stop < total:
+        params = request.GET.copy()
+        params["page"] = str(query.page + 1)
+        next_url = f"{request.META.get('SCRIPT_NAME', '')}{request.path_info}?{params.urlencode()}"
+    return {"items": items, "total": total, "page": query.page, "page_size": query.page_size, "next": next_url}
 
 
 def plain(body: Mapping[str, Any]) -> HttpResponse:
@@ -117,7 +129,7 @@ def figure_or_never(value: float) -> float | Literal["never"] | None:
     return "never" if value == math.inf else figure(value)
 
 
-def figures(values: Mapping[str, float], names: Iterable[str]) -> Shown:
+def figures(values: Mapping[str, float], names: Iterable[str]) -> FigureValues:
     """Return named figures; what is not in `values` is unknown."""
     return {
         name: (figure_or_never if name.startswith("drain_time") else figure)(values.get(name, math.nan))
@@ -144,11 +156,6 @@ def reason(kind: Kind, name: str, sentences: Mapping[str, str]) -> str:
     definition = measure(kind, name)
     parts = (reason(kind, need, sentences) for need in (definition.needs if definition is not None else ()))
     return next(filter(None, parts), "")
-
-
-def cut(items: Sequence[Item], query: PageQuery) -> Sequence[Item]:
-    """Return the items of a page, none beyond the end."""
-    return items[(query.page - 1) * query.page_size : query.page * query.page_size]
 
 
 def _aliases(schema: type[Schema]) -> list[str]:

@@ -35,7 +35,7 @@ def stream(
     request: HttpRequest, rights: Rights, pieces: Iterator[bytes], content_type: str, file_name: str
 ) -> StreamingHttpResponse:
     """Return an answer that sends the pieces as they come. Raises ProblemError (429) where too many run already."""
-    release = _taken(rights.user_id or 0)
+    release = _claim_slot(rights.user_id or 0)
     try:
         content = _in_turn(pieces) if isinstance(request, ASGIRequest) else pieces
         answer = StreamingHttpResponse(content, content_type=f"{content_type}; charset=utf-8")
@@ -63,14 +63,14 @@ def going_on(request: HttpRequest, rights: Rights) -> Callable[[], str]:
         now = rights_epoch()
         if now != epoch:
             epoch = now
-            if not _still(request, rights):
+            if not _has_same_rights(request, rights):
                 return "Your rights have changed meanwhile. Ask again."
         return ""
 
     return why_not
 
 
-def _still(request: HttpRequest, rights: Rights) -> bool:
+def _has_same_rights(request: HttpRequest, rights: Rights) -> bool:
     """Tell whether who asked is still known by what they sent, and still has the same rights."""
     try:
         user = Person()(request)
@@ -83,7 +83,7 @@ def _still(request: HttpRequest, rights: Rights) -> bool:
     return rights_of(fresh) == rights
 
 
-def _taken(user_id: int) -> Callable[[], None]:
+def _claim_slot(user_id: int) -> Callable[[], None]:
     with _lock:
         if _running[user_id] >= MOST_A_PERSON or _running.total() >= MOST_AT_ONCE:
             whose = f"{MOST_A_PERSON} of yours" if _running[user_id] >= MOST_A_PERSON else f"{MOST_AT_ONCE} in all"

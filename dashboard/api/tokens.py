@@ -10,7 +10,7 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from dashboard.accounts.models import ApiToken, User
-from dashboard.api.shapes import Moment, Page, PageQuery, cut, moment, next_page, refuse_unknown
+from dashboard.api.shapes import Moment, Page, PageQuery, moment, paged, refuse_unknown
 
 router = Router(tags=["tokens"])
 
@@ -31,7 +31,7 @@ class Token(Schema):
     current: bool = Field(description="This request was signed in with it.")
 
 
-@router.get("/tokens", response=Page[Token], operation_id="list_tokens", summary="List your API tokens")
+@router.get("/tokens", response=Page[Token], summary="List your API tokens")
 def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """Your own tokens, newest first. They are made and revoked on your account's page."""
     refuse_unknown(request, PageQuery)
@@ -39,13 +39,7 @@ def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
     assert isinstance(user, User)  # noqa: S101 - the API lets nobody else through
     rows = list(ApiToken.objects.filter(user=user).order_by("-pk"))
     own = user.token.pk if user.token else None
-    return {
-        "items": [_token(row, own) for row in cut(rows, query)],
-        "total": len(rows),
-        "page": query.page,
-        "page_size": query.page_size,
-        "next": next_page(request, query, len(rows)),
-    }
+    return paged(request, query, [_token(row, own) for row in rows[query.span]], len(rows))
 
 
 def _token(row: ApiToken, own: int | None) -> Token:

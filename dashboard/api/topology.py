@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 from django.http import Http404, HttpRequest, HttpResponse
@@ -14,7 +12,6 @@ from brokers.rabbitmq.amqp.json_fields import LetterError
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.routing import Place
-from brokers.registry.models import Broker
 from brokers.topology.graph import Kind, Way, draw
 from brokers.topology.inflow import inflow
 from brokers.topology.journey import End, Journey, follow
@@ -22,13 +19,12 @@ from brokers.topology.reading import Topology, recent_topology
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.acting.failures import told
 from dashboard.api.auth import rights
-from dashboard.api.openapi import problem_answer
+from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import Moment, Text, moment, plain, refuse_unknown
 from dashboard.queries.topology.page import headers_from
 
 router = Router(tags=["topology"])
-_MAY_FAIL = {"responses": {503: problem_answer(503)}}
 
 
 class TopologyQuery(Schema):
@@ -146,9 +142,8 @@ class SourcesItem(Schema):
 @router.get(
     "/brokers/{id:broker_id}/topology",
     response=TopologyItem,
-    operation_id="get_topology",
     summary="Get the topology of a vhost",
-    openapi_extra=_MAY_FAIL,
+    openapi_extra=MAY_FAIL,
 )
 def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuery]) -> HttpResponse:
     """Exchanges and queues, and the bindings, dead letters and alternate exchanges that connect them."""
@@ -171,13 +166,9 @@ def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuer
 
 
 @router.get(
-    "/brokers/{id:broker_id}/route",
-    response=RouteItem,
-    operation_id="route_message",
-    summary="Ask where a message would go",
-    openapi_extra=_MAY_FAIL,
+    "/brokers/{id:broker_id}/route", response=RouteItem, summary="Ask where a message would go", openapi_extra=MAY_FAIL
 )
-def route(request: HttpRequest, broker_id: int, query: Query[RouteQuery]) -> RouteItem:
+def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]) -> RouteItem:
     """The queues that would get a message, by which bindings, and what becomes of it if it dies there."""
     refuse_unknown(request, RouteQuery)
     topology = _topology(request, broker_id, query.vhost)
@@ -205,13 +196,9 @@ def route_item(topology: Topology, journey: Journey) -> RouteItem:
 
 
 @router.get(
-    "/brokers/{id:broker_id}/sources",
-    response=SourcesItem,
-    operation_id="get_sources",
-    summary="Ask what reaches a queue",
-    openapi_extra=_MAY_FAIL,
+    "/brokers/{id:broker_id}/sources", response=SourcesItem, summary="Ask what reaches a queue", openapi_extra=MAY_FAIL
 )
-def sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) -> SourcesItem:
+def get_sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) -> SourcesItem:
     """The bindings, exchanges and dead letters through which messages get into a queue."""
     refuse_unknown(request, SourcesQuery)
     topology = _topology(request, broker_id, query.vhost)
@@ -230,20 +217,14 @@ def sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) ->
 
 
 def _topology(request: HttpRequest, broker_id: int, vhost: str) -> Topology:
+    """Raises Http404 where the broker has no such vhost, and ProblemError (503) where it can't be asked."""
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     check_vhost(person, broker, vhost)
-    with _answered(request, broker):
-        return recent_topology(broker, vhost)
-
-
-@contextmanager
-def _answered(request: HttpRequest, broker: Broker) -> Iterator[None]:
-    """Answer 404 where the broker has no such vhost, and 503 where it can't be asked."""
     try:
-        yield
+        return recent_topology(broker, vhost)
     except BrokerError as error:
-        sentence = told(rights(request), broker, error)
+        sentence = told(person, broker, error)
         if isinstance(error, NotFoundError):
             raise Http404(sentence) from error
         raise ProblemError(503, sentence) from error

@@ -8,6 +8,7 @@ from django.urls import re_path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.csrf import csrf_exempt
 from ninja import NinjaAPI
+from ninja.operation import Operation
 from ninja.router import Router
 
 from dashboard.api import (
@@ -38,9 +39,15 @@ from dashboard.api.problems import ProblemError, install, problem
 app_name = "api"
 
 
+class _Api(NinjaAPI):
+    def get_openapi_operation_id(self, operation: Operation) -> str:
+        """Name an operation after its view, unless it sets `operation_id`. Generated clients use these names."""
+        return operation.view_func.__name__
+
+
 def build() -> NinjaAPI:
-    """Make the API of its rooms' routers."""
-    ninja = NinjaAPI(
+    """Return the API with all routers."""
+    ninja = _Api(
         title="Warren",
         version="1",
         description=openapi.DESCRIPTION,
@@ -51,18 +58,16 @@ def build() -> NinjaAPI:
     )
     install(ninja)
     routers: tuple[Router, ...] = (
-        *(
-            brokers.router,
-            retention.router,
-            lists.router,
-            queues.router,
-            series.router,
-            series_measures.router,
-            annotations_router,
-            probe.router,
-            load_tests.router,
-            tokens.router,
-        ),
+        brokers.router,
+        retention.router,
+        lists.router,
+        queues.router,
+        series.router,
+        series_measures.router,
+        annotations_router,
+        probe.router,
+        load_tests.router,
+        tokens.router,
         access.router,
         access_answers.router,
         topology.router,
@@ -72,7 +77,7 @@ def build() -> NinjaAPI:
         alerts.router,
         alert_rules.router,
         alert_channels.router,
-        openapi.room(ninja),
+        openapi.router_of(ninja),
     )
     for router in routers:
         ninja.add_router("", router)

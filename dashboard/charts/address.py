@@ -110,11 +110,11 @@ class ChartAddress:
         """Return the same without a series."""
         return replace(self, sources=tuple(other for other in self.sources if other != source))
 
-    def having_top(self, top: Top) -> ChartAddress:
+    def with_top(self, top: Top) -> ChartAddress:
         """Return the same with one more top list, at its end."""
         return self if top in self.tops else replace(self, tops=(*self.tops, top))
 
-    def saying(self, problem: str) -> ChartAddress:
+    def with_problem(self, problem: str) -> ChartAddress:
         """Return the same with one more thing that can't be shown."""
         return replace(self, problems=(*self.problems, problem))
 
@@ -123,7 +123,7 @@ class ChartAddress:
         return replace(self, tops=tuple(other for other in self.tops if other != top))
 
 
-def asked_of(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) -> ChartAddress:
+def read_address(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) -> ChartAddress:
     """Read an address: parameters with all their values. Local times in `from` and `to` are of `zone`."""
     problems: list[str] = []
     sources = _read(params.get("s", ()), _source, problems)

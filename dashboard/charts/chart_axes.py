@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from django.utils.text import get_text_list
+
 from dashboard.charts.charted_measures import Charted
 from dashboard.charts.figures import Axis, Figure, Trace
 
@@ -70,9 +72,10 @@ def does_not_fit(lines: Sequence[ChartLine]) -> str:
     if len(units) <= 2:
         return ""
     left_out = sum(line.measure.unit not in units[:2] for line in lines)
+    others = get_text_list([*units[2:]], "and")
     are = "is" if left_out == 1 else "are"
     return (
-        f"A chart has two axes, here {units[0]} and {units[1]}. {left_out} series in {_listed(units[2:])} {are} not "
+        f"A chart has two axes, here {units[0]} and {units[1]}. {left_out} series in {others} {are} not "
         "drawn. Remove other series, or use a second chart."
     )
 
@@ -80,7 +83,3 @@ def does_not_fit(lines: Sequence[ChartLine]) -> str:
 def _floor(measure: Charted | None) -> float:
     """Return the least upper end of an axis: a handful of messages should not fill it."""
     return _FLOORS.get(measure.axis, 1) if measure else 1
-
-
-def _listed(words: Sequence[str]) -> str:
-    return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} and {words[-1]}"

@@ -133,16 +133,16 @@ def readable(figure: Figure, kind: Kind) -> Figure | None:
 
 def queue_figures() -> tuple[Figure, ...]:
     """Return the charts of a queue: what waits, how long, what moves, who consumes."""
-    return (msgspec.structs.replace(WAITING, tall=True), *_kept((LAG, FLOW, CONSUMERS), Kind.QUEUE))
+    return (msgspec.structs.replace(WAITING, tall=True), *_readable_ones((LAG, FLOW, CONSUMERS), Kind.QUEUE))
 
 
 def broker_figures(kind: Kind) -> tuple[Figure, ...]:
     """Return the charts of a broker: of the whole (Kind.BROKER), or of a sum over vhosts (Kind.VHOST), which has no
     connections."""
-    return _kept((FLOW, WAITING, CHURN), kind)
+    return _readable_ones((FLOW, WAITING, CHURN), kind)
 
 
-def _kept(figures: Iterable[Figure], kind: Kind) -> tuple[Figure, ...]:
+def _readable_ones(figures: Iterable[Figure], kind: Kind) -> tuple[Figure, ...]:
     return tuple(kept for kept in (readable(figure, kind) for figure in figures) if kept is not None)
 
 

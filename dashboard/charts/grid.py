@@ -28,13 +28,13 @@ class Places:
     """For each point of a grid the index of a series' sample that stands there, and whether there is one."""
 
     index: NDArray[np.int64]
-    there: NDArray[np.bool_]
+    filled: NDArray[np.bool_]
 
     def take(self, values: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return a column of the series on the grid, NaN for *unknown*."""
         if not len(values):
             return np.full(len(self.index), np.nan)
-        return np.where(self.there, values[self.index], np.nan)
+        return np.where(self.filled, values[self.index], np.nan)
 
 
 def places(times_ms: NDArray[np.int64], at_ms: NDArray[np.int64], step_ms: int) -> Places:

@@ -17,9 +17,9 @@ HEIGHT = 20
 HOUR_POINTS = 61
 # The highest point stays below the upper edge by this much, so that its stroke is not cut.
 HEADROOM = 1.5
-# Heights are drawn to a tenth of a unit: half a pixel at the largest size that pages use.
 # Lower than any rate that can be counted: drawn as zero.
 _NOTHING = 1e-9
+# Heights are drawn to a tenth of a unit: half a pixel at the largest size that pages use.
 _STEPS = round((HEIGHT - HEADROOM) * 10)
 _Y = tuple(f"{HEIGHT - step / 10:.1f}".removesuffix(".0") for step in range(_STEPS + 1))
 
@@ -34,7 +34,7 @@ def sparkline(values: Values, second: Values | None = None, floor: float = 0, ar
     jittering messages do not look like an incident. `second` shares the scale; its newest value stands at the same
     place, however many it has. The dot marks the last point, where that is known. Negative values are drawn as zero.
     """
-    values, second = _begun(values, second)
+    values, second = _trimmed(values, second)
     finite = [value for value in values if value is not None and isfinite(value)]
     other = [value for value in second or () if value is not None and isfinite(value)]
     top = max(max(finite, default=0.0), max(other, default=0.0), floor)
@@ -61,14 +61,14 @@ def over_an_hour(times_ms: NDArray[np.int64], values: NDArray[np.float64]) -> ND
     return hour
 
 
-def _begun(values: Values, second: Values | None) -> tuple[Values, Values | None]:
+def _trimmed(values: Values, second: Values | None) -> tuple[Values, Values | None]:
     """Leave out what is before the first known value of two lines that end together."""
-    unknown = min(_unknown(line) - len(line) for line in (values, second) if line is not None)
+    unknown = min(_leading_unknown(line) - len(line) for line in (values, second) if line is not None)
     keep = -unknown
     return values[max(0, len(values) - keep) :], second if second is None else second[max(0, len(second) - keep) :]
 
 
-def _unknown(values: Values) -> int:
+def _leading_unknown(values: Values) -> int:
     """Count the unknown values before the first known one."""
     return next((place for place, value in enumerate(values) if value is not None and isfinite(value)), len(values))
 

@@ -25,7 +25,7 @@ def rows(columns: Sequence[Column]) -> Iterator[str]:
 
     A column is a name, times (Unix ms) and as many values.
     """
-    yield _line(["time", *(safe(name) for name, _, _ in columns)])
+    yield csv_line(["time", *(safe(name) for name, _, _ in columns)])
     every = np.unique(np.concatenate([times for _, times, _ in columns])) if columns else np.empty(0, dtype=np.int64)
     aligned: list[list[float]] = []
     for _, times, values in columns:
@@ -33,7 +33,7 @@ def rows(columns: Sequence[Column]) -> Iterator[str]:
         filled[np.searchsorted(every, times)] = values
         aligned.append(filled.tolist())
     for number, at in enumerate(every.tolist()):
-        yield _line([iso(at), *(written(column[number]) for column in aligned)])
+        yield csv_line([iso(at), *(written(column[number]) for column in aligned)])
 
 
 def safe(name: str) -> str:
@@ -55,7 +55,8 @@ def iso(at_ms: int) -> str:
     return f"{at:%Y-%m-%dT%H:%M:%S}.{at_ms % 1000:03d}Z"
 
 
-def _line(cells: Sequence[str]) -> str:
+def csv_line(cells: Sequence[str]) -> str:
+    """Return one line of CSV."""
     out = io.StringIO()
     csv.writer(out).writerow(cells)
     return out.getvalue()

@@ -21,7 +21,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -93,7 +92,7 @@ def installed_version(server: Path) -> str:
 
 
 class LocalRabbitMQ:
-    """One node in `folder`. `prepare`, `start`, `wait_until_ready`, later `stop`; each is safe to call again."""
+    """One node in `folder`. `prepare`, `start`, later `stop`; each is safe to call again."""
 
     def __init__(self, folder: Path, username: str = "warren-demo") -> None:
         self.folder = folder.resolve()
@@ -129,17 +128,6 @@ class LocalRabbitMQ:
         environment = self._environment(broker)
         self._spawn("epmd", [str(_epmd()), "-port", str(broker.epmd_port), "-address", "127.0.0.1"], environment)
         self._spawn("server", [str(self._server())], environment)
-
-    def wait_until_ready(self, broker: LocalBroker, seconds: float = 90) -> None:
-        """Return when AMQP, management and Prometheus all answer. Raises LocalRabbitMQError with the log's end."""
-        end = time.monotonic() + seconds
-        while not answers(broker):
-            if not self.alive():
-                raise LocalRabbitMQError(f"RabbitMQ ended while it started. Its last words:\n{self.last_words()}")
-            if time.monotonic() > end:
-                raise LocalRabbitMQError(f"RabbitMQ was not ready after {seconds:.0f} s:\n{self.last_words()}")
-            time.sleep(0.1)
-        (self.folder / "data" / "complete").touch()
 
     def alive(self) -> bool:
         """Tell whether the node's process runs."""

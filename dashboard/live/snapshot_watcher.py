@@ -1,4 +1,4 @@
-"""The tail of the snapshot log: one task a process notices what is new, and wakes the sockets that wait for it.
+"""One task in each web process notices what is new in the database, and wakes the sockets that wait for it.
 
 There is no channel layer and no Redis: the database is asked four times a second for the highest snapshot id, newest
 event, the state of polling and the rights epoch. A broker that fails writes no snapshot, so how each broker stands is
@@ -18,7 +18,7 @@ from weakref import WeakKeyDictionary
 from django.db import Error as DatabaseError
 from django.db.models import Max
 
-from brokers import by_broker
+from brokers import by_broker, leases
 from brokers.alerts.models import Change
 from brokers.collect.models import BrokerEvent
 from brokers.collect.state import state_of
@@ -35,7 +35,7 @@ INTERVAL_S = 0.25
 _FAILED_INTERVAL_S = 2.0
 # Ids below the highest seen are looked at again: a transaction may end after one with a higher id.
 _LOOK_BACK = 64
-# Stand among the brokers of which there is news for jobs and alerts: no broker has these ids.
+# News of jobs and alerts is passed as news of these broker ids, which no broker has.
 JOBS, ALERTS = 0, -1
 # Columns that may be large and tell nothing of how a broker stands.
 _LARGE = (
@@ -46,8 +46,8 @@ _LARGE = (
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
-    """What one look at the database found. Two looks with equal entries for a broker mean: nothing new of it."""
+class DatabaseState:
+    """What one check of the database found. A broker with equal entries in two states has no news."""
 
     snapshots: Mapping[int, int] = field(default_factory=dict)  # broker → highest snapshot id seen
     highest: int = 0
@@ -58,7 +58,7 @@ class Look:
     alert_change: int = 0
 
 
-def look(before: Look, now_ms: int) -> Look:
+def read_state(before: DatabaseState, now_ms: int) -> DatabaseState:
     """Ask the database: seven cheap queries, whatever the number of brokers."""
     since = before.highest or Snapshot.objects.aggregate(highest=Max("id"))["highest"] or 0
     newer = Snapshot.objects.filter(id__gt=since - _LOOK_BACK).order_by().values_list("broker_id")
@@ -71,7 +71,7 @@ def look(before: Look, now_ms: int) -> Look:
         broker.id: _standing(broker, revisions.get(broker.id, 0), now_ms)
         for broker in Broker.objects.select_related("poll_state").defer(*_LARGE)
     }
-    return Look(
+    return DatabaseState(
         snapshots=snapshots,
         highest=max(since, *newest_by_broker.values()) if newest_by_broker else since,
         brokers=brokers,
@@ -92,7 +92,7 @@ def _standing(broker: Broker, revision: int, now_ms: int) -> Hashable:
     return broker.name, broker.revision, broker.paused, revision, polled, state_of(broker, now_ms)
 
 
-def news(before: Look, after: Look) -> frozenset[int] | None:
+def news(before: DatabaseState, after: DatabaseState) -> frozenset[int] | None:
     """Return the brokers of which there is something new; JOBS where a job went on, ALERTS where an alert changed.
 
     None where a page on any of them may show it. Pure.
@@ -109,8 +109,8 @@ def news(before: Look, after: Look) -> frozenset[int] | None:
     return changed if after.jobs == before.jobs else changed | {JOBS}
 
 
-class Waiting(Protocol):
-    """Who is woken."""
+class Listener(Protocol):
+    """A socket that waits for news."""
 
     def wake(self, brokers: frozenset[int] | None, epoch: int) -> None:
         """Take note that there is news of these brokers (None: of any), and of the rights epoch."""
@@ -120,47 +120,47 @@ class Waiting(Protocol):
 
 
 class SnapshotWatcher:
-    """The tail of one event loop."""
+    """The watcher of one event loop."""
 
     def __init__(self) -> None:
-        self._waiting: set[Waiting] = set()
+        self._listeners: set[Listener] = set()
         self._task: asyncio.Task[None] | None = None
         self._failed = False
-        # Grows with every look that found something: what was computed before is of yesterday.
+        # Grows with every look that found something: views that were computed before are out of date.
         self.generation = 0
 
-    def join(self, listener: Waiting) -> None:
+    def join(self, listener: Listener) -> None:
         """Wake `listener` from now on."""
-        self._waiting.add(listener)
+        self._listeners.add(listener)
         if self._task is None or self._task.done():
-            self._task = asyncio.get_running_loop().create_task(self._run(), name="live tail")
+            self._task = asyncio.get_running_loop().create_task(self._run(), name="snapshot watcher")
 
-    async def leave(self, listener: Waiting) -> None:
+    async def leave(self, listener: Listener) -> None:
         """Wake `listener` no more; the last one ends the task."""
-        self._waiting.discard(listener)
-        if self._waiting or self._task is None:
+        self._listeners.discard(listener)
+        if self._listeners or self._task is None:
             return
         task, self._task = self._task, None
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
     async def _run(self) -> None:
-        last: Look | None = None
+        last: DatabaseState | None = None
         while True:
             began = time.monotonic()
-            last = await self._look(last)
+            last = await self._check(last)
             pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (time.monotonic() - began))
             await asyncio.sleep(pause)
 
-    async def _look(self, last: Look | None) -> Look | None:
-        now_ms = time.time_ns() // 1_000_000
+    async def _check(self, last: DatabaseState | None) -> DatabaseState | None:
+        now_ms = leases.now_ms()
         try:
-            current = await in_thread(lambda: look(last or Look(), now_ms))
+            current = await in_thread(lambda: read_state(last or DatabaseState(), now_ms))
         except DatabaseError as error:
             if not self._failed:
                 logger.warning("Live pages get no news: the database does not answer (%s).", error)
             self._failed = True
-            for listener in list(self._waiting):
+            for listener in list(self._listeners):
                 listener.lose()
             return last
         except Exception:
@@ -177,22 +177,22 @@ class SnapshotWatcher:
         changed = None if last is None else news(last, current)
         if changed is None or changed or (last is not None and current.epoch != last.epoch):
             self.generation += 1
-            for listener in list(self._waiting):
+            for listener in list(self._listeners):
                 listener.wake(changed, current.epoch)
         return current
 
 
-_tails: WeakKeyDictionary[asyncio.AbstractEventLoop, SnapshotWatcher] = WeakKeyDictionary()
+_watchers: WeakKeyDictionary[asyncio.AbstractEventLoop, SnapshotWatcher] = WeakKeyDictionary()
 
 
-def tail() -> SnapshotWatcher:
-    """Return the tail of the running event loop: one a process, since a web process has one loop."""
+def current_watcher() -> SnapshotWatcher:
+    """Return the watcher of the running event loop: one a process, since a web process has one loop."""
     loop = asyncio.get_running_loop()
-    if loop not in _tails:
-        _tails[loop] = SnapshotWatcher()
-    return _tails[loop]
+    if loop not in _watchers:
+        _watchers[loop] = SnapshotWatcher()
+    return _watchers[loop]
 
 
 def watching() -> int:
     """Return how many sockets of this process wait for news."""
-    return sum(len(watcher._waiting) for watcher in list(_tails.values()))  # noqa: SLF001 # of this module
+    return sum(len(watcher._listeners) for watcher in list(_watchers.values()))  # noqa: SLF001 # of this module

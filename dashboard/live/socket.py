@@ -17,6 +17,7 @@ import msgspec
 from django.conf import settings
 from django.db import Error as DatabaseError
 
+from brokers import leases
 from dashboard.accounts.rights import NOBODY, Rights, rights_epoch, rights_of
 from dashboard.accounts.sessions import user_of_session
 from dashboard.live import frames
@@ -33,7 +34,7 @@ from dashboard.live.messages import (
     understand,
 )
 from dashboard.live.refused import Refused
-from dashboard.live.snapshot_watcher import tail
+from dashboard.live.snapshot_watcher import current_watcher
 from dashboard.live.subscriptions import Subscription, Subscriptions
 from dashboard.live.threads import in_thread
 from dashboard.live.topics import TOPICS
@@ -77,7 +78,7 @@ class LiveSocket:
         self._send = send
         self._subscriptions = Subscriptions()
         self._rights: Rights = NOBODY
-        # The rights epoch that `_rights` is of, and the newest that the tail has seen.
+        # The rights epoch that `_rights` is of, and the newest that the watcher has seen.
         self._epoch = -1
         self._newest_epoch = -1
         self._looked = 0.0
@@ -102,14 +103,14 @@ class LiveSocket:
         if not signed_in:
             await self._close(NOT_SIGNED_IN)
             return
-        tail().join(self)
+        current_watcher().join(self)
         sender = asyncio.create_task(self._deliver(), name="live socket")
-        receiver = asyncio.create_task(self._take_in(), name="live socket, incoming")
+        receiver = asyncio.create_task(self._receive_messages(), name="live socket, incoming")
         codes = []
         try:
             await asyncio.wait({sender, receiver}, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            await tail().leave(self)
+            await current_watcher().leave(self)
             for task in (sender, receiver):
                 task.cancel()
             for ended in await asyncio.gather(sender, receiver, return_exceptions=True):
@@ -122,33 +123,33 @@ class LiveSocket:
             await self._close(codes[0])
 
     def wake(self, brokers: frozenset[int] | None, epoch: int) -> None:
-        """Take note of news; the tail calls this."""
+        """Take note of news; the watcher calls this."""
         self._newest_epoch = epoch
         self._subscriptions.news(brokers)
         self._news.set()
 
     def lose(self) -> None:
-        """Take note that the database does not answer; the tail calls this."""
+        """Take note that the database does not answer; the watcher calls this."""
         self._lost = True
         self._news.set()
 
     # Taking in
 
-    async def _take_in(self) -> int:
+    async def _receive_messages(self) -> int:
         """Heed messages until there is a reason to close; return its code."""
         while True:
             event = await self._receive()
             if event["type"] != "websocket.receive":
                 return GONE
             try:
-                self._heed(understand(event.get("text")))
+                self._handle(understand(event.get("text")))
             except NotUnderstood as fault:
                 self._fault(None, fault.sentence)
             if self._faults >= MOST_FAULTS:
                 return TOO_MANY_FAULTS
             self._news.set()
 
-    def _heed(self, message: Message) -> None:
+    def _handle(self, message: Message) -> None:
         match message:
             case Subscribe():
                 self._subscribe(message)
@@ -212,7 +213,7 @@ class LiveSocket:
 
     async def _send_what_is_due(self) -> None:
         while self._sentences and not self._subscriptions.hidden:
-            await self._say(self._sentences.pop(0))
+            await self._send_frame(self._sentences.pop(0))
         while (subscription := self._subscriptions.next()) is not None:
             # What comes up from here on makes it due again.
             subscription.due = False
@@ -242,18 +243,18 @@ class LiveSocket:
             # Rights changed, or it was hidden or begun anew meanwhile: this view is not to be seen any more.
             subscription.due = True
             return
-        frame = self._subscriptions.frame(subscription, view, time.time_ns() // 1_000_000)
+        frame = self._subscriptions.frame(subscription, view, leases.now_ms())
         if frame is not None:
-            await self._say(frames.drawn(frame, self._zone) if subscription.markup else frame)
+            await self._send_frame(frames.drawn(frame, self._zone) if subscription.markup else frame)
 
     async def _end(self, subscription: Subscription, begun_in: int, sentence: str) -> None:
         if self._subscriptions.is_current(subscription, begun_in):
             self._subscriptions.unsubscribe(subscription.sub)
-            await self._say(frames.refused(subscription.sub, sentence))
+            await self._send_frame(frames.refused(subscription.sub, sentence))
         else:
             subscription.due = True
 
-    async def _say(self, frame: frames.Frame) -> None:
+    async def _send_frame(self, frame: frames.Frame) -> None:
         try:
             await self._send({"type": "websocket.send", "text": msgspec.json.encode(frame).decode()})
         except OSError as error:

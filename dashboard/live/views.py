@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import datetime as dt
-import time
 from collections.abc import Mapping
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -12,13 +11,14 @@ from weakref import WeakKeyDictionary
 import msgspec
 from django.utils import timezone
 
+from brokers import leases
 from dashboard.accounts.rights import Rights
 from dashboard.cells import View
-from dashboard.live.snapshot_watcher import tail
+from dashboard.live.snapshot_watcher import current_watcher
 from dashboard.live.threads import in_thread
 from dashboard.live.topics import TOPICS
 
-# A view counts for others that ask within this time, so long as the tail has found nothing new.
+# A view counts for others that ask within this time, so long as the watcher has found nothing new.
 _SHARED_MS = 1_000
 
 _Key = tuple[str, bytes, frozenset[Any], str]
@@ -33,8 +33,8 @@ class Views:
 
     async def view(self, topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo) -> View:
         """Return a topic's view. Raises Refused, and what the database raises."""
-        now_ms = time.time_ns() // 1_000_000
-        generation = tail().generation
+        now_ms = leases.now_ms()
+        generation = current_watcher().generation
         if generation != self._generation:
             self._generation = generation
             self._tasks.clear()

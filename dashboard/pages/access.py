@@ -14,6 +14,7 @@ from django.views.decorators.http import require_safe
 
 from dashboard.accounts.guards import broker_or_404
 from dashboard.accounts.rights import Role, rights_for
+from dashboard.pages.responses import CSV, download
 from dashboard.queries.access.ask import OPERATION_WORDS, answer
 from dashboard.queries.access.findings_once import findings_within
 from dashboard.queries.access.matrix import matching_rows
@@ -30,7 +31,7 @@ _PATIENCE_S = 0.1
 @require_safe
 def access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who may do what on a broker, and answer a question; 403 for people who are no operator there."""
-    access = read(request, broker_id)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
     if request.GET.get("format") == "csv":
@@ -55,13 +56,13 @@ def access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def suggest(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer names that begin or contain what somebody types into a field of the question box."""
-    access = read(request, broker_id)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return HttpResponse()
     return render(request, "access/names.html", {"names": suggestions(access.index, request.GET.dict())})
 
 
-def read(request: HttpRequest, broker_id: int) -> SeenAccess | HttpResponse:
+def access_or_page(request: HttpRequest, broker_id: int) -> SeenAccess | HttpResponse:
     """Return the permissions that a person sees, or the page that says why they can't be read."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
@@ -83,10 +84,8 @@ def read(request: HttpRequest, broker_id: int) -> SeenAccess | HttpResponse:
 
 def as_file(access: SeenAccess, table: Table, name: str) -> HttpResponse:
     """Return a table as a file to save. It begins with a byte-order mark: without one Excel garbles `größe`."""
-    answer = HttpResponse(chain(["\ufeff"], lines(access, table)), content_type="text/csv; charset=utf-8")
     at = f"{access.read_at:%Y%m%dT%H%M%SZ}"
-    answer.headers["Content-Disposition"] = f'attachment; filename="access-{access.broker.pk}-{name}-{at}.csv"'
-    return answer
+    return download(chain(["\ufeff"], lines(access, table)), CSV, f"access-{access.broker.pk}-{name}-{at}.csv")
 
 
 urlpatterns: list[URLPattern] = [

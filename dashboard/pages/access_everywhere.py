@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import csv
-import io
-from collections.abc import Iterator, Sequence
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import rights_for
+from dashboard.charts.table import csv_line
 from dashboard.ids import id_of
+from dashboard.pages.responses import CSV, download, local_path
 from dashboard.queries.access import permission_cache
 from dashboard.queries.access.everywhere import ASKED, brokers_seen, everywhere, table
 
@@ -33,10 +30,9 @@ def access_everywhere(request: HttpRequest) -> HttpResponse:
     params = request.GET.dict()
     matches = everywhere(rights, params) if {"user", "operation", "name"} & params.keys() else None
     if matches is not None and not matches.problem and params.get("format") == "csv":
-        answer = HttpResponse(_lines(table(matches)), content_type="text/csv; charset=utf-8")
-        name = f"access-{timezone.now():%Y%m%dT%H%M%SZ}.csv"
-        answer.headers["Content-Disposition"] = f'attachment; filename="{name}"'
-        return answer
+        # Without a byte-order mark Excel garbles `größe`.
+        lines = ["\ufeff", *map(csv_line, table(matches))]
+        return download(lines, CSV, f"access-{timezone.now():%Y%m%dT%H%M%SZ}.csv")
     verb = ASKED.get(params.get("operation", ""), "")
     context = {"brokers": brokers, "asked": params, "operations": ASKED, "verb": verb, "found": matches}
     return render(request, "access/everywhere.html", context)
@@ -49,18 +45,7 @@ def read_now(request: HttpRequest) -> HttpResponse:
     for broker in brokers_seen(rights_for(request)):
         if broker_id in {None, broker.pk}:
             permission_cache.forget(broker.pk)
-    back = request.POST.get("back", "")
-    inside = url_has_allowed_host_and_scheme(back, allowed_hosts=None)
-    return redirect(back if inside and back.startswith("/") else reverse("pages:access_everywhere"))
-
-
-def _lines(rows: Iterator[Sequence[str]]) -> Iterator[str]:
-    # Without a byte-order mark Excel garbles `größe`.
-    yield "\ufeff"
-    for row in rows:
-        out = io.StringIO()
-        csv.writer(out).writerow(row)
-        yield out.getvalue()
+    return redirect(local_path(request.POST.get("back", "")) or reverse("pages:access_everywhere"))
 
 
 urlpatterns: list[URLPattern] = [

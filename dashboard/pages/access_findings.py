@@ -16,10 +16,10 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.access.accepted import KEY, AcceptedRisk
 from dashboard.accounts.audit import by_request
-from dashboard.accounts.guards import broker_or_404, require
+from dashboard.accounts.guards import broker_for, broker_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import accepted_risks
-from dashboard.pages.access import as_file, read
+from dashboard.pages.access import access_or_page, as_file
 from dashboard.queries.access.findings import alike_of, key_of, matching, open_findings, shown
 from dashboard.queries.access.findings_once import findings_within
 from dashboard.queries.access.tables import of_findings
@@ -37,7 +37,7 @@ _DAYS = (30, 90, 365)
 @require_safe
 def findings_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List what is wrong with a broker's permissions, worst first."""
-    access = read(request, broker_id)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
     context = {"broker": access.broker, "seen": access, "may_edit": _may_edit(request, broker_id), "asked": request.GET}
@@ -56,9 +56,8 @@ def findings_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_http_methods(["GET", "POST"])
 def accept_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Ask why a finding is accepted and for how long, and accept it, alone or with all that are alike."""
-    rights = rights_for(request)
-    require(rights, Role.ADMINISTRATOR, broker_or_404(rights, broker_id))
-    access = read(request, broker_id)
+    broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
     entered = request.POST if request.method == "POST" else request.GET
@@ -96,7 +95,9 @@ def reopen(request: HttpRequest, broker_id: int, risk_id: int) -> HttpResponse:
     return redirect("pages:access_findings", broker_id)
 
 
-def found_for(request: HttpRequest, access: SeenAccess, field: str, name: str, vhost: str = "") -> dict[str, object]:
+def findings_context(
+    request: HttpRequest, access: SeenAccess, field: str, name: str, vhost: str = ""
+) -> dict[str, object]:
     """Return the context of a page about one user or vhost, with the findings that concern it once they are there.
 
     `vhost` leaves only the user's findings there.

@@ -11,8 +11,8 @@ from django.views.decorators.http import require_safe
 
 from brokers.rabbitmq.permissions.model import User
 from dashboard.accounts.rights import rights_for
-from dashboard.pages.access import as_file, read
-from dashboard.pages.access_findings import found_for
+from dashboard.pages.access import access_or_page, as_file
+from dashboard.pages.access_findings import findings_context
 from dashboard.queries.access.objects_matched import there
 from dashboard.queries.access.queue_or_exchange import who
 from dashboard.queries.access.tables import of_object, of_opened, permissions
@@ -26,7 +26,7 @@ from dashboard.queries.operations.vhost import vhost_settings
 @require_safe
 def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show what a user of the broker may do, vhost by vhost."""
-    access = read(request, broker_id)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
     name = request.GET.get("name", "")
@@ -42,7 +42,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {
         "user": user,
         "reach": of_user(access.index, name, request.path),
-        **found_for(request, access, "user", name),
+        **findings_context(request, access, "user", name),
     }
     return render(request, "access/user.html", context)
 
@@ -61,7 +61,7 @@ def _in_vhost(request: HttpRequest, access: SeenAccess, user: User) -> HttpRespo
         "vhost": vhost,
         "objects": permitted,
         "topics": access.index.access.topics.get((user.name, vhost), ()),
-        **found_for(request, access, "user", user.name, vhost),
+        **findings_context(request, access, "user", user.name, vhost),
     }
     return render(request, "access/objects.html", context)
 
@@ -70,7 +70,7 @@ def _in_vhost(request: HttpRequest, access: SeenAccess, user: User) -> HttpRespo
 @require_safe
 def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who reaches a vhost, and what each may do there."""
-    access = read(request, broker_id)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
     vhost = _vhost(request, access, "name")
@@ -79,7 +79,7 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         topics = [row for user in rows for row in access.index.access.topics.get((user, vhost), ())]
         return as_file(access, permissions(access, rows.values(), topics), "vhost")
     address = reverse("pages:access_user", args=[broker_id])
-    findings = found_for(request, access, "vhost", vhost)
+    findings = findings_context(request, access, "vhost", vhost)
     settings = vhost_settings(rights_for(request), access.broker, vhost)
     context = {"vhost": vhost, "reach": of_vhost(access.index, vhost, address), "settings": settings, **findings}
     return render(request, "access/vhost.html", context)
@@ -89,7 +89,7 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def object_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who may do what to a queue or an exchange."""
-    access = read(request, broker_id)
+    access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
     vhost = _vhost(request, access, "vhost")

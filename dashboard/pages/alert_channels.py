@@ -13,7 +13,6 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST
-from django_htmx.http import HttpResponseClientRedirect
 
 from brokers.alerts.channels.form import FormError, fields_of
 from brokers.alerts.channels.kind import ChannelKind, DeliveryError
@@ -23,6 +22,7 @@ from brokers.alerts.models import AlertSeverity, Channel
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import administrators_only
 from dashboard.acting import alerts as acting
+from dashboard.pages.responses import go_to
 
 # Settings stand apart from the channel's own fields, whatever a kind calls them.
 _BEFORE = "s-"
@@ -94,8 +94,7 @@ def _save(request: HttpRequest, kind: ChannelKind, channel: Channel | None) -> H
         acting.save_channel(by_request(request), post.get("name", ""), kind.name, settings, columns, channel)
     except FormError as error:
         return _show(request, kind, channel, errors=error.problems, status=422)
-    address = reverse("pages:alert_channels")
-    return HttpResponseClientRedirect(address) if getattr(request, "htmx", False) else redirect(address)
+    return go_to(request, reverse("pages:alert_channels"))
 
 
 def _show(

@@ -12,7 +12,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from django_htmx.http import trigger_client_event
 
 from brokers import leases
-from brokers.alerts.document import document_of, plain
+from brokers.alerts.document import document_of, plain, rule_of
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.silences import literally
@@ -20,11 +20,11 @@ from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.audit import ActRefusedError, by_request
-from dashboard.accounts.guards import require
+from dashboard.accounts.guards import require, rule_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
+from dashboard.ids import number_of
 from dashboard.pages import rule_form
-from dashboard.pages.fields import number_of
 from dashboard.pages.rule_form import RuleForm
 from dashboard.queries.alerts.offers import preview
 from dashboard.queries.alerts.rule_backtest import SPANS, past
@@ -51,7 +51,7 @@ def new_rule(request: HttpRequest) -> HttpResponse:
 def edit_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     """Show and change a rule."""
     require(rights_for(request), Role.VIEWER)
-    rule = _rule(rule_id)
+    rule = rule_or_404(rule_id)
     if request.method == "POST":
         return _save(request, rule_form.read(request.POST, rule), rule)
     return _show(request, rule_form.of_rule(rule), rule)
@@ -69,13 +69,6 @@ def _as_patterns(query: QueryDict) -> QueryDict:
     # Charts have a vhost's own name in `vhost`.
     fields["object"] = literally(vhost if query.get("kind") == Kind.VHOST else name)
     return fields
-
-
-def _rule(rule_id: int) -> Rule:
-    rule = Rule.objects.filter(pk=rule_id).first()
-    if rule is None:
-        raise Http404("There is no such rule.")
-    return rule
 
 
 def _save(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpResponse:
@@ -182,7 +175,7 @@ def _slider(form: RuleForm, chart: RuleChart) -> dict[str, str]:
 def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     """Delete a rule with its history."""
     require(rights_for(request), Role.ADMINISTRATOR)
-    acting.delete_rule(by_request(request), _rule(rule_id))
+    acting.delete_rule(by_request(request), rule_or_404(rule_id))
     return redirect("pages:alert_rules")
 
 
@@ -193,7 +186,7 @@ def from_template(request: HttpRequest, number: int) -> HttpResponse:
     require(rights_for(request), Role.VIEWER)
     if number_of(str(number)) is None or number >= len(TEMPLATES):
         raise Http404("There is no such template.")
-    return _show(request, rule_form.of_document(TEMPLATES[number].document), None)
+    return _show(request, rule_form.of_rule(rule_of(TEMPLATES[number].document)), None)
 
 
 urlpatterns: list[URLPattern] = [

@@ -19,11 +19,11 @@ from brokers.alerts.models import Rule, Silence
 from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
-from dashboard.accounts.guards import require
+from dashboard.accounts.guards import require, rule_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
+from dashboard.ids import number_of
 from dashboard.pages import silence_form
-from dashboard.pages.fields import number_of
 from dashboard.queries.alerts.history import history
 from dashboard.queries.alerts.lists import channel_rows, rule_rows, sees_silence, silence_rows
 from dashboard.queries.alerts.offers import offers
@@ -131,9 +131,7 @@ def end_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
 def switch_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     """Switch a rule on or off, as `on` says."""
     require(rights_for(request), Role.ADMINISTRATOR)
-    rule = Rule.objects.filter(pk=rule_id).first()
-    if rule is None:
-        raise Http404("There is no such rule.")
+    rule = rule_or_404(rule_id)
     acting.switch_rule(by_request(request), rule, request.POST.get("on") == "yes")
     return redirect("pages:alert_rules")
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.shortcuts import redirect, render
@@ -13,6 +11,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
+from brokers import leases
 from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, by_request
 from dashboard.accounts.guards import broker_or_404, no_such_broker
@@ -30,13 +29,13 @@ def broker_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a broker; 404 for one that the person does not see, the same as for one that is not there."""
     rights = rights_for(request)
     order = request.GET.get("exchanges", "")
-    page = broker_page(rights, broker_id, timezone.get_current_timezone(), time.time_ns() // 1_000_000, order)
+    page = broker_page(rights, broker_id, timezone.get_current_timezone(), leases.now_ms(), order)
     if page is None:
         raise no_such_broker()
     charts = None
     if page.facts.at_ms:
         zone_name = timezone.get_current_timezone_name()
-        now_ms = time.time_ns() // 1_000_000
+        now_ms = leases.now_ms()
         charts = broker_charts(page.facts, request.GET.dict(), now_ms, zone_name, page.marks)
     may = {role.value: rights.may(role, broker_id) for role in (Role.OPERATOR, Role.ADMINISTRATOR)}
     context = {
@@ -57,7 +56,7 @@ def broker_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def broker_points_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer the points of a broker's charts as JSON, for the window that the address names."""
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = leases.now_ms()
     brokers = facts_of(rights_for(request), now_ms, [broker_id])
     if not brokers:
         raise no_such_broker()

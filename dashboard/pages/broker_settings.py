@@ -17,8 +17,8 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
-from django_htmx.http import HttpResponseClientRedirect
 
+from brokers import leases
 from brokers.collect.state import state_of
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
@@ -27,12 +27,13 @@ from brokers.registry.settings import BrokerInput
 from brokers.series.read import history_starts_ms
 from dashboard import formats
 from dashboard.accounts.audit import by_request
-from dashboard.accounts.guards import RefusedError, broker_or_404, require
+from dashboard.accounts.guards import RefusedError, broker_for, broker_or_404, require
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import broker_form as form
 from dashboard.acting import brokers as acting
 from dashboard.acting.connection import FirstAnswer, StepShown, result_of
 from dashboard.cells import Cell
+from dashboard.pages.responses import go_to
 from dashboard.queries.collector.page import STATES
 
 _any_method = require_http_methods(["GET", "POST"])
@@ -54,7 +55,7 @@ _secret = sensitive_post_parameters(*SECRETS)
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class BrokerRow:
     """One broker of the list."""
 
     broker: Broker
@@ -67,13 +68,13 @@ class Listed:
 def broker_list(request: HttpRequest) -> HttpResponse:
     """List the brokers that the person administers."""
     rights = rights_for(request)
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = leases.now_ms()
     listed = []
     for broker in Broker.objects.select_related("poll_state").order_by("name"):
         if rights.may(Role.ADMINISTRATOR, broker.id):
             state = state_of(broker, now_ms)
             word, icon = STATES[state.condition]
-            listed.append(Listed(broker, Cell(text=word, state=icon), f"{state.reason} {state.remedy}".strip()))
+            listed.append(BrokerRow(broker, Cell(text=word, state=icon), f"{state.reason} {state.remedy}".strip()))
     if not listed and not rights.administers_all:
         raise RefusedError("This needs the role administrator on a broker. An administrator can grant it.")
     return render(request, "pages/broker_settings.html", {"listed": listed, "may_add": rights.administers_all})
@@ -104,7 +105,7 @@ def broker_add(request: HttpRequest) -> HttpResponse:
         messages.warning(request, f"{broker.name} was added, but does not answer yet. {answer.silence}")
     else:
         messages.success(request, f"{broker.name} was added. Its first figures arrive within seconds.")
-    return _go(request, "pages:broker", broker.pk)
+    return go_to(request, reverse("pages:broker", args=[broker.pk]))
 
 
 @never_cache
@@ -112,7 +113,7 @@ def broker_add(request: HttpRequest) -> HttpResponse:
 @_any_method
 def broker_edit(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Edit a broker; secrets that are left blank stay as they are, as long as they go nowhere new."""
-    broker = _mine(request, broker_id)
+    broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     stored, lost = acting.stored(broker)
     if request.method != "POST":
         return _form(request, broker, stored, problem=lost)
@@ -125,7 +126,7 @@ def broker_edit(request: HttpRequest, broker_id: int) -> HttpResponse:
     except services.InvalidBrokerError as error:
         return _form(request, broker, stored, errors=error.errors)
     messages.success(request, f"{edited.name} was saved.")
-    return _go(request, "pages:brokers")
+    return go_to(request, reverse("pages:brokers"))
 
 
 @never_cache
@@ -133,7 +134,7 @@ def broker_edit(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_POST
 def broker_test(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """Test the connection with what is entered, step by step, and change nothing."""
-    broker = _mine(request, broker_id) if broker_id is not None else None
+    broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR) if broker_id is not None else None
     if broker is None:
         require(rights_for(request), Role.ADMINISTRATOR)
     stored = acting.stored(broker)[0] if broker else None
@@ -153,7 +154,7 @@ def broker_test(request: HttpRequest, broker_id: int | None = None) -> HttpRespo
 @require_POST
 def broker_pause(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Stop asking a broker, or go on."""
-    broker = _mine(request, broker_id)
+    broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     pausing = request.POST.get("do") != "resume"
     (acting.pause if pausing else acting.resume)(by_request(request), broker)
     messages.success(request, f"Polling of {broker.name} is {'paused' if pausing else 'resumed'}.")
@@ -184,20 +185,6 @@ def broker_remove(request: HttpRequest, broker_id: int) -> HttpResponse:
         "grants": formats.count(broker.grants.count()),
     }
     return render(request, "pages/broker_settings_remove.html", context, status=422 if problem else 200)
-
-
-def _go(request: HttpRequest, name: str, *arguments: int) -> HttpResponse:
-    """Lead to another page, also where a script posted the form."""
-    address = reverse(name, args=arguments)
-    return HttpResponseClientRedirect(address) if getattr(request, "htmx", False) else redirect(address)
-
-
-def _mine(request: HttpRequest, broker_id: int) -> Broker:
-    """Return a broker that the person administers; 404 where they do not see it, 403 where they may not edit it."""
-    rights = rights_for(request)
-    broker = broker_or_404(rights, broker_id)
-    require(rights, Role.ADMINISTRATOR, broker)
-    return broker
 
 
 def _form(

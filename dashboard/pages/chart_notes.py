@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import quote, unquote
 
 from django.contrib import messages
-from django.http import Http404, HttpRequest, HttpResponse, QueryDict
+from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_POST
 
+from brokers import leases
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.rights import Rights, rights_for
 from dashboard.acting import annotations as acting
 from dashboard.annotations.document import NoteDocument, problems
 from dashboard.annotations.models import Annotation
-from dashboard.annotations.visible_notes import may_change, sees
+from dashboard.annotations.visible_notes import may_change, note_or_404
 from dashboard.charts.address import moment_ms
 from dashboard.formats import visible
-from dashboard.ids import id_of
+from dashboard.ids import id_of, number_of
 from dashboard.queries.figures.facts import BrokerFacts
 
 # So many vhosts of a broker stand in the form.
@@ -63,7 +63,7 @@ def scopes(rights: Rights, brokers: Sequence[BrokerFacts]) -> list[tuple[str, st
 def add(request: HttpRequest, brokers: Sequence[BrokerFacts]) -> NoteForm | None:
     """Write the note that a form sent; return the form with what is wrong in it, None where the note is written."""
     fields = {name: request.POST.get(name, "") for name in ("kind", "text", "at", "end", "scope")}
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = leases.now_ms()
     entered = _entered(fields, now_ms)
     errors = problems(entered, now_ms)
     if not errors:
@@ -79,9 +79,7 @@ def add(request: HttpRequest, brokers: Sequence[BrokerFacts]) -> NoteForm | None
 @require_POST
 def remove(request: HttpRequest, note_id: int) -> HttpResponse:
     """Remove a note and show the chart again."""
-    note = Annotation.objects.select_related("broker").filter(pk=note_id).first()
-    if note is None or not sees(rights_for(request), note):
-        raise Http404("There is no such note, or none that you may see.")
+    note = note_or_404(rights_for(request), note_id)
     acting.remove(by_request(request), note)
     messages.info(request, f"Note removed: {note.text}")
     return redirect(chart_of(request.GET))
@@ -95,17 +93,13 @@ def chart_of(query: QueryDict) -> str:
 def _entered(fields: Mapping[str, str], now_ms: int) -> NoteDocument:
     zone = timezone.get_current_timezone()
     broker, _, vhost = fields["scope"].partition(":")
-    at_ms = _number(moment_ms(fields["at"], zone)) if fields["at"] else now_ms
+    at_ms = number_of(moment_ms(fields["at"], zone)) if fields["at"] else now_ms
     # A scope that can't be read is of a broker that there is not.
     broker_id = None if broker == "all" else id_of(broker)
-    end_ms = (_number(moment_ms(fields["end"], zone, latest=True)) or 0) if fields["end"] else None
+    end_ms = (number_of(moment_ms(fields["end"], zone, latest=True)) or 0) if fields["end"] else None
     text = fields["text"].replace("\x00", " ")
     vhost_name = unquote(vhost).replace("\x00", " ") if ":" in fields["scope"] else None
     return NoteDocument(fields["kind"], text, at_ms, end_ms, broker_id, vhost_name)
-
-
-def _number(text: str) -> int | None:
-    return int(text) if text.isascii() and text.isdigit() and len(text) < 16 else None
 
 
 urlpatterns: list[URLPattern] = [path("charts/notes/<id:note_id>/remove", remove, name="charts_note_remove")]

@@ -16,9 +16,10 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers import leases
 from dashboard import formats
 from dashboard.accounts.rights import rights_for
-from dashboard.charts.address import BYS, COMPARES, ChartAddress, asked_of, top_of
+from dashboard.charts.address import BYS, COMPARES, ChartAddress, read_address, top_of
 from dashboard.charts.table import rows
 from dashboard.pages import chart_notes
+from dashboard.pages.responses import CSV, download
 from dashboard.queries.charts.object_picker import grouped, pick, ranked_measures
 from dashboard.queries.charts.page import Explored, asked_points, charts_of, columns_of, explored, page_url
 from dashboard.queries.charts.series_list import series_rows, starters, top_places
@@ -31,15 +32,15 @@ from dashboard.queries.figures.facts import facts_of
 def charts_view(request: HttpRequest) -> HttpResponse:
     """Show a chart, what is on it, and what can be added to it; a POST writes a note onto it."""
     rights, now_ms, zone = rights_for(request), leases.now_ms(), timezone.get_current_timezone()
-    address = _asked(request)
+    address = _address(request)
     added, problem = top_of(request.GET)
     if added is not None:
-        return redirect(page_url(address.having_top(added)))
+        return redirect(page_url(address.with_top(added)))
     if request.method != "POST" and any(request.GET.get(name) != text for name, text in address.times.items()):
         # Local times are other ones for somebody else: the address names moments.
         return redirect(page_url(address))
     if problem:
-        address = address.saying(problem)
+        address = address.with_problem(problem)
     chart = explored(rights, address, zone, now_ms)
     facts = {broker.id: broker for broker in facts_of(rights, now_ms)}
     form = chart_notes.blank_form(rights, list(facts.values()), frozenset(broker.id for broker in chart.brokers))
@@ -67,7 +68,7 @@ def charts_view(request: HttpRequest) -> HttpResponse:
         "starters": starters(list(facts.values()), address) if not address.sources else [],
         "compares": _compares(address),
         "then": COMPARES[address.compare][0] if address.compare else "",
-        "hidden": _hidden(address),
+        "hidden": [*address.pairs, *address.times.items()],
     }
     return render(request, "pages/charts.html", context, status=422 if form.errors else 200)
 
@@ -79,7 +80,7 @@ def charts_pick(request: HttpRequest) -> HttpResponse:
     rights = rights_for(request)
     facts = {broker.id: broker for broker in facts_of(rights, leases.now_ms())}
     name, text = request.GET.get("measure", ""), request.GET.get("q", "")
-    picked = pick(rights, facts, _asked(request), name, text)
+    picked = pick(rights, facts, _address(request), name, text)
     return render(request, "pages/charts_picked.html", {"picked": picked})
 
 
@@ -100,22 +101,17 @@ def charts_csv(request: HttpRequest) -> HttpResponse:
     chart = _explored(request)
     if chart.window.problem:
         return HttpResponse(f"{chart.window.problem.partition('. ')[0]}.\n", content_type="text/plain", status=422)
-    answer = HttpResponse(rows(columns_of(chart)), content_type="text/csv; charset=utf-8")
-    span = "-".join(f"{dt.datetime.fromtimestamp(at / 1000, dt.UTC):%Y%m%dT%H%M%SZ}" for at in _ends(chart))
-    answer.headers["Content-Disposition"] = f'attachment; filename="warren-{span}.csv"'
-    return answer
-
-
-def _ends(chart: Explored) -> tuple[int, int]:
-    return chart.window.start_ms, chart.window.end_ms
+    ends = chart.window.start_ms, chart.window.end_ms
+    span = "-".join(f"{dt.datetime.fromtimestamp(at / 1000, dt.UTC):%Y%m%dT%H%M%SZ}" for at in ends)
+    return download(rows(columns_of(chart)), CSV, f"warren-{span}.csv")
 
 
 def _explored(request: HttpRequest) -> Explored:
-    return explored(rights_for(request), _asked(request), timezone.get_current_timezone(), leases.now_ms())
+    return explored(rights_for(request), _address(request), timezone.get_current_timezone(), leases.now_ms())
 
 
-def _asked(request: HttpRequest) -> ChartAddress:
-    return asked_of(dict(request.GET.lists()), timezone.get_current_timezone())
+def _address(request: HttpRequest) -> ChartAddress:
+    return read_address(dict(request.GET.lists()), timezone.get_current_timezone())
 
 
 def _compares(address: ChartAddress) -> list[dict[str, object]]:
@@ -135,11 +131,6 @@ def _tops(chart: Explored) -> list[tuple[str, str]]:
         for top in chart.asked.tops
         if (broker := brokers.get(top.broker_id)) is not None
     ]
-
-
-def _hidden(address: ChartAddress) -> list[tuple[str, str]]:
-    """Return the address's parameters as a form's hidden fields."""
-    return [*address.pairs, *address.times.items()]
 
 
 urlpatterns: list[URLPattern] = [

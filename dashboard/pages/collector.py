@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
@@ -11,6 +9,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from brokers import leases
 from dashboard.accounts.rights import rights_for
 from dashboard.queries.collector.page import collector
 
@@ -20,7 +19,7 @@ from dashboard.queries.collector.page import collector
 def collector_page(request: HttpRequest) -> HttpResponse:
     """Show the health of collecting from the brokers whose whole the person sees."""
     rights = rights_for(request)
-    page = collector(rights, time.time_ns() // 1_000_000)
+    page = collector(rights, leases.now_ms())
     return render(request, "pages/collector.html", {"collector": page, "live": page.cells, "rights": rights})
 
 

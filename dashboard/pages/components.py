@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
@@ -12,6 +11,7 @@ from django.urls import path
 from django.utils import timezone
 from django.views.decorators.http import require_safe
 
+from brokers import leases
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.charts.sparkline import sparkline
@@ -102,7 +102,7 @@ def examples(now_ms: int) -> Cells:
 @require_safe
 def components(request: HttpRequest) -> HttpResponse:
     """Show the components."""
-    cells = examples(time.time_ns() // 1_000_000)
+    cells = examples(leases.now_ms())
     drawn = Context({"live": cells, "now": timezone.now()})
     context = {
         "cells": cells,

@@ -25,6 +25,7 @@ from dashboard.accounts.guards import broker_or_404, require
 from dashboard.accounts.rights import Rights, Role, rights_for
 from dashboard.acting import operations as acting
 from dashboard.pages.operations import tell_done
+from dashboard.pages.responses import download
 from dashboard.queries.operations.places import vhosts_of
 
 # A file of 10,000 queues has some 3 MB.
@@ -55,7 +56,7 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
                 require(rights, Role.ADMINISTRATOR, broker)
                 copies.keep(broker, acting.definitions_of(by_request(request), broker, ""))
                 return redirect(here)
-            text, other, beside = _given(request, rights, broker, vhost)
+            text, other, beside = _source(request, rights, broker, vhost)
             if beside:
                 comparison = compare(other, _read(beside, "The second file"), vhost or None)
             else:
@@ -80,7 +81,11 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
         "vhost": vhost,
         "whole": manages_broker,
         "source": params.get("source", _FILE),
-        "others": [row for row in Broker.objects.order_by("name") if row.pk != broker.pk and _administers(rights, row)],
+        "others": [
+            row
+            for row in Broker.objects.order_by("name")
+            if row.pk != broker.pk and rights.may(Role.ADMINISTRATOR, row.pk)
+        ],
         "copies": DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").defer("sealed")
         if manages_broker
         else (),
@@ -113,10 +118,6 @@ def _without_own(broker: Broker, document: dict[str, Any]) -> dict[str, Any]:
     return {**document, "users": users}
 
 
-def _administers(rights: Rights, broker: Broker) -> bool:
-    return rights.may(Role.ADMINISTRATOR, broker.pk)
-
-
 @never_cache
 @require_safe
 def export(request: HttpRequest, broker_id: int) -> HttpResponse:
@@ -127,12 +128,10 @@ def export(request: HttpRequest, broker_id: int) -> HttpResponse:
         document = acting.definitions_of(by_request(request), broker, vhost)
     except ActRefusedError as error:
         return HttpResponse(str(error), status=HTTPStatus.BAD_GATEWAY, content_type="text/plain; charset=utf-8")
-    answer = HttpResponse(json.dumps(document, indent=2, ensure_ascii=False), content_type="application/json")
-    answer["Content-Disposition"] = 'attachment; filename="definitions.json"'
-    return answer
+    return download(json.dumps(document, indent=2, ensure_ascii=False), "application/json", "definitions.json")
 
 
-def _given(request: HttpRequest, rights: Rights, broker: Broker, vhost: str) -> tuple[str, dict[str, Any], str]:
+def _source(request: HttpRequest, rights: Rights, broker: Broker, vhost: str) -> tuple[str, dict[str, Any], str]:
     """Return the text of a file, the definitions to compare, and the text of a second file.
 
     Raises ActRefusedError, SealedError, RefusedError (403) and Http404.

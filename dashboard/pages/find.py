@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
@@ -12,6 +10,7 @@ from django.utils.cache import patch_vary_headers
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from brokers import leases
 from dashboard.accounts.rights import rights_for
 from dashboard.queries.find.page import find
 
@@ -28,7 +27,7 @@ def find_page(request: HttpRequest) -> HttpResponse:
     """
     rights = rights_for(request)
     typing = request.headers.get("HX-Target") == TARGET
-    hits = find(rights, request.GET.get("q", ""), time.time_ns() // 1_000_000)
+    hits = find(rights, request.GET.get("q", ""), leases.now_ms())
     if hits.meant_url and not typing and "all" not in request.GET:
         return redirect(hits.meant_url)
     context = {"found": hits, "rights": rights}
@@ -41,7 +40,7 @@ def find_page(request: HttpRequest) -> HttpResponse:
 @require_safe
 def find_suggestions(request: HttpRequest) -> HttpResponse:
     """Answer with the best few, while somebody types into the field that every page has."""
-    hits = find(rights_for(request), request.GET.get("q", ""), time.time_ns() // 1_000_000)
+    hits = find(rights_for(request), request.GET.get("q", ""), leases.now_ms())
     return render(request, "shell/suggestions.html", {"found": hits})
 
 

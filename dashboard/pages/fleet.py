@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
@@ -12,6 +10,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from brokers import leases
 from dashboard.accounts.rights import rights_for
 from dashboard.queries.fleet.page import fleet
 
@@ -21,7 +20,7 @@ from dashboard.queries.fleet.page import fleet
 def fleet_page(request: HttpRequest) -> HttpResponse:
     """Show the fleet as the person sees it."""
     rights = rights_for(request)
-    page = fleet(rights, timezone.get_current_timezone(), time.time_ns() // 1_000_000)
+    page = fleet(rights, timezone.get_current_timezone(), leases.now_ms())
     return render(request, "pages/fleet.html", {"fleet": page, "live": page.cells, "rights": rights})
 
 

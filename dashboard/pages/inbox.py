@@ -24,7 +24,8 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost, power_refusal, require_power
 from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting import messages as acting
-from dashboard.pages.fields import number_of
+from dashboard.ids import number_of
+from dashboard.pages.responses import download
 from dashboard.queries.letters.found import found_in_inbox, letter_of
 from dashboard.queries.letters.inbox import inbox_url, kept_queues
 from dashboard.queries.letters.letter import letter_json
@@ -51,9 +52,7 @@ def inbox_letter(request: HttpRequest, letter_id: int) -> HttpResponse:
     rights = rights_for(request)
     row = get_object_or_404(InboxLetter.objects.select_related("broker"), pk=letter_id, place=Place.HERE)
     require_power(rights, Power.LOOK, row.broker, row.vhost)
-    answer = HttpResponse(letter_json(letter_of(row)), content_type="application/json")
-    answer["Content-Disposition"] = f'attachment; filename="letter-{row.pk}.json"'
-    return answer
+    return download(letter_json(letter_of(row)), "application/json", f"letter-{row.pk}.json")
 
 
 def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> HttpResponse:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 import math
-import time
 from collections.abc import Mapping
 from http import HTTPStatus
 from urllib.parse import urlencode
@@ -18,6 +17,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers import leases
 from brokers.jobs.services import JobError
 from brokers.leases import now_ms
 from brokers.messages import inbox
@@ -33,6 +33,7 @@ from dashboard.acting import messages as acting
 from dashboard.acting.replay_asked import ReplayRequest
 from dashboard.acting.replays import replay
 from dashboard.pages.publish import edit_letter
+from dashboard.pages.responses import download, go_to
 from dashboard.queries.letters.found import SHOWN, FoundLetters, found_by_look, found_in_inbox
 from dashboard.queries.letters.letter import letter_json
 from dashboard.queries.letters.nouns import LETTERS, nouns_of
@@ -74,10 +75,11 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
                 # It goes on by itself, and its page says how far it is.
                 acting.refuse_while_replayed(broker, queue.vhost, queue.name)
                 archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
-                return _go(request, reverse("pages:replay", args=[replay(actor, broker, archive).pk]))
+                return go_to(request, reverse("pages:replay", args=[replay(actor, broker, archive).pk]))
             taken = acting.take(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
             messages.success(request, f"{nouns.counted(len(taken.ids))} taken into the inbox. {taken.fewer}".strip())
-            return _go(request, _page_url(broker, queue))
+            # The sidebar counts the inbox, so the whole page is drawn anew.
+            return go_to(request, _page_url(broker, queue))
         elif params.get("do") == "purge" and request.method == "POST":
             gone = acting.purge(actor, broker, queue.vhost, queue.name, params.get("typed", ""))
             messages.success(request, f"{nouns.counted(gone)} deleted.")
@@ -91,12 +93,6 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         broker, queue.vhost, queue.name, count, missing, whole=queue.facts.whole, letters=nouns is LETTERS
     )
     return _page(request, broker, queue, plan, letters, problem)
-
-
-def _go(request: HttpRequest, address: str) -> HttpResponse:
-    """Show another page. The sidebar counts the inbox, so all of it is drawn anew."""
-    by_htmx = request.headers.get("HX-Request") == "true"
-    return HttpResponse(headers={"HX-Redirect": address}) if by_htmx else redirect(address)
 
 
 @never_cache
@@ -133,9 +129,7 @@ def whole_letter(request: HttpRequest, broker_id: int) -> HttpResponse:
         return redirect(_page_url(broker, queue))
     if request.GET.get("do") == "edit":
         return edit_letter(request, broker, queue.vhost, read.letters[0].letter, queue.name)
-    answer = HttpResponse(letter_json(read.letters[0].letter), content_type="application/json")
-    answer["Content-Disposition"] = f'attachment; filename="letter-{count}.json"'
-    return answer
+    return download(letter_json(read.letters[0].letter), "application/json", f"letter-{count}.json")
 
 
 def _read(actor: Actor, broker: Broker, queue: SeenQueue, count: int, begin: str, which: WantedLetters) -> Scan:
@@ -204,9 +198,7 @@ def _page(
 
 
 def _queue(rights: Rights, broker_id: int, request: HttpRequest) -> tuple[SeenQueue, Broker]:
-    queue = find_queue(
-        rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), time.time_ns() // 1_000_000
-    )
+    queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), leases.now_ms())
     if queue is None:
         raise Http404("There is no such queue, or none that you may see.")
     return queue, broker_or_404(rights, broker_id)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Any
 
+from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
@@ -13,14 +13,18 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.utils.cache import patch_vary_headers
 from django.views.decorators.cache import never_cache
-from django.views.decorators.http import require_safe
+from django.views.decorators.http import require_POST, require_safe
 
+from brokers import leases
 from dashboard.accounts.guards import no_such_broker
+from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.lists.file import lines_of
 from dashboard.lists.listing import Listing
 from dashboard.lists.page import list_page
+from dashboard.lists.queues.columns import columns_to_keep
 from dashboard.lists.registry import LISTS
+from dashboard.pages.responses import CSV, download
 
 
 def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
@@ -31,13 +35,12 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
     def view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
         rights = rights_for(request)
         params = dict(request.GET.lists())
-        query, now_ms = listing.read(params), time.time_ns() // 1_000_000
+        query, now_ms = listing.read(params), leases.now_ms()
         if request.GET.get("format") == "csv":
             lines = lines_of(listing, rights, query, now_ms, broker_id)
             if lines is None:
                 raise no_such_broker()
-            headers = {"Content-Disposition": f'attachment; filename="{listing.path}.csv"'}
-            return HttpResponse(lines, content_type="text/csv; charset=utf-8", headers=headers)
+            return download(lines, CSV, f"{listing.path}.csv")
         kept = getattr(request.user, listing.kept_columns, "").split(",") if listing.kept_columns else ()
         page = list_page(listing, rights, query, timezone.get_current_timezone(), now_ms, broker_id, kept=kept)
         if page is None:
@@ -67,6 +70,18 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
     return view
 
 
+@require_POST
+def keep_columns(request: HttpRequest) -> HttpResponse:
+    """Keep the columns of the list of queues that a person chose, for their next visits."""
+    person = request.user
+    if not isinstance(person, User):  # the middleware lets nobody else come here
+        raise PermissionDenied
+    several = request.POST.get("several") == "1"
+    person.queue_columns = columns_to_keep(request.POST.getlist("cols"), person.queue_columns, several=several)
+    person.save(update_fields=["queue_columns"])
+    return HttpResponse(status=204)
+
+
 urlpatterns: list[URLPattern] = [
     pattern
     for listing in LISTS.values()
@@ -75,3 +90,4 @@ urlpatterns: list[URLPattern] = [
         path(f"brokers/<id:broker_id>/{listing.path}", page_of(listing), name=f"broker_{listing.name}"),
     )
 ]
+urlpatterns.append(path("queues/columns", keep_columns, name="queues_columns"))

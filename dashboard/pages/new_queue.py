@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from http import HTTPStatus
 from itertools import groupby
 
@@ -13,6 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
+from brokers import leases
 from brokers.rabbitmq.operations.arguments import ARGUMENTS, CLASSIC, QUORUM, TYPES, read_arguments
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -55,7 +55,7 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
         else:
             tell_done(request, broker, done)
             return redirect(queue_url(broker.pk, vhost, name))
-    [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
+    [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
     fields = [(spec, params.get(spec.name, ""), errors.get(spec.name, "")) for spec in ARGUMENTS]
     context = {
         "broker": broker,

@@ -7,7 +7,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
@@ -18,6 +17,7 @@ from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
 from dashboard.acting.many import KIND
+from dashboard.pages.responses import local_path
 
 
 @never_cache
@@ -38,7 +38,6 @@ def operation_job(request: HttpRequest, broker_id: int, job_id: int) -> HttpResp
         except jobs.EndedError as error:
             messages.warning(request, error.sentence)
         return redirect(request.get_full_path())
-    back = request.GET.get("back", "")
     context = {
         "broker": broker,
         "job": job,
@@ -47,7 +46,7 @@ def operation_job(request: HttpRequest, broker_id: int, job_id: int) -> HttpResp
         "failed": job.progress.get("failed", []),
         "undoable": allowed and not job.is_live and bool(operation.undo) and bool(job.progress.get("undo")),
         "may": allowed,
-        "back": back if back.startswith("/") and url_has_allowed_host_and_scheme(back, None) else "",
+        "back": local_path(request.GET.get("back", "")),
     }
     return render(request, "operations/job.html", context)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from http import HTTPStatus
 from urllib.parse import urlsplit
@@ -16,6 +15,7 @@ from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers import leases
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
@@ -25,6 +25,7 @@ from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
 from dashboard.acting import operations as acting
 from dashboard.acting.operation_form import entered_values, fields_shown
+from dashboard.pages.responses import local_path
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.operations.current_values import current_values
 from dashboard.queries.operations.losses import losses
@@ -46,6 +47,7 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
     vhost = (request.POST or request.GET).get("vhost", "")
     if vhost:
         check_vhost(rights, broker, vhost)
+    back = local_path((request.POST or request.GET).get("back", ""))
     errors: dict[str, str] = {}
     problem = ""
     if request.method == "POST":
@@ -60,12 +62,12 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
             problem = str(error)
         else:
             tell_done(request, broker, done)
-            return redirect(_back(request) or page_of(broker.pk, operation, values, done=True))
+            return redirect(back or page_of(broker.pk, operation, values, done=True))
     vhosts = vhosts_of(rights, broker.pk, operation)
     params: Mapping[str, str] = request.POST or request.GET
     if request.method == "GET" and vhost and may(rights, operation, broker_id, vhost):
         params = {**params.dict(), **current_values(broker, operation, params.dict())}  # type: ignore[attr-defined]
-    [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
+    [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
     choices = {"vhost": vhosts, "node": [node.name for node in facts.nodes]}
     context = {
         "broker": broker,
@@ -78,8 +80,8 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
         "may": may(rights, operation, broker_id, vhost) or bool(vhosts and not vhost),
         # The name of a replica is that of its queue: "Delete orders?" would mislead.
         "subject": params.get("name", "") if operation.kind != "replica" else "",
-        "back": _back(request),
-        "leave": _back(request) or page_of(broker.pk, operation, params, done=False),
+        "back": back,
+        "leave": back or page_of(broker.pk, operation, params, done=False),
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if errors or problem else HTTPStatus.OK
     return render(request, "operations/form.html", context, status=status)
@@ -91,7 +93,7 @@ def operations_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List what can be added to a broker or set there. What deletes or closes a thing is on the page of that thing."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
-    [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
+    [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
     offered = [
         operation
         for operation in OPERATIONS.values()
@@ -125,12 +127,6 @@ def tell_done(request: HttpRequest, broker: Broker, done: acting.Done) -> None:
 def undo_url(broker: Broker, done: acting.Done) -> str:
     """Return where an operation is undone, empty where it can't be."""
     return reverse("pages:operation_undo", args=[broker.pk, done.entry_id]) if done.undoable else ""
-
-
-def _back(request: HttpRequest) -> str:
-    """Return the page from which somebody came, if the address names one of Warren's."""
-    back = (request.POST or request.GET).get("back", "")
-    return back if back.startswith("/") and url_has_allowed_host_and_scheme(back, None) else ""
 
 
 urlpatterns: list[URLPattern] = [

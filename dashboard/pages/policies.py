@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Sequence
 from http import HTTPStatus
 from itertools import zip_longest
 from typing import Any
+from urllib.parse import urlencode
 
 from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
@@ -17,6 +17,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
+from brokers import leases
 from brokers.rabbitmq.operations.arguments import ARGUMENTS
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -50,7 +51,7 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the policies of `vhost`; show `policy` in the form with what saving it changes; save it when it is sent."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
-    [facts] = facts_of(rights, time.time_ns() // 1_000_000, [broker.pk])
+    [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
     params = request.POST or request.GET
     vhosts = [row.name for row in facts.vhosts]
     vhost = params.get("vhost") or busiest_vhost(facts) or ""
@@ -79,7 +80,7 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
             problem = str(error)
         else:
             tell_done(request, broker, done)
-            return redirect(f"{reverse('pages:policies', args=[broker.pk])}?{_query(vhost)}")
+            return redirect(f"{reverse('pages:policies', args=[broker.pk])}?{urlencode({'vhost': vhost})}")
     usable = policy is not None and policy.name and policy.keys and not errors
     changes = page.changes(vhost, policy.name, policy, operator=operator) if usable and policy is not None else ()
     context = {
@@ -109,20 +110,11 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 def _counted(changes: Sequence[ShownTakeover]) -> str:
     """Return `3 queues and 1 exchange`."""
-    parts = []
-    for what, number in (
-        ("queue", sum(change.queues for change in changes)),
-        ("exchange", sum(change.exchanges for change in changes)),
-    ):
-        if number:
-            parts.append(f"{number:,} {what}{'' if number == 1 else 's'}")
-    return " and ".join(parts)
-
-
-def _query(vhost: str) -> str:
-    query = QueryDict(mutable=True)
-    query["vhost"] = vhost
-    return query.urlencode()
+    counts = {
+        "queue": sum(change.queues for change in changes),
+        "exchange": sum(change.exchanges for change in changes),
+    }
+    return " and ".join(f"{count:,} {noun}{'' if count == 1 else 's'}" for noun, count in counts.items() if count)
 
 
 def _entered(params: QueryDict, vhost: str) -> tuple[Policy, dict[str, str]]:

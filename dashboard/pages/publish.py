@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-import time
 from http import HTTPStatus
 from urllib.parse import urlencode
 
@@ -17,6 +16,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.csrf import csrf_exempt, csrf_protect
 from django.views.decorators.http import require_http_methods
 
+from brokers import leases
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.publish import Published
 from brokers.rabbitmq.amqp.letter import Letter, LetterError
@@ -130,7 +130,7 @@ def _page(
             (name, label, hint, entered.properties[name], (errors or {}).get(name))
             for name, label, hint in form.PROPERTIES
         ],
-        "receivers": receivers(rights, broker.pk, vhost, queue, time.time_ns() // 1_000_000) if queue else "",
+        "receivers": receivers(rights, broker.pk, vhost, queue, leases.now_ms()) if queue else "",
         "reached": _reached(broker, vhost, entered) if may else None,
         "done": done,
         "unread": unread,

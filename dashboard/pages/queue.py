@@ -77,7 +77,7 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_POST
 def queue_newest_only(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Mark a queue as keeping only its newest messages, or take that back, and show it again."""
-    queue = _known(request, broker_id)
+    queue = _queue_or_404(request, broker_id)
     broker = broker_or_404(rights_for(request), broker_id)
     newest_only.mark(
         by_request(request), broker, queue.vhost, queue.name, newest_only=request.POST.get("newest_only") == "yes"
@@ -88,7 +88,7 @@ def queue_newest_only(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_POST
 def queue_close_connection(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Close the connection of a consumer (`connection`), and show the queue again."""
-    queue = _known(request, broker_id)
+    queue = _queue_or_404(request, broker_id)
     broker = broker_or_404(rights_for(request), broker_id)
     name = connection_of(request.POST.get("connection", ""), queue_asked.ask(queue).consumers or ())
     try:
@@ -110,7 +110,7 @@ def _readers(queue: SeenQueue) -> ReaderTable | None:
 @require_safe
 def queue_asked_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer what the broker itself is asked for: consumers, bindings, where settings come from."""
-    queue = _known(request, broker_id)
+    queue = _queue_or_404(request, broker_id)
     reading = queue_asked.for_person(queue_asked.ask(queue), queue)
     detail = queue_asked.detail_with(queue.detail, reading.queue)
     context = {
@@ -140,7 +140,7 @@ def queue_asked_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def queue_points(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer the points of the queue's charts as JSON, for the window that the address names."""
-    queue = _known(request, broker_id)
+    queue = _queue_or_404(request, broker_id)
     return JsonResponse(
         asked_points(
             subject_of(queue), queue_figures(), request.GET.dict(), leases.now_ms(), int(queue.facts.cadence_s * 1000)
@@ -148,7 +148,7 @@ def queue_points(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
 
 
-def _known(request: HttpRequest, broker_id: int) -> SeenQueue:
+def _queue_or_404(request: HttpRequest, broker_id: int) -> SeenQueue:
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
     queue = find_queue(rights_for(request), broker_id, vhost, name, leases.now_ms())
     if queue is None:

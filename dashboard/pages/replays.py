@@ -145,7 +145,7 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     spec, errors = form.ask(entered, _target(rights, entered))
     if errors:
         return _form(request, broker, entered, errors=errors)
-    before = _tried_before(request, entered)
+    before = _previous_dry_run(request, entered)
     try:
         if entered.to == "nowhere" and entered.typed.strip() != entered.queue.strip():
             before = None
@@ -183,7 +183,7 @@ def _target(rights: Rights, entered: form.EnteredReplay) -> Broker | None:
     return broker_or_404(rights, id_of(entered.to_broker))
 
 
-def _tried_before(request: HttpRequest, entered: form.EnteredReplay) -> Tried | None:
+def _previous_dry_run(request: HttpRequest, entered: form.EnteredReplay) -> Tried | None:
     """Return the dry run that the page showed, None where there was none or it was of other fields."""
     try:
         mark, stored = signing.loads(request.POST.get("tried", ""), salt=_SALT, max_age=_GOOD_FOR_S)

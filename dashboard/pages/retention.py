@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from brokers.series.retention import retention_of
 from dashboard import formats
 from dashboard.accounts.audit import by_request
-from dashboard.accounts.guards import broker_or_404, require
+from dashboard.accounts.guards import broker_for
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import retention as acting
 from dashboard.queries.retention.page import FIELDS, Kept, RetentionPlan, entered, plan
@@ -28,7 +28,7 @@ from dashboard.queries.retention.page import FIELDS, Kept, RetentionPlan, entere
 @require_http_methods(["GET", "POST"])
 def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show how long history is kept; keep it for as long as was entered."""
-    broker = _mine(request, broker_id)
+    broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     stored = retention_of(broker.pk)
     if request.method != "POST":
         return _page(request, broker, plan(broker, stored), asdict(stored))
@@ -48,17 +48,10 @@ def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_POST
 def preview(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show what the fields mean, as they are typed, and change nothing."""
-    broker = _mine(request, broker_id)
+    broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     periods, errors = entered(request.POST, retention_of(broker.pk))
     context = _context(broker, None if errors else plan(broker, periods), errors)
     return render(request, "pages/retention_plan.html", context)
-
-
-def _mine(request: HttpRequest, broker_id: int) -> Broker:
-    rights = rights_for(request)
-    broker = broker_or_404(rights, broker_id)
-    require(rights, Role.ADMINISTRATOR, broker)
-    return broker
 
 
 def _page(

@@ -96,11 +96,6 @@ class RuleForm:
         return self.kind in {Kind.QUEUE, Kind.EXCHANGE} or (self.kind is Kind.VHOST and bool(self.values["vhost"]))
 
 
-def of_document(document: RuleDocument) -> RuleForm:
-    """Return the form of a rule that is not stored."""
-    return of_rule(rule_of(document))
-
-
 def of_rule(rule: Rule) -> RuleForm:
     """Return the form of a rule."""
     document, scale = document_of(rule), scale_of(Kind(rule.kind), rule.measure)

@@ -16,7 +16,7 @@ from dashboard.accounts.rights import Rights, Role
 from dashboard.acting import alerts as acting
 from dashboard.acting.alerts import SilenceDocument
 from dashboard.charts.address import moment_ms
-from dashboard.pages.fields import number_of
+from dashboard.ids import number_of
 from dashboard.queries.alerts.visible_alerts import reads_rules
 
 _HOUR_MS = 3_600_000

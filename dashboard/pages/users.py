@@ -221,7 +221,9 @@ def _page(
                 "row": row,
                 "words": role_words(Role(row.role), row.broker, row.vhost_pattern),
                 "switches": PowersForm(initial={"may": row.powers}).switches if row.role == Role.OPERATOR else None,
-                "matches": _shown(row.broker, row.vhost_pattern) if row.broker and row.vhost_pattern else None,
+                "matches": _pattern_matches(row.broker, row.vhost_pattern)
+                if row.broker and row.vhost_pattern
+                else None,
             }
             for row in grants
         ],
@@ -239,10 +241,10 @@ def _matches(form: GrantForm) -> dict[str, Any] | None:
         return None
     form.is_valid()
     broker, pattern = form.cleaned_data.get("broker"), form.cleaned_data.get("vhost_pattern")
-    return _shown(broker, pattern) if broker and pattern else None
+    return _pattern_matches(broker, pattern) if broker and pattern else None
 
 
-def _shown(broker: Any, pattern: str) -> dict[str, Any]:
+def _pattern_matches(broker: Any, pattern: str) -> dict[str, Any]:
     names, total = people.vhosts_matching(broker, pattern)
     return {
         "broker": broker.name,

@@ -15,13 +15,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from brokers.measures.read import Many
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Grant, Role
-from dashboard.api import measured, series_rows, streaming
-from dashboard.api.series_asked import Form, SeriesRequest
-from dashboard.api.series_objects import Named, Subject
-from dashboard.api.series_rows import BrokenOffError, Wanted, harmless, pieces, rows
+from dashboard.api import series_rows, streaming
+from dashboard.api.series_objects import ObjectName, Subject
+from dashboard.api.series_request import Form, SeriesRequest
+from dashboard.api.series_rows import BrokenOffError, Export, harmless, pieces, rows
 from tests.api.conftest import Api, api_of, check_problem
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases
@@ -172,11 +173,11 @@ def test_it_holds_one_piece_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
         asked_for.append((len(slots), end - start))
         times = np.arange(start, end + 1, 1000)
         values = {name: np.ones((len(slots), len(times))) for name in names}
-        return measured.Many(np.array(slots, dtype=np.uint32), times, values, values, values, 1000, 0)
+        return Many(np.array(slots, dtype=np.uint32), times, values, values, values, 1000, 0)
 
-    monkeypatch.setattr(measured, "read_each", read_each)
-    objects = tuple(Named(slot, "v", f"q{slot}") for slot in range(200_000))
-    wanted = Wanted(
+    monkeypatch.setattr(series_rows, "read_each", read_each)
+    objects = tuple(ObjectName(slot, "v", f"q{slot}") for slot in range(200_000))
+    wanted = Export(
         1,
         Kind.QUEUE,
         Subject(Kind.QUEUE, objects),
@@ -196,9 +197,9 @@ def test_it_holds_one_piece_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("form", [Form.JSONL, Form.CSV])
 def test_it_ends_with_a_line_that_says_so_where_reading_fails(form: Form, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(measured, "read_each", lambda *_, **__: 1 / 0)
-    wanted = Wanted(
-        1, Kind.QUEUE, Subject(Kind.QUEUE, (Named(1, "v", "q"),)), SeriesRequest(("ready",), 0, 5000, 1000), form
+    monkeypatch.setattr(series_rows, "read_each", lambda *_, **__: 1 / 0)
+    wanted = Export(
+        1, Kind.QUEUE, Subject(Kind.QUEUE, (ObjectName(1, "v", "q"),)), SeriesRequest(("ready",), 0, 5000, 1000), form
     )
     made = rows(wanted, lambda: "")
     next(made)

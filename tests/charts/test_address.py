@@ -19,8 +19,8 @@ from dashboard.charts.address import (
     ChartAddress,
     ChartedMeasure,
     Top,
-    asked_of,
     moment_ms,
+    read_address,
 )
 from dashboard.charts.charted_measures import measures_of
 from tests.support.cases import all_cases
@@ -59,15 +59,15 @@ charts = st.builds(
 @given(charts)
 @settings(deadline=None)
 def test_it_says_all_that_the_chart_shows(chart: ChartAddress) -> None:
-    assert asked_of(parse_qs(chart.query(), keep_blank_values=True)) == chart
+    assert read_address(parse_qs(chart.query(), keep_blank_values=True)) == chart
 
 
 @given(st.dictionaries(st.sampled_from(["s", "top", "compare", "step", "range", "from", "to"]), st.lists(st.text())))
 @settings(deadline=None)
 def test_it_takes_any_address_for_a_chart_or_says_why_not(params: dict[str, list[str]]) -> None:
-    asked = asked_of(params)
+    asked = read_address(params)
     assert all(sentence.endswith(".") for sentence in asked.problems)
-    assert asked_of(parse_qs(asked.query(), keep_blank_values=True)).sources == asked.sources
+    assert read_address(parse_qs(asked.query(), keep_blank_values=True)).sources == asked.sources
     assert bool(params.get("s")) <= bool(asked.sources or asked.problems)
 
 
@@ -93,7 +93,7 @@ def test_it_takes_any_address_for_a_chart_or_says_why_not(params: dict[str, list
     ],
 )
 def test_it_says_what_can_not_be_shown(params: dict[str, list[str]], says: str) -> None:
-    assert any(says in sentence for sentence in asked_of(params).problems), asked_of(params).problems
+    assert any(says in sentence for sentence in read_address(params).problems), read_address(params).problems
 
 
 def test_it_reads_times_of_the_viewers_zone() -> None:
@@ -121,5 +121,5 @@ def test_a_local_time_that_comes_twice_can_be_the_second(local: str, first: str,
 
 def test_a_window_ends_in_the_second_of_two_hours_of_one_name() -> None:
     berlin = ZoneInfo("Europe/Berlin")
-    window = asked_of({"from": ["2026-10-25T01:30"], "to": ["2026-10-25T02:30"]}, berlin).window
+    window = read_address({"from": ["2026-10-25T01:30"], "to": ["2026-10-25T02:30"]}, berlin).window
     assert int(window["to"]) - int(window["from"]) == 2 * 3_600_000

@@ -18,8 +18,9 @@ from dashboard.accounts.models import Role
 from dashboard.asgi import socket_origins
 from dashboard.cells import Cell, View
 from dashboard.live import snapshot_watcher, topics
+from dashboard.live.refused import Refused
 from dashboard.live.socket import TRY_AGAIN_LATER
-from dashboard.live.topics import Refused, Topic
+from dashboard.live.topics import Topic
 from tests.live.client import Shown, Socket, session_of, socket_of
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
@@ -266,7 +267,7 @@ async def test_it_sends_pages_away_at_once_while_the_database_is_away(monkeypatc
     def look(*_: object) -> None:
         raise OperationalError("the connection is lost")
 
-    monkeypatch.setattr(snapshot_watcher, "look", look)
+    monkeypatch.setattr(snapshot_watcher, "read_state", look)
     assert await asyncio.wait_for(socket.closed_with(), 5) == TRY_AGAIN_LATER
 
 

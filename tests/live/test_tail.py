@@ -1,4 +1,4 @@
-"""The tail: what it looks at, what counts as news, that it ends with the last socket and outlives a silent database."""
+"""The watcher: what it reads, what counts as news, that it ends with the last socket and outlives a silent database."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import bump_epoch
-from dashboard.live import snapshot_watcher as tail_module
-from dashboard.live.snapshot_watcher import JOBS, Look, SnapshotWatcher, look, news
+from dashboard.live import snapshot_watcher as watcher_module
+from dashboard.live.snapshot_watcher import JOBS, DatabaseState, SnapshotWatcher, news, read_state
 from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
 
 NOW_MS = time.time_ns() // 1_000_000
@@ -32,9 +32,9 @@ def test_it_asks_few_queries_however_many_brokers_there_are(django_assert_num_qu
     for _ in range(4):
         append_snapshot(make_broker(), queue(1))  # type: ignore[arg-type]
     with django_assert_num_queries(8):
-        first = look(Look(), NOW_MS)
+        first = read_state(DatabaseState(), NOW_MS)
     with django_assert_num_queries(7):
-        second = look(first, NOW_MS)
+        second = read_state(first, NOW_MS)
     assert news(first, second) == frozenset()
 
 
@@ -42,9 +42,9 @@ def test_it_asks_few_queries_however_many_brokers_there_are(django_assert_num_qu
 def test_it_tells_of_which_broker_there_is_a_snapshot() -> None:
     one, two = make_broker(), make_broker()
     append_snapshot(one, queue(1))  # type: ignore[arg-type]
-    first = look(Look(), NOW_MS)
+    first = read_state(DatabaseState(), NOW_MS)
     append_snapshot(two, queue(1))  # type: ignore[arg-type]
-    second = look(first, NOW_MS)
+    second = read_state(first, NOW_MS)
     assert news(first, second) == frozenset({two.pk})
     assert second.highest > first.highest
 
@@ -57,11 +57,11 @@ def test_it_tells_of_a_snapshot_whose_transaction_ended_after_one_with_a_higher_
     append_snapshot(one, queue(2))  # type: ignore[arg-type]
     payload = Snapshot.objects.filter(id=late.id).values().get()
     late.delete()
-    first = look(Look(), NOW_MS)
+    first = read_state(DatabaseState(), NOW_MS)
     Snapshot.objects.create(**payload)
-    second = look(first, NOW_MS)
+    second = read_state(first, NOW_MS)
     assert news(first, second) == frozenset({two.pk})
-    assert news(second, look(second, NOW_MS)) == frozenset()
+    assert news(second, read_state(second, NOW_MS)) == frozenset()
 
 
 @pytest.mark.django_db
@@ -78,53 +78,53 @@ def test_it_tells_of_a_poll_that_left_no_snapshot(change: dict[str, object]) -> 
     one, two = make_broker(), make_broker()
     for broker in (one, two):
         append_snapshot(broker, queue(1))  # type: ignore[arg-type]
-    first = look(Look(), NOW_MS)
+    first = read_state(DatabaseState(), NOW_MS)
     PollState.objects.filter(broker=one).update(**change)
-    assert news(first, look(first, NOW_MS)) == frozenset({one.pk})
+    assert news(first, read_state(first, NOW_MS)) == frozenset({one.pk})
 
 
 @pytest.mark.django_db
 def test_it_tells_of_a_broker_that_becomes_late_as_time_passes() -> None:
     broker = make_broker(cadence_s=5)
     append_snapshot(broker, queue(1), at_ms=NOW_MS)  # type: ignore[arg-type]
-    first = look(Look(), NOW_MS)
-    assert news(first, look(first, NOW_MS + 12_000)) == frozenset()
-    assert news(first, look(first, NOW_MS + 13_000)) == frozenset({broker.pk})
+    first = read_state(DatabaseState(), NOW_MS)
+    assert news(first, read_state(first, NOW_MS + 12_000)) == frozenset()
+    assert news(first, read_state(first, NOW_MS + 13_000)) == frozenset({broker.pk})
 
 
 @pytest.mark.django_db
 def test_it_takes_an_event_and_brokers_that_come_and_go_for_news_of_any() -> None:
     broker = make_broker()
-    first = look(Look(), NOW_MS)
+    first = read_state(DatabaseState(), NOW_MS)
     BrokerEvent.objects.create(
         broker=broker, at_ms=1, kind="node_down", severity="critical", sentence="A node is down."
     )
-    second = look(first, NOW_MS)
+    second = read_state(first, NOW_MS)
     assert news(first, second) is None
     other = make_broker()
-    third = look(second, NOW_MS)
+    third = read_state(second, NOW_MS)
     assert news(second, third) is None
     other.delete()
-    assert news(third, look(third, NOW_MS)) is None
+    assert news(third, read_state(third, NOW_MS)) is None
 
 
 @pytest.mark.django_db
 def test_it_tells_of_jobs_that_go_on() -> None:
     broker = make_broker()
-    first = look(Look(), NOW_MS)
+    first = read_state(DatabaseState(), NOW_MS)
     job = jobs.create("test", title="Test", broker=broker)
-    second = look(first, NOW_MS)
+    second = read_state(first, NOW_MS)
     assert news(first, second) == frozenset({JOBS})
-    assert news(second, look(second, NOW_MS)) == frozenset()
+    assert news(second, read_state(second, NOW_MS)) == frozenset()
     jobs.cancel(job.pk)
-    assert news(second, look(second, NOW_MS)) == frozenset({JOBS})
+    assert news(second, read_state(second, NOW_MS)) == frozenset({JOBS})
 
 
 @pytest.mark.django_db
 def test_it_sees_the_rights_epoch_grow() -> None:
-    first = look(Look(), NOW_MS)
+    first = read_state(DatabaseState(), NOW_MS)
     bump_epoch()
-    assert look(first, NOW_MS).epoch > first.epoch
+    assert read_state(first, NOW_MS).epoch > first.epoch
 
 
 @pytest.mark.django_db
@@ -132,8 +132,8 @@ def test_it_sees_a_snapshot_whose_transaction_ended_after_one_with_a_higher_id()
     one, two = make_broker(), make_broker()
     late = append_snapshot(one, queue(1))  # type: ignore[arg-type]
     append_snapshot(two, queue(1))  # type: ignore[arg-type]
-    everything = look(Look(), NOW_MS)
-    before = Look(
+    everything = read_state(DatabaseState(), NOW_MS)
+    before = DatabaseState(
         snapshots={two.pk: everything.snapshots[two.pk]},
         highest=everything.highest,
         brokers=everything.brokers,
@@ -141,7 +141,7 @@ def test_it_sees_a_snapshot_whose_transaction_ended_after_one_with_a_higher_id()
         epoch=everything.epoch,
     )
     append_snapshot(two, queue(2))  # type: ignore[arg-type]
-    found = look(before, NOW_MS)
+    found = read_state(before, NOW_MS)
     assert found.snapshots[one.pk] == late.pk
     assert one.pk in (news(before, found) or ())
 
@@ -171,10 +171,10 @@ class Woken:
 @pytest.mark.usefixtures("live_db")
 async def test_it_wakes_for_what_is_new_and_ends_with_the_last_that_waits() -> None:
     broker = await sync_to_async(make_broker)()
-    tail, one, two = SnapshotWatcher(), Woken(), Woken()
-    tail.join(one)
+    watcher, one, two = SnapshotWatcher(), Woken(), Woken()
+    watcher.join(one)
     assert (await one.next())[0] is None
-    tail.join(two)
+    watcher.join(two)
     # At once, as polls do, or it would be news twice.
     await sync_to_async(transaction.atomic(append_snapshot))(broker, queue(1))  # type: ignore[arg-type]
     brokers, epoch = await two.next()
@@ -183,10 +183,10 @@ async def test_it_wakes_for_what_is_new_and_ends_with_the_last_that_waits() -> N
     while epoch == (grown := await one.next())[1]:
         pass
     assert grown[0] == frozenset()
-    await tail.leave(one)
-    running = [task for task in asyncio.all_tasks() if task.get_name() == "live tail"]
+    await watcher.leave(one)
+    running = [task for task in asyncio.all_tasks() if task.get_name() == "snapshot watcher"]
     assert len(running) == 1
-    await tail.leave(two)
+    await watcher.leave(two)
     assert running[0].done()
 
 
@@ -197,16 +197,16 @@ async def test_it_outlives_a_database_that_does_not_answer(
 ) -> None:
     broken, failed, loop = True, asyncio.Event(), asyncio.get_running_loop()
 
-    def looked(before: Look, now_ms: int) -> Look:
+    def looked(before: DatabaseState, now_ms: int) -> DatabaseState:
         if broken:
             loop.call_soon_threadsafe(failed.set)
             raise failure
-        return look(before, now_ms)
+        return read_state(before, now_ms)
 
-    monkeypatch.setattr(tail_module, "look", looked)
-    monkeypatch.setattr(tail_module, "_FAILED_INTERVAL_S", 0.05)
-    tail, one = SnapshotWatcher(), Woken()
-    tail.join(one)
+    monkeypatch.setattr(watcher_module, "read_state", looked)
+    monkeypatch.setattr(watcher_module, "_FAILED_INTERVAL_S", 0.05)
+    watcher, one = SnapshotWatcher(), Woken()
+    watcher.join(one)
     await asyncio.wait_for(failed.wait(), 20)
     await asyncio.sleep(0.3)
     assert not one.woken
@@ -214,4 +214,4 @@ async def test_it_outlives_a_database_that_does_not_answer(
     assert caplog.text.count("get no news") == 1
     broken = False
     assert (await one.next())[0] is None
-    await tail.leave(one)
+    await watcher.leave(one)

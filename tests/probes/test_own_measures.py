@@ -16,8 +16,8 @@ from brokers.collect.models import PollState
 from brokers.measures.registry import measures_of
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard.pages import own_measures
-from dashboard.pages.own_measures import Bounds, Measures, family_name, highest
+from dashboard.pages import broker_metrics
+from dashboard.pages.broker_metrics import Bounds, Measures, family_name, highest
 from tests.support.builders import Seen, append_snapshot, make_broker
 
 pytestmark = pytest.mark.django_db
@@ -113,14 +113,14 @@ def test_one_broker_whose_figures_fail_takes_no_scrape_away(monkeypatch: pytest.
     first = filled([])
     second = make_broker("second")
     append_snapshot(second, {}, whole={"ready": 3, "unacked": 0})
-    real = own_measures.present
+    real = broker_metrics.present
 
     def present(broker_id: int) -> Any:
         if broker_id == first.pk:
             raise ValueError("broken")
         return real(broker_id)
 
-    monkeypatch.setattr(own_measures, "present", present)
+    monkeypatch.setattr(broker_metrics, "present", present)
     found = scrape()
     assert found["warren_broker_total_messages"] == {("second",): 3}
     assert found["warren_broker_figures_failed"] == {(first.name,): 1, ("second",): 0}

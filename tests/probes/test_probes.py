@@ -20,7 +20,7 @@ from brokers.registry.models import Broker
 from brokers.series.models import Span
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
-from dashboard.pages import probes
+from dashboard.pages import health_checks
 from tests.support.builders import append_snapshot, make_broker, make_user
 
 pytestmark = pytest.mark.django_db
@@ -28,9 +28,9 @@ pytestmark = pytest.mark.django_db
 
 @pytest.fixture(autouse=True)
 def _asked_anew() -> Iterator[None]:
-    probes._migrated = False
+    health_checks._migrated = False
     yield
-    probes._migrated = False
+    health_checks._migrated = False
 
 
 def scrape(user: User | None, **headers: str) -> HttpResponse:

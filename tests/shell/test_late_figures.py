@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
-from dashboard.live.topics import late
+from dashboard.live.topics import TOPICS
 from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
 
 pytestmark = pytest.mark.django_db
@@ -87,7 +87,7 @@ def test_live_updates_have_the_same_and_a_new_shape_when_it_begins_or_ends() -> 
     rights = rights_of(make_user("v", Role.VIEWER))
 
     def view() -> Any:
-        return late.view(rights, {"broker": broker.pk}, None, now_ms())  # type: ignore[arg-type]
+        return TOPICS["late"].view(rights, {"broker": broker.pk}, None, now_ms())  # type: ignore[arg-type]
 
     well = view()
     PollState.objects.update(last_ok_ms=now_ms() - 900_000)

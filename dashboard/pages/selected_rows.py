@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any
@@ -16,6 +15,7 @@ from django.utils.http import urlencode
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST
 
+from brokers import leases
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -33,7 +33,7 @@ from dashboard.queries.figures.facts import facts_of
 _NAMED = 12
 
 
-def _chosen_of(listing: Listing[Any, Any, Any]) -> Any:
+def _view_of(listing: Listing[Any, Any, Any]) -> Any:
     """Return the view of operations on a list's rows."""
 
     @never_cache
@@ -44,7 +44,7 @@ def _chosen_of(listing: Listing[Any, Any, Any]) -> Any:
             raise Http404("There is no such operation.")
         rights = rights_for(request)
         back = f"{listing.url(broker_id)}{listing.read(dict(request.GET.lists())).query()}"
-        chosen = _chosen(request, listing, operation, rights, broker_id)
+        chosen = _selected(request, listing, operation, rights, broker_id)
         if not chosen.things:
             messages.warning(request, "Nothing was selected that is still there and that you may change.")
             return redirect(back)
@@ -85,7 +85,7 @@ def _chosen_of(listing: Listing[Any, Any, Any]) -> Any:
 
 
 @dataclass
-class Chosen:
+class SelectedRows:
     """What was selected: values by broker and vhost, what stands for each in the form, and how people call them."""
 
     things: dict[tuple[int, str], list[dict[str, str]]]
@@ -104,17 +104,17 @@ class Chosen:
         return " ".join(self.keys)
 
 
-def _chosen(
+def _selected(
     request: HttpRequest, listing: Listing[Any, Any, Any], operation: Operation, rights: Rights, broker_id: int | None
-) -> Chosen:
+) -> SelectedRows:
     """Return all that match, or those that are named: by rows at first, and once they were shown one by one."""
-    brokers = facts_of(rights, time.time_ns() // 1_000_000, None if broker_id is None else [broker_id])
+    brokers = facts_of(rights, leases.now_ms(), None if broker_id is None else [broker_id])
     if broker_id is not None and not brokers:
         raise no_such_broker()
     rows = listing.rows(rights, brokers)
     ordered = listing.select(rows, listing.read(dict(request.GET.lists()))).ordered
     ticked = {*request.POST.getlist("row"), *request.POST.get("rows", "").split()}
-    chosen, lines = Chosen(defaultdict(list), [], []), []
+    chosen, lines = SelectedRows(defaultdict(list), [], []), []
     for line in listing.lines(rows, ordered):
         whole_row, before = "all" in request.POST or line.key in ticked, chosen.number
         for key, values in listing.values_of(line).items():
@@ -139,9 +139,9 @@ urlpatterns: list[URLPattern] = [
     for listing in LISTS.values()
     if listing.operations
     for pattern in (
-        path(f"{listing.path}/chosen", _chosen_of(listing), name=f"{listing.name}_chosen"),
+        path(f"{listing.path}/chosen", _view_of(listing), name=f"{listing.name}_selected"),
         path(
-            f"brokers/<id:broker_id>/{listing.path}/chosen", _chosen_of(listing), name=f"broker_{listing.name}_chosen"
+            f"brokers/<id:broker_id>/{listing.path}/chosen", _view_of(listing), name=f"broker_{listing.name}_selected"
         ),
     )
 ]

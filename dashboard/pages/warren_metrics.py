@@ -1,4 +1,4 @@
-"""What Prometheus reads of Warren: how it itself is, and the measures that it computes of brokers (own_measures)."""
+"""What Prometheus reads of Warren: how it itself is, and the measures that it computes of brokers (broker_metrics)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot, Span
 from dashboard.live.snapshot_watcher import watching
-from dashboard.pages.own_measures import Bounds, Measures
+from dashboard.pages.broker_metrics import Bounds, Measures
 
 
 def registry(now_ms: int) -> CollectorRegistry:

@@ -59,17 +59,17 @@ class Bounds:
 class _Families:
     """Families in the order in which they were first named."""
 
-    made: dict[str, GaugeMetricFamily] = field(default_factory=dict)
+    by_name: dict[str, GaugeMetricFamily] = field(default_factory=dict)
 
     def add(self, kind: Kind, measure: Measure, labels: Mapping[str, str], value: float) -> None:
         """Add a sample, none where the value is unknown."""
         if np.isnan(value):
             return
         name = family_name(kind, measure)
-        family = self.made.get(name)
+        family = self.by_name.get(name)
         if family is None:
             says = f"{measure.says}. Unit: {measure.unit}. {measure.formula}."
-            family = self.made[name] = GaugeMetricFamily(name, says, labels=tuple(labels))
+            family = self.by_name[name] = GaugeMetricFamily(name, says, labels=tuple(labels))
         family.add_metric(tuple(labels.values()), value)
 
 
@@ -100,7 +100,7 @@ class Measures(Collector):
                 snapshot = present(broker.pk)
                 if snapshot is None or is_past(broker, snapshot.at_ms, self.now_ms):
                     continue
-                self._whole(families, broker.name, snapshot)
+                self._broker(families, broker.name, snapshot)
                 left_out.add_metric([broker.name], self._vhosts(families, broker.name, snapshot))
                 self._queues(families, broker.name, snapshot)
             except Exception:
@@ -109,11 +109,11 @@ class Measures(Collector):
                 failed.add_metric([broker.name], 1)
                 continue
             failed.add_metric([broker.name], 0)
-        yield from families.made.values()
+        yield from families.by_name.values()
         yield from (left_out, failed)
 
     @staticmethod
-    def _whole(families: _Families, broker: str, snapshot: LatestSnapshot) -> None:
+    def _broker(families: _Families, broker: str, snapshot: LatestSnapshot) -> None:
         for measure in _exported(Kind.BROKER):
             values = column(snapshot, Kind.BROKER, measure.name)
             if len(values):

@@ -9,8 +9,11 @@ from enum import StrEnum
 from ninja import Schema
 from pydantic import Field
 
+from brokers.measures.registry import names_of
 from brokers.series.metrics import Kind
-from dashboard.api import measured, moments
+from brokers.series.read import DEFAULT_POINTS
+from dashboard.api import moments
+from dashboard.api.measure_names import default_measures
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import Text
 
@@ -68,7 +71,7 @@ class SeriesQuery(Schema):
         ge=1,
         le=_LONGEST_STEP_S,
         allow_inf_nan=False,
-        description=f"Seconds between two points; as is fit for about {measured.DEFAULT_POINTS} points where it is not "
+        description=f"Seconds between two points; as is fit for about {DEFAULT_POINTS} points where it is not "
         f"given. As JSON at most {MOST_POINTS} points are possible; a stream has at most {MOST_VALUES:,} values.",
     )
     format: Form | None = Field(
@@ -106,7 +109,7 @@ def form_of(query: SeriesQuery, accept: str) -> Form:
     return next((_ACCEPTED[kind] for kind in accepted if kind in _ACCEPTED), Form.JSON)
 
 
-def ask(query: SeriesQuery, now_ms: int, form: Form = Form.JSON) -> SeriesRequest:
+def request_of(query: SeriesQuery, now_ms: int, form: Form = Form.JSON) -> SeriesRequest:
     """Return what is asked for in numbers. Raises ProblemError (422) with a sentence for each parameter."""
     errors = _names_wrong(query, form)
     strange = measures_wrong(query.kind, query.metrics)
@@ -117,8 +120,8 @@ def ask(query: SeriesQuery, now_ms: int, form: Form = Form.JSON) -> SeriesReques
     if errors:
         raise ProblemError(422, errors=errors)
     span_ms = end_ms - start_ms
-    step_ms = max(1, span_ms // measured.DEFAULT_POINTS) if query.step is None else round(query.step * 1000)
-    spec = SeriesRequest(measures_in(query.metrics) or measured.shown(query.kind), start_ms, end_ms, step_ms)
+    step_ms = max(1, span_ms // DEFAULT_POINTS) if query.step is None else round(query.step * 1000)
+    spec = SeriesRequest(measures_in(query.metrics) or default_measures(query.kind), start_ms, end_ms, step_ms)
     if form is Form.JSON and spec.points > MOST_POINTS and query.step is not None:
         least = math.ceil(span_ms / MOST_POINTS / 1000)
         raise ProblemError(
@@ -154,7 +157,7 @@ def measures_in(text: str) -> tuple[str, ...]:
 
 def measures_wrong(kind: Kind, text: str) -> str:
     """Return a sentence about measures that a kind does not have, empty where it has all of them."""
-    possible = measured.names(kind)
+    possible = names_of(kind)
     strange = [name for name in measures_in(text) if name not in possible]
     if not strange:
         return ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from dataclasses import asdict, dataclass
 
 from django.contrib.auth.decorators import login_not_required
@@ -16,6 +15,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 from prometheus_client.exposition import choose_encoder
 
+from brokers import leases
 from brokers.collect.disk import room
 from brokers.collect.state import state_of
 from brokers.registry.models import Broker
@@ -24,7 +24,7 @@ from dashboard.accounts.rights import Role, rights_for
 from dashboard.api.auth import Person
 from dashboard.api.problems import ProblemError, problem
 from dashboard.data_folder import COMMAND
-from dashboard.pages.own_metrics import registry
+from dashboard.pages.warren_metrics import registry
 from dashboard.queries.collector.page import whether_it_runs
 
 logger = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ def readyz(_request: HttpRequest) -> HttpResponse:
     Anybody may ask, so the sentences name no broker, no host and no number. Whether collecting runs is told and not
     required: pages show what is stored, and say themselves how old it is.
     """
-    checks = checked(time.time_ns() // 1_000_000)
+    checks = run_checks(leases.now_ms())
     ready = all(check.ok for check in checks if check.required)
     return JsonResponse(
         {"ready": ready, "checks": [asdict(check) for check in checks]},
@@ -87,10 +87,10 @@ def metrics(request: HttpRequest) -> HttpResponse:
     except RefusedError as error:
         return problem(403, str(error))
     encode, content_type = choose_encoder(request.headers.get("Accept", ""))
-    return HttpResponse(encode(registry(time.time_ns() // 1_000_000)), content_type=content_type)
+    return HttpResponse(encode(registry(leases.now_ms())), content_type=content_type)
 
 
-def checked(now_ms: int) -> list[Check]:
+def run_checks(now_ms: int) -> list[Check]:
     """Look at what serving takes, and stop at the first thing that is missing."""
     try:
         with connection.cursor() as cursor:
