@@ -1,4 +1,4 @@
-"""A column of a list: described once, and drawn, ordered by, and told to programs from that."""
+"""A column of a list: one description for the page, the sort order, the API and CSV."""
 
 from __future__ import annotations
 
@@ -40,15 +40,14 @@ class Plain:
 
 @dataclass(frozen=True, kw_only=True)
 class Column(Generic[R, L]):
-    """One column. `head` and `says` are its head and its help; one without a head is for programs alone.
+    """One column of a list, with its place on the page, in the API and in CSV.
 
-    It is drawn by `cell`, which is live, or by `plain`. `order` gives a number for each row, NaN for *unknown*; lists
-    begin with the highest where it `falls`. The API and CSV tell its `value`, of the type `kind`, or the figure
-    `measure` (brokers.measures.registry), and order by it under the name `api`. `field` is the end of its cell's key,
-    where that is not its own.
-
-    `css` has the classes by which it leaves on narrow screens. `under`: there it stands under the row's name, also if
-    it is not chosen. `several`: only where brokers are several.
+    `head` is its heading and `says` its help text. A column without a head is only in the API and CSV.
+    `cell` draws a live figure and `plain` a fixed text. `field` is the end of the cell's key, if that is not `key`.
+    `order` returns a number for each row, NaN for *unknown*. With `falls`, the first click sorts descending.
+    The API and CSV have its `value`, of type `kind`, or its `measure` (brokers.measures.registry); `api` is its sort
+    key there. `css` has the classes that hide it on narrow screens. With `under` it then stands under the row's name,
+    even if it is not chosen. With `several` it is only shown in a list over several brokers.
     """
 
     key: str
@@ -104,11 +103,11 @@ def shown_columns(
     """
     first, *others = [column for column in columns if column.head and (several or not column.several)]
     usual = [column for column in others if column.usual]
-    wanted = [column for column in others if column.key in chosen]
+    picked = [column for column in others if column.key in chosen]
     # A form with the usual boxes ticked asks for the usual list.
-    if not wanted or wanted == usual:
+    if not picked or picked == usual:
         return (first, *usual), ()
-    return (first, *map(_staying, wanted)), tuple(column.key for column in wanted)
+    return (first, *map(_staying, picked)), tuple(column.key for column in picked)
 
 
 def _staying(column: Column[R, L]) -> Column[R, L]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
 
 import msgspec
 import numpy as np
@@ -16,9 +16,9 @@ from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.lists.columns import Column, Floats, Indices, Plain, Tag
-from dashboard.lists.listing import Listing, Row
+from dashboard.lists.listing import BrokerLine, Listing, Row
 from dashboard.lists.query import LONGEST, Chip, ListQuery, flag, text
-from dashboard.lists.selection import Selection, in_order
+from dashboard.lists.selection import Selection, in_order, ranks_of
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.cell_keys import exchange_key
 from dashboard.queries.figures.facts import BrokerFacts
@@ -30,10 +30,9 @@ _BUILT_IN = "amq."
 
 
 @dataclass(frozen=True, slots=True)
-class ExchangeLine:
+class ExchangeLine(BrokerLine):
     """One exchange with its figures."""
 
-    facts: BrokerFacts
     known: KnownObject
     detail: ExchangeDetail
     figures: Mapping[str, float]
@@ -42,16 +41,6 @@ class ExchangeLine:
     def key(self) -> str:
         """What the keys of its cells begin with."""
         return exchange_key(self.facts.id, self.known.slot)
-
-    @property
-    def broker_id(self) -> int:
-        """Its broker."""
-        return self.facts.id
-
-    @property
-    def broker(self) -> str:
-        """Its broker's name."""
-        return self.facts.name
 
     @property
     def at_ms(self) -> int | None:
@@ -91,15 +80,11 @@ class ExchangesQuery(ListQuery):
 
 
 def _texts(get: Callable[[ExchangeLine], str]) -> Callable[[Lines], Floats]:
-    def order(lines: Lines) -> Floats:
-        words = [get(line).casefold() for line in lines]
-        return np.unique(words, return_inverse=True)[1].astype(np.float64) if words else np.empty(0)
-
-    return order
+    return lambda lines: ranks_of([get(line).casefold() for line in lines])
 
 
 def _rate(measure: str, head: str, says: str, css: str = "") -> Column[Lines, ExchangeLine]:
-    draw = cell_of.lost if measure in {"return_rate", "drop_rate"} else _plain_rate
+    draw = cell_of.lost if measure in {"return_rate", "drop_rate"} else partial(cell_of.rate, unit=False)
     return Column(
         key=measure,
         head=head,
@@ -113,21 +98,17 @@ def _rate(measure: str, head: str, says: str, css: str = "") -> Column[Lines, Ex
     )
 
 
-def _plain_rate(value: float, why: str) -> Any:
-    return cell_of.rate(value, why, unit=False)
-
-
 def _features(line: ExchangeLine) -> Plain:
-    found = []
+    tags = []
     if line.detail.durable is False:
-        found.append(Tag("transient", "It is gone after a restart."))
+        tags.append(Tag("transient", "It is gone after a restart."))
     if line.detail.auto_delete:
-        found.append(Tag("auto-delete", "It is deleted with its last binding."))
+        tags.append(Tag("auto-delete", "It is deleted with its last binding."))
     if line.detail.internal:
-        found.append(Tag("internal", "Clients can’t publish to it."))
+        tags.append(Tag("internal", "Clients can’t publish to it."))
     if "alternate-exchange" in line.detail.arguments:
-        found.append(Tag("alternate", f"Unroutable messages go to {line.detail.arguments['alternate-exchange']}."))
-    return Plain(tags=tuple(found))
+        tags.append(Tag("alternate", f"Unroutable messages go to {line.detail.arguments['alternate-exchange']}."))
+    return Plain(tags=tuple(tags))
 
 
 COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
@@ -179,26 +160,25 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
 
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Lines:
         """Return every exchange of some brokers that the person sees, without the default one."""
-        found = []
+        lines = []
         for facts in all_facts:
             if facts.shown is None:
                 continue
             sees = rights.vhost_test(facts.id)
             figures = {name: column(facts.shown, Kind.EXCHANGE, name) for name in _RATES}
-            for row, known in enumerate(facts.shown.table(Kind.EXCHANGE).objects):
-                if known.name and sees(known.vhost):
-                    detail = msgspec.json.decode(known.detail, type=ExchangeDetail)
-                    told = {name: float(values[row]) for name, values in figures.items()}
-                    found.append(ExchangeLine(facts, known, detail, told))
-        return found
+            for row, exchange in enumerate(facts.shown.table(Kind.EXCHANGE).objects):
+                if exchange.name and sees(exchange.vhost):
+                    detail = msgspec.json.decode(exchange.detail, type=ExchangeDetail)
+                    rates = {name: float(values[row]) for name, values in figures.items()}
+                    lines.append(ExchangeLine(facts, exchange, detail, rates))
+        return lines
 
     def select(self, rows: Lines, query: ExchangesQuery) -> Selection:
-        """Filter and order."""
-        wanted = query.name.casefold()
+        search = query.name.casefold()
         kept = [
             index
             for index, line in enumerate(rows)
-            if wanted in line.known.name.casefold()
+            if search in line.known.name.casefold()
             and query.vhost in {"", line.known.vhost}
             and query.type in {"", line.detail.type}
         ]
@@ -206,17 +186,16 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
             "own": lambda line: not line.known.name.startswith(_BUILT_IN),
             "lost": lambda line: line.told("return_rate") > 0 or line.told("drop_rate") > 0,
         }
-        counts = {"all": len(kept), **{name: sum(test(rows[one]) for one in kept) for name, test in quick.items()}}
+        counts = {"all": len(kept), **{name: sum(test(rows[index]) for index in kept) for name, test in quick.items()}}
         for name, test in quick.items():
             if getattr(query, name):
                 kept = [index for index in kept if test(rows[index])]
         places = np.array(kept, dtype=np.intp)
-        order = next((one.order for one in COLUMNS if one.key == query.sort_key), None) or _texts(lambda _: "")
+        order = self.order_by(query.sort_key) or _texts(lambda _: "")
         ties = [_texts(get)(rows)[places] for get in (lambda line: line.known.vhost, lambda line: line.known.name)]
         return Selection(places[in_order(order(rows)[places], ties, descending=query.descending)], counts)
 
     def lines(self, rows: Lines, chosen: Indices) -> Sequence[ExchangeLine]:
-        """Return some exchanges."""
         return [rows[index] for index in chosen.tolist()]
 
     def values_of(self, line: ExchangeLine) -> Mapping[str, dict[str, str]]:
@@ -225,7 +204,6 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
         return {} if own else {line.key: {"vhost": line.known.vhost, "name": line.known.name}}
 
     def row(self, line: ExchangeLine, *, several: bool) -> Row:
-        """Return what the table draws of an exchange beside its cells."""
         return Row(
             key=line.key,
             name=line.known.name,

@@ -23,10 +23,10 @@ def lines_of(
 
     *Unknown* is an empty field. What a spreadsheet would take for a formula begins with an apostrophe.
     """
-    found = facts_of(rights, now_ms, None if broker_id is None else [broker_id])
-    if broker_id is not None and not found:
+    all_facts = facts_of(rights, now_ms, None if broker_id is None else [broker_id])
+    if broker_id is not None and not all_facts:
         return None
-    rows = listing.rows(rights, found)
+    rows = listing.rows(rights, all_facts)
     ordered = listing.select(rows, query).ordered
     columns = [column for column in listing.columns if column.measure or column.value]
 

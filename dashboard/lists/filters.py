@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dashboard.lists.query import PAGE_SIZES, ListQuery, filters_of
@@ -45,7 +45,7 @@ class Choice:
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A word and where it leads; `chosen`: one is there."""
+    """A link; `chosen`: it leads to the current page."""
 
     word: str
     url: str
@@ -53,20 +53,20 @@ class Link:
 
 
 def chips(query: ListQuery, base: str) -> tuple[ChipLink, ...]:
-    """Return the quick filters; before those that are on or off one that takes them all away."""
-    found, flags = [], {}
-    for name, known in filters_of(type(query)).items():
-        for chip in known.chips:
+    """Return the quick filters. If some are flags, the first chip clears them all."""
+    links, flags = [], {}
+    for name, spec in filters_of(type(query)).items():
+        for chip in spec.chips:
             on, to = getattr(query, name) == chip.value, chip.value
             if isinstance(to, bool):
                 flags[name], to = on, not on
             key = name if isinstance(chip.value, bool) else chip.value
             url = f"{base}{query.query(**{name: to})}"
-            found.append(ChipLink(key, chip.word, chip.icon, chip.tone, chip.tip, url, on))
+            links.append(ChipLink(key, chip.word, chip.icon, chip.tone, chip.tip, url, on))
     if flags:
         every = f"{base}{query.query(**dict.fromkeys(flags, False))}"
-        found.insert(0, ChipLink("all", "All", "", "", "", every, not any(flags.values())))
-    return tuple(found)
+        links.insert(0, ChipLink("all", "All", "", "", "", every, not any(flags.values())))
+    return tuple(links)
 
 
 def choice(query: ListQuery, name: str, words: Mapping[str, str]) -> Choice:
@@ -86,16 +86,11 @@ def sizes(query: ListQuery, base: str) -> tuple[Link, ...]:
 
 
 def loosenings(query: ListQuery, base: str) -> tuple[Link, ...]:
-    """Return what would widen a list in which nothing is: a link for each filter, and one for all."""
-    known = filters_of(type(query))
-    usual = type(query)()
-    found = [
-        Link(one.clear, f"{base}{query.query(**{key: getattr(usual, key) for key in (name, *_parts(known, name))})}")
-        for name, one in known.items()
-        if one.clear and getattr(query, name)
-    ]
-    return (*found, Link("Show all", base)) if len(found) > 1 else tuple(found)
-
-
-def _parts(known: Mapping[str, object], name: str) -> Iterable[str]:
-    return (key for key, one in known.items() if getattr(one, "part_of", "") == name)
+    """Return the links that widen an empty list: one for each filter that is set, and one for all."""
+    filters, usual = filters_of(type(query)), type(query)()
+    links = []
+    for name, spec in filters.items():
+        if spec.clear and getattr(query, name):
+            defaults = {key: getattr(usual, key) for key in filters if name in {key, filters[key].part_of}}
+            links.append(Link(spec.clear, f"{base}{query.query(**defaults)}"))
+    return (*links, Link("Show all", base)) if len(links) > 1 else tuple(links)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
@@ -14,12 +14,12 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
 from dashboard.formats import visible
-from dashboard.lists.columns import Column, Indices, Plain, Tag
+from dashboard.lists.columns import Column, Floats, Indices, Plain, Tag
 from dashboard.lists.query import ListQuery, read, unread
 from dashboard.lists.selection import Selection
 from dashboard.queries.figures.facts import BrokerFacts
 
-# A longer name is cut off on most screens, and shown whole in its tip.
+# A longer name is cut off on most screens, and shown in full in its tip.
 LONG_NAME = 36
 
 
@@ -45,6 +45,21 @@ class Line(Protocol):
 
     def why(self, measure: str) -> str:
         """Say why a figure is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerLine:
+    """The part of a `Line` that names its broker."""
+
+    facts: BrokerFacts
+
+    @property
+    def broker_id(self) -> int:
+        return self.facts.id
+
+    @property
+    def broker(self) -> str:
+        return self.facts.name
 
 
 class Countable(Protocol):
@@ -184,17 +199,13 @@ class Listing(ABC, Generic[Q, R, L]):
         """Return the values to choose from, with their words, by the filter's name."""
         return {}
 
-    def sentences(self, rows: R, selection: Selection, query: Q, one: BrokerFacts | None) -> Cells:
+    def sentences(self, rows: R, selection: Selection, query: Q, broker: BrokerFacts | None) -> Cells:
         """Return the cells of the page's sentences: how many match, and what is to be said of them."""
-        found = f"{formats.count(len(selection.ordered))} of " if query.filtered else ""
-        return {"page.matching": Cell(text=f"{found}{self.counted(len(rows))}."), "page.waiting": Cell()}
+        matching = f"{formats.count(len(selection.ordered))} of " if query.filtered else ""
+        return {"page.matching": Cell(text=f"{matching}{self.counted(len(rows))}."), "page.waiting": Cell()}
 
     def beside(
-        self,
-        rights: Rights,
-        all_facts: Sequence[BrokerFacts],
-        one: BrokerFacts | None,
-        now_ms: int,
+        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return what the page shows beside the list, and its cells."""
         return {}, {}
@@ -224,6 +235,10 @@ class Listing(ABC, Generic[Q, R, L]):
     def sortable(self) -> tuple[str, ...]:
         """The columns that order the list."""
         return tuple(column.key for column in self.columns if column.order is not None)
+
+    def order_by(self, key: str) -> Callable[[R], Floats] | None:
+        """Return the order of a column, None where there is no such column or it has none."""
+        return next((column.order for column in self.columns if column.key == key), None)
 
     def url(self, broker_id: int | None = None) -> str:
         """Return its address for one broker, or for all."""

@@ -22,6 +22,7 @@ from dashboard.lists.query import filters_of
 from dashboard.lists.selection import Selection, page_of
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
+from dashboard.queries.wording import and_more
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,16 +104,16 @@ class ListPage(Generic[Q]):
     @property
     def hidden(self) -> tuple[tuple[str, str], ...]:
         """What the form of filters holds and does not show: the order, the size of a page, and chips that are on."""
-        on = {name for name, one in filters_of(type(self.params)).items() if one.chips and getattr(self.params, name)}
+        on = {name for name, spec in filters_of(type(self.params)).items() if spec.chips and getattr(self.params, name)}
         kept = [(name, value) for name, value in self.params.items() if name in on]
         return (("sort", self.params.sort), ("page_size", str(self.params.page_size)), *kept)
 
     @property
     def offered(self) -> tuple[Option, ...]:
         """The columns to choose from."""
-        shown = {column.key for column in self.columns}
+        keys = {column.key for column in self.columns}
         return tuple(
-            Option(column.key, column.head, column.key in shown)
+            Option(column.key, column.head, column.key in keys)
             for column in self.listing.columns[1:]
             if column.head and (self.several or not column.several)
         )
@@ -158,8 +159,8 @@ class ListPage(Generic[Q]):
     @property
     def subscription(self) -> dict[str, Any]:
         """What the page subscribes to: the question, on the page that is shown."""
-        asked = {**self.params.plain(), "list": self.listing.name, "page": str(self.page)}
-        return {**asked, "broker": self.one.id} if self.one else asked
+        params = {**self.params.plain(), "list": self.listing.name, "page": str(self.page)}
+        return {**params, "broker": self.one.id} if self.one else params
 
     @property
     def previous_url(self) -> str:
@@ -186,7 +187,7 @@ class ListPage(Generic[Q]):
     @property
     def closed(self) -> tuple[Closed, ...]:
         """Of each broker the vhosts that Warren may not look into."""
-        return tuple(found for facts in self.all_facts if (found := closed_vhosts(facts)) is not None)
+        return tuple(closed for facts in self.all_facts if (closed := closed_vhosts(facts)) is not None)
 
     def view(self) -> View:
         """Return what a live subscription gets."""
@@ -200,7 +201,7 @@ class ListPage(Generic[Q]):
             self.stale,
             self.beside,
             [facts.id for facts in self.silent],
-            [(one.broker, one.number) for one in self.closed],
+            [(closed.broker, closed.number) for closed in self.closed],
             sorted((row.key, row.lasting) for row in self.rows if row.lasting),
         )
         return View(cells=self.cells, order=[row.key for row in self.rows], at_ms=newest, shape=shape)
@@ -222,26 +223,26 @@ def list_page(
     `kept` is the columns that they chose before, for a query that names none. `live`: for a live frame, which brings
     what a first paint does without.
     """
-    found = facts_of(rights, now_ms, None if broker_id is None else [broker_id])
-    if broker_id is not None and not found:
+    all_facts = facts_of(rights, now_ms, None if broker_id is None else [broker_id])
+    if broker_id is not None and not all_facts:
         return None
-    one = found[0] if broker_id is not None else None
-    several = one is None and len(found) > 1
+    broker = all_facts[0] if broker_id is not None else None
+    several = broker is None and len(all_facts) > 1
     columns, cols = shown_columns(listing.columns, query.cols or kept, several=several)
     query = replace(query, cols=cols)
-    rows = listing.rows(rights, found) if live else listing.first_rows(rights, found)
+    rows = listing.rows(rights, all_facts) if live else listing.first_rows(rights, all_facts)
     selection = listing.select(rows, query)
     page, pages = page_of(len(selection.ordered), query)
     chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]
     under = [column for column in listing.columns if column.under]
-    beside, cells = listing.beside(rights, found, one, now_ms)
+    beside, cells = listing.beside(rights, all_facts, broker, now_ms)
     cells = {
         **cells,
-        **listing.sentences(rows, selection, query, one),
+        **listing.sentences(rows, selection, query, broker),
         **{f"page.{name}": Cell(text=formats.count(number)) for name, number in selection.counts.items()},
         "page.total": Cell(text=listing.counted(len(rows))),
         "page.range": Cell(text=_range(page, query.page_size, len(selection.ordered))),
-        **_ages(found, one),
+        **_ages(all_facts, broker),
     }
     drawn = []
     for line in listing.with_past(rows, listing.lines(rows, chosen), live=live):
@@ -251,8 +252,8 @@ def list_page(
     base = listing.url(broker_id)
     return ListPage(
         listing=listing,
-        one=one,
-        all_facts=tuple(found),
+        one=broker,
+        all_facts=tuple(all_facts),
         params=query,
         selection=selection,
         columns=columns,
@@ -265,10 +266,10 @@ def list_page(
         total=len(rows),
         page=page,
         pages=pages,
-        blank="" if drawn else "nothing" if len(rows) else _blank(found),
+        blank="" if drawn else "nothing" if len(rows) else _blank(all_facts),
         why_unknown=listing.why_unknown(rows),
-        offers=_offers(listing.operations, rights, found),
-        declares=_offers((listing.declares,) if one and listing.declares else (), rights, found),
+        offers=_offers(listing.operations, rights, all_facts),
+        declares=_offers((listing.declares,) if broker and listing.declares else (), rights, all_facts),
         beside=beside,
         cells=cells,
         zone=zone,
@@ -278,8 +279,8 @@ def list_page(
 def _offers(names: Sequence[str], rights: Rights, all_facts: Sequence[BrokerFacts]) -> tuple[Operation, ...]:
     """Return the operations that the person may do on some of the rows."""
     places = [(facts.id, vhost.name) for facts in all_facts for vhost in facts.vhosts]
-    every = (OPERATIONS[name] for name in names)
-    return tuple(one for one in every if any(may(rights, one, *place) for place in places))
+    operations = (OPERATIONS[name] for name in names)
+    return tuple(operation for operation in operations if any(may(rights, operation, *place) for place in places))
 
 
 def _cells(key: str, line: L, columns: Sequence[Column[R, L]], cells: Cells) -> tuple[RowCell, ...]:
@@ -321,18 +322,18 @@ def _blank(all_facts: Sequence[BrokerFacts]) -> str:
 def closed_vhosts(facts: BrokerFacts) -> Closed | None:
     """Return the vhosts of a broker that Warren may not look into, None where it may look into all."""
     shut = [vhost for vhost in facts.vhosts if vhost.readable is False]
-    found = [vhost.name for vhost in shut]
-    if not found:
+    vhosts = [vhost.name for vhost in shut]
+    if not vhosts:
         return None
-    names = ", ".join(found[:3]) + (f" and {formats.count(len(found) - 3)} more" if len(found) > 3 else "")
-    command = grant_command(found[0], facts.username) if facts.whole else ""
-    return Closed(len(found), facts.name, names, command, counted=all(vhost.queues >= 0 for vhost in shut))
+    names = and_more(vhosts[:3], len(vhosts))
+    command = grant_command(vhosts[0], facts.username) if facts.whole else ""
+    return Closed(len(vhosts), facts.name, names, command, counted=all(vhost.queues >= 0 for vhost in shut))
 
 
-def _ages(all_facts: Sequence[BrokerFacts], one: BrokerFacts | None) -> Cells:
+def _ages(all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None) -> Cells:
     """Return the cells that say how old the figures are: of one broker, or of all."""
-    if one is not None:
-        return {f"b.{one.id}.age": cell_of.age(one)}
+    if broker is not None:
+        return {f"b.{broker.id}.age": cell_of.age(broker)}
     moments = [facts.at_ms for facts in all_facts if facts.at_ms]
     if not moments:
         return {}

@@ -12,6 +12,8 @@ from enum import StrEnum
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
+from dashboard.queries.wording import listed
+
 # Page sizes that a page offers; the first is the default.
 PAGE_SIZES = (50, 100, 200)
 # A name has at most 255 bytes; a longer text is cut off here.
@@ -102,7 +104,7 @@ class ListQuery:
     @property
     def filtered(self) -> bool:
         """Anything narrows the list that can be taken away."""
-        return any(getattr(self, name) for name, one in filters_of(type(self)).items() if one.clear)
+        return any(getattr(self, name) for name, spec in filters_of(type(self)).items() if spec.clear)
 
     def but(self: Q, **changes: Any) -> Q:
         """Return the same with some of it changed; from its first page on, unless a page is named."""
@@ -110,16 +112,16 @@ class ListQuery:
 
     def items(self) -> list[tuple[str, str]]:
         """Return what differs from the defaults, as it stands in an address: filters first."""
-        found: list[tuple[str, str]] = []
-        for one in sorted(fields(self), key=lambda one: _FILTER not in one.metadata):
-            value = getattr(self, one.name)
-            if value == one.default:
+        pairs: list[tuple[str, str]] = []
+        for param in sorted(fields(self), key=lambda param: _FILTER not in param.metadata):
+            value = getattr(self, param.name)
+            if value == param.default:
                 continue
             if isinstance(value, tuple):
-                found += [(one.name, part) for part in value]
+                pairs += [(param.name, part) for part in value]
             else:
-                found.append((one.name, "1" if value is True else str(value)))
-        return found
+                pairs.append((param.name, "1" if value is True else str(value)))
+        return pairs
 
     def query(self, **changes: Any) -> str:
         """Return the shortest query string, with its question mark, that reads back to this or to a changed one."""
@@ -128,15 +130,15 @@ class ListQuery:
 
     def plain(self) -> dict[str, str | list[str]]:
         """Return what a live subscription carries: `read` reads it back."""
-        found: dict[str, str | list[str]] = dict(self.items())
+        params: dict[str, str | list[str]] = dict(self.items())
         if self.cols:
-            found["cols"] = list(self.cols)
-        return found
+            params["cols"] = list(self.cols)
+        return params
 
 
 def filters_of(query: type[ListQuery]) -> dict[str, Filter]:
     """Return a list's filters by their names in addresses."""
-    return {one.name: one.metadata[_FILTER] for one in fields(query) if _FILTER in one.metadata}
+    return {param.name: param.metadata[_FILTER] for param in fields(query) if _FILTER in param.metadata}
 
 
 def read(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortable: Iterable[str]) -> Q:
@@ -145,25 +147,25 @@ def read(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortab
     Of a value that comes twice the last counts. What can't be understood falls back to its default: an address that
     was cut off or made by hand still shows a list, and `unread` says what of it does not count.
     """
-    given = {name: _strings(value) for name, value in data.items() if isinstance(name, str)}
-    last = {name: values[-1] for name, values in given.items() if values}
-    found: dict[str, Any] = {}
-    for name, known in filters_of(query).items():
+    lists = {name: _strings(value) for name, value in data.items() if isinstance(name, str)}
+    last = {name: values[-1] for name, values in lists.items() if values}
+    parsed: dict[str, Any] = {}
+    for name, spec in filters_of(query).items():
         value, usual = last.get(name, ""), getattr(query(), name)
         if isinstance(usual, bool):
-            found[name] = value.lower() in _YES
-        elif known.options is None:
-            found[name] = _clean(value)
+            parsed[name] = value.lower() in _YES
+        elif spec.options is None:
+            parsed[name] = _clean(value)
         else:
-            found[name] = type(usual)(value) if value in set(known.options) else usual
-    sort, there = last.get("sort", ""), set(columns)
+            parsed[name] = type(usual)(value) if value in set(spec.options) else usual
+    sort, choosable = last.get("sort", ""), set(columns)
     if sort.removeprefix("-") in set(sortable):
-        found["sort"] = sort
-    size = _whole(last.get("page_size", ""), 0)
+        parsed["sort"] = sort
+    size = _positive(last.get("page_size", ""), 0)
     return query(
-        **found,
-        cols=tuple(dict.fromkeys(part for part in given.get("cols", ()) if part in there)),
-        page=min(_whole(last.get("page", ""), 1), _LAST_PAGE),
+        **parsed,
+        cols=tuple(dict.fromkeys(part for part in lists.get("cols", ()) if part in choosable)),
+        page=min(_positive(last.get("page", ""), 1), _LAST_PAGE),
         page_size=size if size in PAGE_SIZES else PAGE_SIZES[0],
     )
 
@@ -173,31 +175,30 @@ def unread(
 ) -> tuple[str, ...]:
     """Say what of an address `read` could not use, a sentence each."""
     last = {name: values[-1] for name, values in data.items() if values and values[-1]}
-    known = filters_of(query)
-    strange = [name for name in data if name not in known and name not in _OTHERS]
-    said = [f"{_quoted(name)} is not a filter of this list and was ignored." for name in strange]
-    for name, one in known.items():
+    filters = filters_of(query)
+    strange = [name for name in data if name not in filters and name not in _OTHERS]
+    sentences = [f"{_quoted(name)} is not a filter of this list and was ignored." for name in strange]
+    for name, spec in filters.items():
         value = last.get(name, "")
-        if one.options is not None and value and value not in set(one.options):
-            said.append(f"There is no {one.word or name} {_quoted(value)}. It was ignored.")
+        if spec.options is not None and value and value not in set(spec.options):
+            sentences.append(f"There is no {spec.word or name} {_quoted(value)}. It was ignored.")
         elif isinstance(getattr(query(), name), bool) and value.lower() not in _YES | _NO:
-            said.append(f"{_quoted(f'{name}={value}')} is neither yes nor no and was ignored.")
+            sentences.append(f"{_quoted(f'{name}={value}')} is neither yes nor no and was ignored.")
     wrong = [last["sort"].removeprefix("-")] if last.get("sort", "").removeprefix("-") not in {"", *sortable} else []
     wrong += sorted(set(data.get("cols", ())) - {*columns, ""})
-    said += [f"There is no column {_quoted(one)}. It was ignored." for one in wrong]
-    if last.get("page") and not _whole(last["page"], 0):
-        said.append(f"There is no page {_quoted(last['page'])}. Showing the first page.")
-    if last.get("page_size") and _whole(last["page_size"], 0) not in PAGE_SIZES:
-        *some, most = PAGE_SIZES
-        sizes = f"{', '.join(map(str, some))} or {most}"
-        said.append(f"A page has {sizes} rows, not {_quoted(last['page_size'])}: {PAGE_SIZES[0]} are shown.")
-    if len(said) > _MOST_SENTENCES:
-        said[_MOST_SENTENCES - 1 :] = [f"{len(said) - _MOST_SENTENCES + 1} more parameters were ignored."]
-    return tuple(said)
+    sentences += [f"There is no column {_quoted(key)}. It was ignored." for key in wrong]
+    if last.get("page") and not _positive(last["page"], 0):
+        sentences.append(f"There is no page {_quoted(last['page'])}. Showing the first page.")
+    if last.get("page_size") and _positive(last["page_size"], 0) not in PAGE_SIZES:
+        sizes = listed([str(size) for size in PAGE_SIZES], "or")
+        sentences.append(f"A page has {sizes} rows, not {_quoted(last['page_size'])}: {PAGE_SIZES[0]} are shown.")
+    if len(sentences) > _MOST_SENTENCES:
+        sentences[_MOST_SENTENCES - 1 :] = [f"{len(sentences) - _MOST_SENTENCES + 1} more parameters were ignored."]
+    return tuple(sentences)
 
 
-def _quoted(given: str) -> str:
-    short = _clean(given)
+def _quoted(value: str) -> str:
+    short = _clean(value)
     return f"“{short[:39]}…”" if len(short) > 40 else f"“{short}”"
 
 
@@ -206,10 +207,10 @@ def _strings(value: Any) -> list[str]:
     return [("1" if part is True else str(part)) for part in parts if isinstance(part, str | int)]
 
 
-def _clean(given: str) -> str:
+def _clean(value: str) -> str:
     """Cut off what no name is as long as; replace half characters, which JSON may carry and nothing can encode."""
-    return given[:LONGEST].encode("utf-8", "replace").decode()
+    return value[:LONGEST].encode("utf-8", "replace").decode()
 
 
-def _whole(given: str, otherwise: int) -> int:
-    return int(given) if given.isascii() and given.isdigit() and len(given) < 10 and int(given) > 0 else otherwise
+def _positive(digits: str, otherwise: int) -> int:
+    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 10 and int(digits) > 0 else otherwise

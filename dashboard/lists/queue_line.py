@@ -47,12 +47,10 @@ class QueueLine:
 
     @property
     def broker_id(self) -> int:
-        """Its broker."""
         return self.part.broker_id
 
     @property
     def broker(self) -> str:
-        """Its broker's name."""
         return self.part.broker
 
     @property
@@ -62,7 +60,6 @@ class QueueLine:
 
     @property
     def state(self) -> State:
-        """Its state."""
         return state_at(int(ranks(self.rows)[self.row]))
 
     def figure(self, name: str) -> float:
@@ -73,8 +70,8 @@ class QueueLine:
         """Return a measure of the queue for programs: of a broker that is silent the last stocks alone."""
         if self.part.fresh or name == "total":
             return self.figure(name)
-        known = measure(Kind.QUEUE, name)
-        return self.figure(name) if known is not None and known.form in _STOCKS else math.nan
+        spec = measure(Kind.QUEUE, name)
+        return self.figure(name) if spec is not None and spec.form in _STOCKS else math.nan
 
     def text(self, name: str) -> str:
         """Return a text of the queue, empty where it is unknown."""
@@ -92,29 +89,29 @@ QueueColumn = Column[Rows, QueueLine]
 
 def lines_of(rows: Rows, chosen: Indices) -> list[QueueLine]:
     """Return some queues, without their past."""
-    found = []
+    lines = []
     for row in chosen.tolist():
         part = rows.parts[int(rows.part[row])]
-        known = part.table.objects[int(rows.local[row])]
-        found.append(QueueLine(rows, row, part, known, detail_of(known.detail), _NO_PAST))
-    return found
+        queue = part.table.objects[int(rows.local[row])]
+        lines.append(QueueLine(rows, row, part, queue, detail_of(queue.detail), _NO_PAST))
+    return lines
 
 
 def with_past(
     rows: Rows, lines: Sequence[QueueLine], read: Callable[[BrokerPart, NDArray[np.uint32], Indices], Floats]
 ) -> list[QueueLine]:
     """Return lines with their past; `read` gives that of some slots of a broker, whose rows are named too."""
-    found = list(lines)
+    completed = list(lines)
     places = np.array([line.row for line in lines], dtype=np.intp)
     for number in np.unique(rows.part[places]).tolist():
         part = rows.parts[number]
         if part.shown is None:
             continue
-        mine = np.flatnonzero(rows.part[places] == number)
-        pasts = read(part, part.table.slots[rows.local[places[mine]]], places[mine])
-        for place, past in zip(mine.tolist(), pasts, strict=True):
-            found[place] = replace(found[place], past=past)
-    return found
+        of_broker = np.flatnonzero(rows.part[places] == number)
+        pasts = read(part, part.table.slots[rows.local[places[of_broker]]], places[of_broker])
+        for place, past in zip(of_broker.tolist(), pasts, strict=True):
+            completed[place] = replace(completed[place], past=past)
+    return completed
 
 
 def by_text(name: str) -> Callable[[Rows], Floats]:

@@ -35,6 +35,11 @@ def in_order(primary: Floats, ties: Sequence[NDArray[Any]], *, descending: bool)
     return np.lexsort((*ties, primary, np.isnan(primary)))
 
 
+def ranks_of(values: Sequence[Any]) -> Floats:
+    """Return a number for each value that orders as the values do."""
+    return np.unique(values, return_inverse=True)[1].astype(np.float64)
+
+
 def page_of(total: int, query: ListQuery) -> tuple[int, int]:
     """Return the page that is shown, from 1, and how many there are; a list of none has one, empty page."""
     pages = max(1, -(-total // query.page_size))

@@ -18,9 +18,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, Plain
-from dashboard.lists.listing import Listing, Row
+from dashboard.lists.listing import BrokerLine, Listing, Row
 from dashboard.lists.query import LONGEST, Chip, ListQuery, flag, text
-from dashboard.lists.selection import Selection, in_order
+from dashboard.lists.selection import Selection, in_order, ranks_of
 from dashboard.queries.connections.handles import handle_of
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts
@@ -45,55 +45,44 @@ class LinkReading(Reading):
 
 
 def _read(api: Management, _: Broker) -> LinkReading:
-    found: list[Link] = []
+    links: list[Link] = []
     missing = []
     try:
-        told = api.shovels()
+        running = api.shovels()
         try:
             declared = api.declared_shovels()
         except AnswerError:
             declared = []  # Warren's user may not see them: only those that run or failed are told
-        found += shovels(told, declared)
+        links += shovels(running, declared)
     except NotFoundError:
         missing.append("rabbitmq_shovel_management")
     try:
-        found += federation_links(api.federation_links())
+        links += federation_links(api.federation_links())
     except NotFoundError:
         missing.append("rabbitmq_federation_management")
-    return LinkReading(at_ms=leases.now_ms(), links=tuple(found), missing=tuple(missing))
+    return LinkReading(at_ms=leases.now_ms(), links=tuple(links), missing=tuple(missing))
 
 
 LINKS = WhileWatched(LinkReading, _read)
 
 
 @dataclass(frozen=True, slots=True)
-class LinkLine:
+class LinkLine(BrokerLine):
     """One shovel or link."""
 
-    facts: BrokerFacts
     at_ms: int | None
     link: Link
 
     @property
     def key(self) -> str:
         """What the keys of its cells begin with."""
-        one = self.link
-        return f"l.{self.facts.id}.{handle_of(f'{one.kind} {one.vhost} {one.id} {one.node}')[:20]}"
-
-    @property
-    def broker_id(self) -> int:
-        """Its broker."""
-        return self.facts.id
-
-    @property
-    def broker(self) -> str:
-        """Its broker's name."""
-        return self.facts.name
+        link = self.link
+        return f"l.{self.facts.id}.{handle_of(f'{link.kind} {link.vhost} {link.id} {link.node}')[:20]}"
 
     def told(self, measure: str) -> float:
         """Return a figure of it, NaN for *unknown*."""
-        found = getattr(self.link, measure)
-        return math.nan if found is None else float(found)
+        value = getattr(self.link, measure)
+        return math.nan if value is None else float(value)
 
     def why(self, measure: str) -> str:
         """Say why a figure is unknown."""
@@ -126,11 +115,7 @@ class ShovelsQuery(ListQuery):
 
 
 def _order(get: Callable[[LinkLine], Any]) -> Callable[[LinkRows], Floats]:
-    def order(rows: LinkRows) -> Floats:
-        values = [get(line) for line in rows.lines]
-        return np.unique(values, return_inverse=True)[1].astype(np.float64) if values else np.empty(0)
-
-    return order
+    return lambda rows: ranks_of([get(line) for line in rows.lines])
 
 
 def _state(line: LinkLine) -> Cell:
@@ -215,27 +200,24 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
         return _rows(rights, all_facts, FIRST_PAINT_S)
 
     def select(self, rows: LinkRows, query: ShovelsQuery) -> Selection:
-        """Filter and order."""
-        wanted = query.name.casefold()
+        search = query.name.casefold()
         kept = [
             index
             for index, line in enumerate(rows.lines)
-            if wanted in f"{line.link.name}\n{line.link.source}\n{line.link.target}".casefold()
+            if search in f"{line.link.name}\n{line.link.source}\n{line.link.target}".casefold()
             and query.vhost in {"", line.link.vhost}
         ]
         down = [index for index in kept if rows.lines[index].link.state is not LinkState.RUNNING]
         places = np.array(down if query.failed else kept, dtype=np.intp)
-        order = next((one.order for one in COLUMNS if one.key == query.sort_key), None) or _order(lambda _: 0)
+        order = self.order_by(query.sort_key) or _order(lambda _: 0)
         ties = [_order(lambda line: line.link.name.casefold())(rows)[places]]
         ordered = places[in_order(order(rows)[places], ties, descending=query.descending)]
         return Selection(ordered, {"all": len(kept), "failed": len(down)})
 
     def lines(self, rows: LinkRows, chosen: Indices) -> Sequence[LinkLine]:
-        """Return some of them."""
         return [rows.lines[index] for index in chosen.tolist()]
 
     def values_of(self, line: LinkLine) -> Mapping[str, dict[str, str]]:
-        """Return one as its operations take it."""
         node = {"node": line.link.node} if line.link.kind is LinkKind.FEDERATION else {}
         return {line.key: {"vhost": line.link.vhost, "name": line.link.id, **node}}
 
@@ -248,7 +230,6 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
         LINKS.forget(broker_id)
 
     def row(self, line: LinkLine, *, several: bool) -> Row:
-        """Return what the table draws of one beside its cells."""
         reason = f": {line.link.reason}" if line.link.reason else ""
         return Row(
             key=line.key,
@@ -262,18 +243,18 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
 
     def why_unknown(self, rows: LinkRows) -> str:
         """Say why brokers told nothing."""
-        said = []
+        sentences = []
         for facts, reading in rows.readings:
             if reading is None:
-                said.append(f"{facts.name} has not answered yet.")
+                sentences.append(f"{facts.name} has not answered yet.")
             elif reading.problem:
-                said.append(f"{facts.name}: {reading.problem if facts.whole else 'it does not tell them now.'}")
+                sentences.append(f"{facts.name}: {reading.problem if facts.whole else 'it does not tell them now.'}")
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
-                said.append(
+                sentences.append(
                     f"{facts.name} lacks the plugins. To switch them on, run: rabbitmq-plugins enable {plugins}"
                 )
-        return " ".join(said)
+        return " ".join(sentences)
 
     def options(self, rows: LinkRows) -> Mapping[str, Mapping[str, str]]:
         """Return the vhosts that have some."""
@@ -303,15 +284,15 @@ def _without_hosts(link: Link) -> Link:
 
 def _rows(rights: Rights, all_facts: Sequence[BrokerFacts], patience_s: float) -> LinkRows:
     brokers = Broker.objects.filter(pk__in=[facts.id for facts in all_facts], paused=False)
-    found = LINKS.newest(list(brokers), patience_s)
+    readings = LINKS.newest(list(brokers), patience_s)
     lines = []
     for facts in all_facts:
-        reading, sees = found.get(facts.id), rights.vhost_test(facts.id)
+        reading, sees = readings.get(facts.id), rights.vhost_test(facts.id)
         for link in reading.links if reading is not None else ():
             if sees(link.vhost):
-                shown = link if facts.whole else _without_hosts(link)
-                lines.append(LinkLine(facts, reading.at_ms if reading else None, shown))
-    return LinkRows(lines, [(facts, found.get(facts.id)) for facts in all_facts])
+                visible = link if facts.whole else _without_hosts(link)
+                lines.append(LinkLine(facts, reading.at_ms if reading else None, visible))
+    return LinkRows(lines, [(facts, readings.get(facts.id)) for facts in all_facts])
 
 
 SHOVELS = Shovels()

@@ -43,7 +43,7 @@ R = TypeVar("R", bound=Reading)
 
 
 @dataclass
-class _Held(Generic[R]):
+class _BrokerState(Generic[R]):
     """What was read of one broker last. `lock` is held while it is read."""
 
     reading: R | None = None
@@ -60,55 +60,55 @@ def kept_s(objects: int, budget_percent: float) -> float:
 class WhileWatched(Generic[R]):
     """Readings of one kind. `read` makes one in a thread of its own, and may raise BrokerError."""
 
-    def __init__(self, made: type[R], read: Callable[[Management, Broker], R]) -> None:
-        self._made, self._read = made, read
-        self._held: ByBroker[_Held[R]] = ByBroker(lambda _: _Held())
+    def __init__(self, reading_type: type[R], read: Callable[[Management, Broker], R]) -> None:
+        self._reading_type, self._read = reading_type, read
+        self._states: ByBroker[_BrokerState[R]] = ByBroker(lambda _: _BrokerState())
 
     def newest(self, brokers: Collection[Broker], patience_s: float = PATIENCE_S) -> dict[int, R | None]:
         """Return the newest reading of each broker, None for one that takes long and was not read lately."""
         ends = time.monotonic() + patience_s
-        asked = [(broker.pk, self._ask(broker)) for broker in brokers]
-        for _, held in asked:
-            held.read.wait(max(0.0, ends - time.monotonic()))
-        return {broker_id: held.reading for broker_id, held in asked}
+        states = [(broker.pk, self._ask(broker)) for broker in brokers]
+        for _, state in states:
+            state.read.wait(max(0.0, ends - time.monotonic()))
+        return {broker_id: state.reading for broker_id, state in states}
 
     def known(self, broker_ids: Collection[int]) -> dict[int, R]:
         """Return what is known without waiting for a broker, and ask those whose reading is old."""
-        held = {broker.pk: self._ask(broker) for broker in Broker.objects.filter(pk__in=broker_ids, paused=False)}
-        return {broker_id: one.reading for broker_id, one in held.items() if one.reading is not None}
+        states = {broker.pk: self._ask(broker) for broker in Broker.objects.filter(pk__in=broker_ids, paused=False)}
+        return {broker_id: state.reading for broker_id, state in states.items() if state.reading is not None}
 
     def forget(self, broker_id: int) -> None:
         """Ask a broker anew when somebody looks next: something was changed."""
-        held = self._held.get(broker_id)
-        if held is not None:
-            held.due = time.monotonic()
+        state = self._states.get(broker_id)
+        if state is not None:
+            state.due = time.monotonic()
 
-    def _ask(self, broker: Broker) -> _Held[R]:
-        held = self._held[broker.pk]
-        if time.monotonic() > held.due + _STALE_S:
-            held.reading = None
-        if time.monotonic() >= held.due and held.lock.acquire(blocking=False):
-            held.read.clear()
+    def _ask(self, broker: Broker) -> _BrokerState[R]:
+        state = self._states[broker.pk]
+        if time.monotonic() > state.due + _STALE_S:
+            state.reading = None
+        if time.monotonic() >= state.due and state.lock.acquire(blocking=False):
+            state.read.clear()
             try:
                 pools = management_of(broker)
             except (BrokerError, SealedError) as error:
-                _keep(held, self._made(at_ms=leases.now_ms(), problem=str(error)))
+                _keep(state, self._reading_type(at_ms=leases.now_ms(), problem=str(error)))
             else:
-                threading.Thread(target=self._run, args=(held, pools, broker), name="watched", daemon=True).start()
-        return held
+                threading.Thread(target=self._run, args=(state, pools, broker), name="watched", daemon=True).start()
+        return state
 
-    def _run(self, held: _Held[R], pools: Clients, broker: Broker) -> None:
-        found = self._made(at_ms=leases.now_ms(), problem="This could not be read.")
+    def _run(self, state: _BrokerState[R], pools: Clients, broker: Broker) -> None:
+        reading = self._reading_type(at_ms=leases.now_ms(), problem="This could not be read.")
         try:
-            found = self._read(Management(pools.endpoint, client=pools.patient), broker)
+            reading = self._read(Management(pools.endpoint, client=pools.patient), broker)
         except BrokerError as error:
-            found = self._made(at_ms=leases.now_ms(), problem=error.sentence, remedy=error.remedy)
+            reading = self._reading_type(at_ms=leases.now_ms(), problem=error.sentence, remedy=error.remedy)
         finally:
-            _keep(held, found)
+            _keep(state, reading)
 
 
-def _keep(held: _Held[R], found: R) -> None:
-    held.reading = found
-    held.due = time.monotonic() + found.kept_s
-    held.lock.release()
-    held.read.set()
+def _keep(state: _BrokerState[R], reading: R) -> None:
+    state.reading = reading
+    state.due = time.monotonic() + reading.kept_s
+    state.lock.release()
+    state.read.set()

@@ -16,7 +16,7 @@ from brokers.registry.connections import management_of
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.words import grant_words
-from dashboard.queries.queue.handles import handle_of
+from dashboard.queries.connections.handles import handle_of
 from tests.collect.conftest import Tick, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

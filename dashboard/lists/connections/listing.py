@@ -14,11 +14,11 @@ from brokers.rabbitmq.clients import ClientConnection, ClientState
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
-from dashboard.lists.columns import Column, Indices, Plain
+from dashboard.lists.columns import Column, Floats, Indices, Plain
 from dashboard.lists.connections.rows import ConnectionLine, ConnectionRows, by_client, rows_of
 from dashboard.lists.listing import Listing, Row
 from dashboard.lists.query import LONGEST, Chip, ListQuery, choice, flag, text
-from dashboard.lists.selection import Selection, in_order
+from dashboard.lists.selection import Selection, in_order, ranks_of
 from dashboard.queries.connections.addresses import client_url, connection_url
 from dashboard.queries.connections.reading import CONNECTED
 from dashboard.queries.figures import cell_of
@@ -75,36 +75,36 @@ class ConnectionsQuery(ListQuery):
 
 
 _QUICK: Mapping[str, Callable[[ClientConnection], bool]] = {
-    "blocked": lambda one: one.state is ClientState.BLOCKED,
-    "flow": lambda one: one.state is ClientState.FLOW,
-    "full": lambda one: one.is_full,
-    "idle": lambda one: one.is_idle,
-    "no_tls": lambda one: not one.tls,
+    "blocked": lambda connection: connection.state is ClientState.BLOCKED,
+    "flow": lambda connection: connection.state is ClientState.FLOW,
+    "full": lambda connection: connection.is_full,
+    "idle": lambda connection: connection.is_idle,
+    "no_tls": lambda connection: not connection.tls,
 }
 
 
 def _state(line: ConnectionLine) -> Cell:
     """The worst of its states, with how many have it."""
     if not line.worst:
-        return Cell(text="Idle" if all(one.is_idle for one in line.members) else "Running", state="ok")
+        return Cell(text="Idle" if all(member.is_idle for member in line.members) else "Running", state="ok")
     icon, word = _STATES[line.worst]
-    number = sum(ConnectionLine(line.facts, None, (one,), ("",)).worst == line.worst for one in line.members)
+    number = sum(ConnectionLine(line.facts, None, (member,), ("",)).worst == line.worst for member in line.members)
     return Cell(text=f"{number:,} {word}" if line.several else word.capitalize(), state=icon)
 
 
-def _held(line: ConnectionLine) -> Cell:
-    """What it holds of what it may hold."""
-    held, room = line.figure("unacked"), line.figure("room")
-    if math.isnan(held):
+def _unacked(line: ConnectionLine) -> Cell:
+    """Unacknowledged messages, and the prefetch limit."""
+    unacked, room = line.figure("unacked"), line.figure("room")
+    if math.isnan(unacked):
         return Cell(text=formats.UNKNOWN, unknown=line.why("unacked"))
-    if not room and not held:
+    if not room and not unacked:
         return Cell(text=_PUBLISHES_ONLY, zero=True)
     if not room or math.isinf(room):
-        return Cell(text=f"{formats.count(held)}, no limit", zero=not held)
-    full = any(one.is_full for one in line.members)
+        return Cell(text=f"{formats.count(unacked)}, no limit", zero=not unacked)
+    full = any(member.is_full for member in line.members)
     return Cell(
-        text=f"{formats.count(held)} of {formats.count(room)}",
-        share=min(1.0, held / room),
+        text=f"{formats.count(unacked)} of {formats.count(room)}",
+        share=min(1.0, unacked / room),
         state="warning" if full else "",
     )
 
@@ -130,8 +130,8 @@ def _from(line: ConnectionLine) -> Plain:
 
 def _value(name: str, kind: Any, says: str = "", **more: Any) -> Column[ConnectionRows, ConnectionLine]:
     def value(line: ConnectionLine) -> object:
-        found = getattr(line.one, name)
-        return None if isinstance(found, float) and not math.isfinite(found) else found
+        field = getattr(line.one, name)
+        return None if isinstance(field, float) and not math.isfinite(field) else field
 
     return Column(key=name, value=value, kind=kind, says=says, **more)
 
@@ -151,12 +151,8 @@ def _number(key: str, head: str, says: str, css: str, *, rate: bool = True) -> C
     )
 
 
-def _by_text(name: str) -> Any:
-    def order(rows: ConnectionRows) -> Any:
-        texts = [getattr(line.one, name).casefold() for line in rows.lines]
-        return np.unique(texts, return_inverse=True)[1].astype(np.float64) if texts else np.empty(0)
-
-    return order
+def _by_text(name: str) -> Callable[[ConnectionRows], Floats]:
+    return lambda rows: ranks_of([getattr(line.one, name).casefold() for line in rows.lines])
 
 
 COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
@@ -167,11 +163,7 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
         value=lambda line: len(line.members),
         kind=int,
     ),
-    Column(
-        key="id",
-        says="Stands for the connection in addresses.",
-        value=lambda line: line.handles[0],
-    ),
+    Column(key="id", says="Stands for the connection in addresses.", value=lambda line: line.handles[0]),
     Column(
         key="state",
         head="State",
@@ -203,7 +195,7 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
         says="Messages that it holds, of those that it may hold",
         order=lambda rows: rows.order(lambda line: line.figure("unacked")),
         falls=True,
-        cell=_held,
+        cell=_unacked,
         value=lambda line: None if math.isnan(line.figure("unacked")) else line.figure("unacked"),
         kind=float | None,
     ),
@@ -235,34 +227,34 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
 
     def select(self, rows: ConnectionRows, query: ConnectionsQuery) -> Selection:
         """Filter, group and order."""
-        wanted = query.name.casefold()
-        found = [
+        search = query.name.casefold()
+        matches = [
             line
             for line in rows.singles
-            if (not wanted or wanted in _searched(line))
+            if (not search or search in _searched(line))
             and query.vhost in {"", line.one.vhost}
             and query.client in {"", line.one.client}
         ]
-        counts = {name: sum(map(test, (line.one for line in found))) for name, test in _QUICK.items()}
-        counts["all"] = len(found)
+        counts = {name: sum(map(test, (line.one for line in matches))) for name, test in _QUICK.items()}
+        counts["all"] = len(matches)
         for name, test in _QUICK.items():
             if getattr(query, name):
-                found = [line for line in found if test(line.one)]
-        groups = by_client(found)
-        rows.lines = groups if query.group is Group.CLIENT else found
-        order = next((one.order for one in COLUMNS if one.key == query.sort_key), None) or _by_text("client")
+                matches = [line for line in matches if test(line.one)]
+        groups = by_client(matches)
+        rows.lines = groups if query.group is Group.CLIENT else matches
+        order = self.order_by(query.sort_key) or _by_text("client")
         ties = (_by_text("name")(rows), _by_text("client")(rows))
         ordered = in_order(order(rows), ties, descending=query.descending)
-        return Selection(ordered, {**counts, Group.CLIENT.value: len(groups), Group.NONE.value: len(found)})
+        return Selection(ordered, {**counts, Group.CLIENT.value: len(groups), Group.NONE.value: len(matches)})
 
     def lines(self, rows: ConnectionRows, chosen: Indices) -> Sequence[ConnectionLine]:
-        """Return some lines."""
-        return rows.chosen(chosen)
+        return [rows.lines[index] for index in chosen.tolist()]
 
     def values_of(self, line: ConnectionLine) -> Mapping[str, dict[str, str]]:
-        """Return its connections as operations take them."""
-        members = zip(line.handles, line.members, strict=True)
-        return {f"c.{line.broker_id}.{handle}": {"vhost": one.vhost, "name": one.name} for handle, one in members}
+        return {
+            f"c.{line.broker_id}.{handle}": {"vhost": connection.vhost, "name": connection.name}
+            for handle, connection in zip(line.handles, line.members, strict=True)
+        }
 
     def changed(self, broker_id: int) -> None:
         """Read the connections anew when somebody looks next."""
@@ -270,19 +262,18 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
 
     def at_stake(self, lines: Sequence[ConnectionLine]) -> str:
         """Say how many messages some clients hold."""
-        held = sum(np.nan_to_num(line.figure("unacked")) for line in lines)
-        return f"{formats.count(held)} unacknowledged messages go back to their queues." if held else ""
+        unacked = sum(np.nan_to_num(line.figure("unacked")) for line in lines)
+        return f"{formats.count(unacked)} unacknowledged messages go back to their queues." if unacked else ""
 
     def row(self, line: ConnectionLine, *, several: bool) -> Row:
-        """Return what the table draws of a line beside its cells."""
-        one = line.one
+        connection = line.one
         return Row(
             key=line.key,
-            name=one.client,
-            url=client_url(line.broker_id, one.client)
+            name=connection.client,
+            url=client_url(line.broker_id, connection.client)
             if line.several
             else connection_url(line.broker_id, line.handles[0]),
-            vhost=one.vhost,
+            vhost=connection.vhost,
             broker=line.broker if several else "",
             edge=_EDGES.get(line.worst, ""),
             note=self.counted(len(line.members)) if line.several else "",
@@ -297,23 +288,23 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         return {"vhost": {name: name for name in sorted({line.one.vhost for line in rows.singles})}}
 
     def sentences(
-        self, rows: ConnectionRows, selection: Selection, query: ConnectionsQuery, one: BrokerFacts | None
+        self, rows: ConnectionRows, selection: Selection, query: ConnectionsQuery, broker: BrokerFacts | None
     ) -> Cells:
         """Say how many connections there are, and how many are blocked."""
         number, clients = selection.counts["none"], selection.counts["client"]
-        found = f"{formats.count(number)} of " if query.filtered else ""
+        matching = f"{formats.count(number)} of " if query.filtered else ""
         of = f" of {clients:,} client{'' if clients == 1 else 's'}" if number else ""
         blocked = sum(line.one.state is ClientState.BLOCKED for line in rows.singles)
-        held = f"{formats.count(blocked)} {'is' if blocked == 1 else 'are'} blocked by an alarm." if blocked else ""
+        alarm = f"{formats.count(blocked)} {'is' if blocked == 1 else 'are'} blocked by an alarm." if blocked else ""
         return {
-            "page.matching": Cell(text=f"{found}{self.counted(len(rows))}{of}."),
-            "page.waiting": Cell(text=" ".join(filter(None, (held, rows.untold, rows.kept)))),
+            "page.matching": Cell(text=f"{matching}{self.counted(len(rows))}{of}."),
+            "page.waiting": Cell(text=" ".join(filter(None, (alarm, rows.untold, rows.kept)))),
         }
 
 
 def _searched(line: ConnectionLine) -> str:
-    one: ClientConnection = line.one
-    return f"{one.client}\n{one.user}\n{one.host if line.facts.whole else ''}".casefold()
+    connection: ClientConnection = line.one
+    return f"{connection.client}\n{connection.user}\n{connection.host if line.facts.whole else ''}".casefold()
 
 
 CONNECTIONS = Connections()

@@ -13,22 +13,22 @@ from brokers.collect.state import Condition
 from brokers.rabbitmq.clients import ClientConnection, ClientState
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Floats, Indices
+from dashboard.lists.columns import Floats
+from dashboard.lists.listing import BrokerLine
 from dashboard.queries.connections.reading import CONNECTED, ConnectionReading
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.while_watched import PATIENCE_S
 
 _RANKS = {ClientState.RUNNING: 0, ClientState.FLOW: 2, ClientState.BLOCKED: 3}
 _FULL = 1
-# Who looks is told how old a list may be only if it is older than other figures.
+# The page says how often the list is read only if that is less often than other figures.
 _WORTH_A_WORD_S = 10
 
 
 @dataclass(frozen=True, slots=True)
-class ConnectionLine:
-    """A connection, or all of one client. `handles` stand for them, first the one that does most."""
+class ConnectionLine(BrokerLine):
+    """A connection, or all of one client. `handles` identify them; those in trouble come first."""
 
-    facts: BrokerFacts
     at_ms: int | None
     members: tuple[ClientConnection, ...]
     handles: tuple[str, ...]
@@ -49,24 +49,14 @@ class ConnectionLine:
         return f"c{'s' if self.several else ''}.{self.facts.id}.{self.handles[0]}"
 
     @property
-    def broker_id(self) -> int:
-        """Its broker."""
-        return self.facts.id
-
-    @property
-    def broker(self) -> str:
-        """Its broker's name."""
-        return self.facts.name
-
-    @property
     def worst(self) -> int:
         """Return how bad its state is: blocked, in flow control, holding all that it may, or none of these."""
-        return max(_rank(one) for one in self.members)
+        return max(_rank(member) for member in self.members)
 
     def figure(self, name: str) -> float:
         """Return a figure of it, summed; NaN where none of them tells it."""
-        told = [value for one in self.members if not math.isnan(value := getattr(one, name))]
-        return sum(told) if told else math.nan
+        values = [value for member in self.members if not math.isnan(value := getattr(member, name))]
+        return sum(values) if values else math.nan
 
     def told(self, measure: str) -> float:
         """Return a figure of it for programs."""
@@ -78,7 +68,7 @@ class ConnectionLine:
 
     def each(self, name: str) -> list[str]:
         """Return the different texts that its connections have."""
-        return sorted({str(getattr(one, name)) for one in self.members})
+        return sorted({str(getattr(member, name)) for member in self.members})
 
 
 @dataclass
@@ -95,15 +85,15 @@ class ConnectionRows:
     @property
     def untold(self) -> str:
         """Say which brokers did not tell their connections, and why; their addresses are for who sees all of them."""
-        said = []
+        sentences = []
         for facts, reading in self.readings:
             if reading is None:
                 paused = facts.condition is Condition.PAUSED
-                said.append(f"{facts.name} is {'paused' if paused else 'listing them. They appear in a moment'}.")
+                sentences.append(f"{facts.name} is {'paused' if paused else 'listing them. They appear in a moment'}.")
             elif reading.problem:
                 why = f"{reading.problem} {reading.remedy}".strip() if facts.whole else "It does not tell them now."
-                said.append(f"{facts.name}: {why}")
-        return " ".join(said)
+                sentences.append(f"{facts.name}: {why}")
+        return " ".join(sentences)
 
     @property
     def kept(self) -> str:
@@ -115,25 +105,21 @@ class ConnectionRows:
         """Return a value of each line."""
         return np.array([value(line) for line in self.lines], dtype=np.float64)
 
-    def chosen(self, chosen: Indices) -> list[ConnectionLine]:
-        """Return some lines."""
-        return [self.lines[index] for index in chosen.tolist()]
-
 
 def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts], patience_s: float = PATIENCE_S) -> ConnectionRows:
     """Ask brokers who is connected. Who sees some vhosts gets the connections to these."""
-    rows = list(Broker.objects.filter(pk__in=[facts.id for facts in all_facts], paused=False))
-    found = CONNECTED.newest(rows, patience_s)
+    brokers = list(Broker.objects.filter(pk__in=[facts.id for facts in all_facts], paused=False))
+    readings = CONNECTED.newest(brokers, patience_s)
     singles = []
     for facts in all_facts:
-        reading, sees = found.get(facts.id), rights.vhost_test(facts.id)
+        reading, sees = readings.get(facts.id), rights.vhost_test(facts.id)
         if reading is not None:
             singles += [
-                ConnectionLine(facts, reading.at_ms, (one,), (handle,))
-                for handle, one in reading.by_handle.items()
-                if sees(one.vhost)
+                ConnectionLine(facts, reading.at_ms, (connection,), (handle,))
+                for handle, connection in reading.by_handle.items()
+                if sees(connection.vhost)
             ]
-    return ConnectionRows(singles, [(facts, found.get(facts.id)) for facts in all_facts])
+    return ConnectionRows(singles, [(facts, readings.get(facts.id)) for facts in all_facts])
 
 
 def by_client(lines: Iterable[ConnectionLine]) -> list[ConnectionLine]:
@@ -141,14 +127,14 @@ def by_client(lines: Iterable[ConnectionLine]) -> list[ConnectionLine]:
     groups: dict[tuple[int, str], list[ConnectionLine]] = defaultdict(list)
     for line in lines:
         groups[line.broker_id, line.one.client].append(line)
-    found = []
+    clients = []
     for group in groups.values():
         group.sort(key=lambda line: (-_rank(line.one), line.handles))
         first = group[0]
         members, handles = tuple(line.one for line in group), tuple(line.handles[0] for line in group)
-        found.append(ConnectionLine(first.facts, first.at_ms, members, handles))
-    return found
+        clients.append(ConnectionLine(first.facts, first.at_ms, members, handles))
+    return clients
 
 
-def _rank(one: ClientConnection) -> int:
-    return _RANKS[one.state] or (_FULL if one.is_full else 0)
+def _rank(connection: ClientConnection) -> int:
+    return _RANKS[connection.state] or (_FULL if connection.is_full else 0)

@@ -13,10 +13,10 @@ _HOLDS_MS = 600_000
 
 def letters_known(rights: Rights, broker_ids: Iterable[int], now_ms: int) -> float | None:
     """Return the letters that the person may see, as this process last counted them; None where it did not lately."""
-    found = None
+    letters = None
     for broker_id in broker_ids:
         at_ms, groups = analysed_last(broker_id)
         if now_ms - at_ms <= _HOLDS_MS:
             sees = rights.vhost_test(broker_id)
-            found = (found or 0) + sum(group.known for group in groups if sees(group.vhost))
-    return found
+            letters = (letters or 0) + sum(group.known for group in groups if sees(group.vhost))
+    return letters

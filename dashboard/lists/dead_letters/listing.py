@@ -7,9 +7,12 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
+from pydantic import BaseModel, Field
 
+from brokers.rabbitmq.dead_letter_problems import Code, Fault
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
 from dashboard import formats
@@ -18,9 +21,8 @@ from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Indices
 from dashboard.lists.dead_letters import sentences, words
 from dashboard.lists.dead_letters.day import letters_of_day
-from dashboard.lists.dead_letters.faults import LetterFault, LostLetters, fields_of
 from dashboard.lists.dead_letters.looking import looking
-from dashboard.lists.dead_letters.lost import SHOWN, lost
+from dashboard.lists.dead_letters.lost import SHOWN, Lost, lost
 from dashboard.lists.dead_letters.words import Said
 from dashboard.lists.listing import Listing, Row
 from dashboard.lists.query import Chip, ListQuery, choice
@@ -62,13 +64,55 @@ class LettersQuery(ListQuery):
     sort: str = "-letters"
 
 
+class LetterFault(BaseModel):
+    """Something that is wrong, as the definitions tell it. Which values are not null depends on the code."""
+
+    code: Code
+    sentence: str
+    exchange: str | None
+    key: str | None = Field(description="A routing key, or a pattern of keys as in a topic binding.")
+    queues: list[str] | None = Field(description="The way on which letters come back, from the queue itself on.")
+    reasons: list[Reason] | None = Field(description="Messages that die for these reasons are lost.")
+    ttl_ms: int | None
+    policy: str | None
+    kept: bool = Field(description="The messages stay in the queue instead of being lost.")
+    unused_ms: int | None = Field(None, description="The queue deletes itself after so long without use.")
+
+
+class LostLetters(BaseModel):
+    """Queues of one vhost whose dead letters get lost for the same reason."""
+
+    vhost: str
+    name: str = Field(description="The first of the queues by name.")
+    queues: int
+    fault: LetterFault
+
+
+def _fault_fields(fault: Fault, sentence: str) -> dict[str, Any]:
+    """Return the fields of a LetterFault."""
+    fields = {name: value or None for name, value in msgspec.structs.asdict(fault).items()}
+    return fields | {
+        "exchange": fault.exchange if fault.code in {Code.NO_EXCHANGE, Code.NO_ROUTE} else None,
+        "key": fault.key if fault.code is Code.NO_ROUTE else None,
+        "ttl_ms": fault.ttl_ms,
+        "kept": fault.kept,
+        "sentence": sentence,
+    }
+
+
+def _lost_fields(group: Lost) -> dict[str, Any]:
+    """Return the fields of a LostLetters."""
+    fault = _fault_fields(group.fault, group.sentence)
+    return {"vhost": group.vhost, "name": group.name, "queues": group.queues, "fault": fault}
+
+
 def _growth(line: QueueLine) -> Cell:
     """By how many letters a minute it grows: letters are whole, so are these."""
     a_minute = line.figure("growth")
     if np.isnan(a_minute):
         return Cell(text=formats.UNKNOWN, unknown=line.why("growth"))
-    whole = round(a_minute)
-    return Cell(text=f"+{formats.count(whole)}" if whole > 0 else formats.count(whole), zero=whole == 0)
+    rounded = round(a_minute)
+    return Cell(text=f"+{formats.count(rounded)}" if rounded > 0 else formats.count(rounded), zero=rounded == 0)
 
 
 def _oldest(line: QueueLine) -> Cell:
@@ -135,7 +179,9 @@ COLUMNS: tuple[QueueColumn, ...] = (
     QueueColumn(
         key="faults",
         says="What is wrong, as the definitions tell it.",
-        value=lambda line: [fields_of(one, words.of_dead_letter_queue(one).whole) for one in line.detail.letter_faults],
+        value=lambda line: [
+            _fault_fields(fault, words.of_dead_letter_queue(fault).whole) for fault in line.detail.letter_faults
+        ],
         kind=list[LetterFault],
     ),
     figure("oldest", "Oldest", "How long ago the oldest letter came", _oldest, measure="time_lag", css="p2"),
@@ -193,63 +239,54 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
 
     def api_beside(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Mapping[str, Any]:
         """Return all queues whose dead letters get lost."""
-        found = lost(rows_of(rights, all_facts).parts)
-        told = [(one, fields_of(one.fault, one.sentence)) for one in found]
-        return {"lost": [{"vhost": one.vhost, "name": one.name, "queues": one.queues, "fault": f} for one, f in told]}
+        return {"lost": [_lost_fields(group) for group in lost(rows_of(rights, all_facts).parts)]}
 
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
         """Return the dead-letter queues of some brokers that the person sees, by topology or by name."""
-        every = rows_of(rights, all_facts).parts
+        parts = rows_of(rights, all_facts).parts
         return Rows(
-            [replace(part, seen=part.seen[(part.traits.dead | part.traits.named)[part.seen]]) for part in every]
+            [replace(part, seen=part.seen[(part.traits.dead | part.traits.named)[part.seen]]) for part in parts]
         )
 
     def select(self, rows: Rows, query: LettersQuery) -> Selection:
-        """Filter and order."""
         flags = _flags(rows)
         kept = np.flatnonzero(flags[query.show])
-        order = next(column.order for column in COLUMNS if column.key == query.sort_key) or by_text("name")
+        order = self.order_by(query.sort_key) or by_text("name")
         ties = (rows.part[kept], rows.text("vhost").codes[kept], rows.text("name").codes[kept])
         ordered = kept[in_order(order(rows)[kept], ties, descending=query.descending)]
         return Selection(ordered, {show.value: int(flag.sum()) for show, flag in flags.items()})
 
     def lines(self, rows: Rows, chosen: Indices) -> Sequence[QueueLine]:
-        """Return some queues."""
         return lines_of(rows, chosen)
 
     def with_past(self, rows: Rows, lines: Sequence[QueueLine], *, live: bool) -> Sequence[QueueLine]:
         """Add a day of letters of each."""
 
-        def days(part: BrokerPart, slots: NDArray[np.uint32], mine: Indices) -> Floats:
+        def days(part: BrokerPart, slots: NDArray[np.uint32], places: Indices) -> Floats:
             at_ms = part.shown.at_ms if part.shown else 0
-            return letters_of_day(part.broker_id, slots.tolist(), at_ms, rows.figure("total")[mine], read=live)
+            return letters_of_day(part.broker_id, slots.tolist(), at_ms, rows.figure("total")[places], read=live)
 
         return with_past(rows, lines, days)
 
     def row(self, line: QueueLine, *, several: bool) -> LetterRow:
-        """Return what the table draws of a queue beside its cells."""
-        known, part = line.known, line.part
+        queue, part = line.known, line.part
         return LetterRow(
             key=line.key,
-            name=known.name,
-            url=letters_url(part.broker_id, known.vhost, known.name),
-            vhost=known.vhost,
+            name=queue.name,
+            url=letters_url(part.broker_id, queue.vhost, queue.name),
+            vhost=queue.vhost,
             broker=part.broker if several else "",
-            edge="critical" if looking(part, known.name, line.detail).state == "critical" else "",
+            edge="critical" if looking(part, queue.name, line.detail).state == "critical" else "",
             stale=not part.fresh,
             detail=line.detail,
         )
 
-    def sentences(self, rows: Rows, selection: Selection, query: LettersQuery, one: BrokerFacts | None) -> Cells:
+    def sentences(self, rows: Rows, selection: Selection, query: LettersQuery, broker: BrokerFacts | None) -> Cells:
         """Say how many letters there are, and which queues grow."""
         return sentences.cells(rows, selection.counts)
 
     def beside(
-        self,
-        rights: Rights,
-        all_facts: Sequence[BrokerFacts],
-        one: BrokerFacts | None,
-        now_ms: int,
+        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return the queues whose dead letters get lost."""
         groups = lost(rows_of(rights, all_facts).parts)
@@ -259,13 +296,12 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
 def _flags(rows: Rows) -> dict[Show, Flags]:
     """Return the rows that each filter lets through. A figure that is unknown passes none."""
     letters = rows.figure("total")
-    with np.errstate(invalid="ignore"):
-        return {
-            Show.LETTERS: letters > 0,
-            Show.ALL: np.ones(len(rows), dtype=np.bool_),
-            Show.GROWING: rows.figure("growth") >= sentences.GROWS,
-            Show.OLD: (letters > 0) & (rows.figure("time_lag") >= OLD_S),
-        }
+    return {
+        Show.LETTERS: letters > 0,
+        Show.ALL: np.ones(len(rows), dtype=np.bool_),
+        Show.GROWING: rows.figure("growth") >= sentences.GROWS,
+        Show.OLD: (letters > 0) & (rows.figure("time_lag") >= OLD_S),
+    }
 
 
 DEAD_LETTERS = DeadLetters()

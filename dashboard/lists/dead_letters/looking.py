@@ -31,10 +31,12 @@ def looking(part: BrokerPart, name: str, detail: QueueDetail) -> Cell:
         exclusive_queue=detail.exclusive is True,
         state=detail.state or "",
     )
-    found = plan(facts)
-    said = words(found, facts, name)
-    if found.method is Method.TAKE:
+    look = plan(facts)
+    warning = words(look, facts, name)
+    if look.method is Method.TAKE:
         icon = "critical"
+    elif look.method is Method.REFUSE or not version:
+        icon = "unknown"
     else:
-        icon = "unknown" if found.method is Method.REFUSE or not version else "ok" if said.label == "Safe" else "notice"
-    return Cell(text=said.label, state=icon, exact=f"{said.title} {said.detail}")
+        icon = "ok" if warning.label == "Safe" else "notice"
+    return Cell(text=warning.label, state=icon, exact=f"{warning.title} {warning.detail}")

@@ -40,8 +40,13 @@ class Lost:
 
 def lost(parts: Iterable[BrokerPart]) -> tuple[Lost, ...]:
     """Return every group that the person sees some of, the largest first."""
-    found = [_shown(part, group, rows) for part in parts for group, rows in _seen(part)]
-    return tuple(sorted(found, key=lambda one: (-one.queues, one.broker, one.vhost, one.name)))
+    groups = []
+    for part in parts:
+        for group in _groups(part):
+            visible = np.flatnonzero(np.isin(group.rows, part.seen, assume_unique=True))
+            if len(visible):
+                groups.append(_lost(part, group, visible))
+    return tuple(sorted(groups, key=lambda group: (-group.queues, group.broker, group.vhost, group.name)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,14 +57,7 @@ class _Group:
     rows: Indices
 
 
-def _seen(part: BrokerPart) -> Iterable[tuple[_Group, Indices]]:
-    for group in _groups(part):
-        kept = np.isin(group.rows, part.seen, assume_unique=True)
-        if kept.any():
-            yield group, np.flatnonzero(kept)
-
-
-def _shown(part: BrokerPart, group: _Group, kept: Indices) -> Lost:
+def _lost(part: BrokerPart, group: _Group, kept: Indices) -> Lost:
     names = {part.table.objects[int(group.rows[place])].name: place for place in kept.tolist()}
     first = min(names)
     fault = _common(group.faults[names[first]], [group.faults[place] for place in kept.tolist()])
@@ -76,37 +74,37 @@ def _shown(part: BrokerPart, group: _Group, kept: Indices) -> Lost:
 
 def _common(fault: Fault, all_of_them: Sequence[Fault]) -> Fault:
     """Return a fault with no more said of keys and queues than is true of all."""
-    if any(one.key != fault.key for one in all_of_them):
+    if any(other.key != fault.key for other in all_of_them):
         fault = msgspec.structs.replace(fault, key=ANY_KEY)
-    if any(one.queues != fault.queues for one in all_of_them):
+    if any(other.queues != fault.queues for other in all_of_them):
         fault = msgspec.structs.replace(fault, queues=())
     return fault
 
 
 # By broker: the definitions that were looked through, and what was found.
-_held: ByBroker[tuple[Traits, tuple[_Group, ...]]] = ByBroker()
+_cache: ByBroker[tuple[Traits, tuple[_Group, ...]]] = ByBroker()
 
 
 def _groups(part: BrokerPart) -> tuple[_Group, ...]:
     """Return the faults of a broker's queues that are no dead-letter queues, found once as long as nothing changes."""
-    held = _held.get(part.broker_id)
-    if held is None or held[0] is not part.traits:
-        held = _held[part.broker_id] = part.traits, _found(part.traits)
-    return held[1]
+    cached = _cache.get(part.broker_id)
+    if cached is None or cached[0] is not part.traits:
+        cached = _cache[part.broker_id] = part.traits, _group_faults(part.traits)
+    return cached[1]
 
 
-def _found(traits: Traits) -> tuple[_Group, ...]:
-    several: dict[tuple[object, ...], list[tuple[int, Fault]]] = {}
-    for row, known in enumerate(traits.objects):
-        if traits.dead[row] or b'"letter_faults"' not in known.detail:
+def _group_faults(traits: Traits) -> tuple[_Group, ...]:
+    alike: dict[tuple[object, ...], list[tuple[int, Fault]]] = {}
+    for row, queue in enumerate(traits.objects):
+        if traits.dead[row] or b'"letter_faults"' not in queue.detail:
             continue
-        detail = detail_of(known.detail)
+        detail = detail_of(queue.detail)
         for fault in detail.letter_faults:
-            key = (known.vhost, _set_by(fault, detail), fault.code, fault.exchange, fault.reasons, fault.kept)
-            several.setdefault(key, []).append((row, fault))
+            key = (queue.vhost, _set_by(fault, detail), fault.code, fault.exchange, fault.reasons, fault.kept)
+            alike.setdefault(key, []).append((row, fault))
     return tuple(
         _Group(str(vhost), str(set_by), tuple(fault for _, fault in rows), np.array([row for row, _ in rows]))
-        for (vhost, set_by, *_), rows in several.items()
+        for (vhost, set_by, *_), rows in alike.items()
     )
 
 

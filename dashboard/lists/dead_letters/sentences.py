@@ -10,6 +10,7 @@ from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.queues.addresses import letters_url
 from dashboard.queries.queues.table import Rows
+from dashboard.queries.wording import number_of
 
 # Messages a minute: what rounds to none is none.
 GROWS = 0.5
@@ -20,26 +21,26 @@ _NAMED = 2
 def cells(rows: Rows, counts: Mapping[str, int]) -> Cells:
     """Return the sentences; `counts` is how many queues each filter has."""
     return {
-        "page.said": Cell(text=_said(rows, counts["letters"])),
+        "page.said": Cell(text=_summary(rows, counts["letters"])),
         "page.grow": Cell(text=_grow(counts["growing"])),
         **{f"page.growing_{place}": cell for place, cell in enumerate(_growing(rows), 1)},
     }
 
 
-def _said(rows: Rows, holding: int) -> str:
+def _summary(rows: Rows, holding: int) -> str:
     """Say how many letters there are, and where: `14,238 letters in 7 of 71 dead-letter queues.`"""
     if not len(rows):
         return ""
-    held = rows.figure("total")
-    letters, unknown = float(np.nansum(held)), int(np.isnan(held).sum())
-    queues = "1 dead-letter queue" if len(rows) == 1 else f"{formats.count(len(rows))} dead-letter queues"
+    totals = rows.figure("total")
+    letters, unknown = float(np.nansum(totals)), int(np.isnan(totals).sum())
+    queues = number_of(len(rows), "dead-letter queue")
     if unknown == len(rows):
         return f"How many letters are in {queues} is unknown."
     untold = f" {formats.count(unknown)} of them {'does' if unknown == 1 else 'do'} not tell." if unknown else ""
     if not letters:
         return f"No letters in {queues}.{untold}"
     where = queues if holding == len(rows) else f"{formats.count(holding)} of {queues}"
-    return f"{formats.count(letters)} letter{'' if letters == 1 else 's'} in {where}.{untold}"
+    return f"{number_of(letters, 'letter')} in {where}.{untold}"
 
 
 def _grow(growing: int) -> str:
@@ -53,11 +54,11 @@ def _growing(rows: Rows) -> list[Cell]:
     growth = np.nan_to_num(rows.figure("growth"))
     most = [row for row in np.argsort(-growth, kind="stable")[:_NAMED].tolist() if growth[row] >= GROWS]
     names, vhosts = rows.text("name"), rows.text("vhost")
-    found = [
+    links = [
         Cell(
             text=f"{formats.isolated(names.at(row))} +{formats.count(growth[row])}/min",
             url=letters_url(rows.parts[int(rows.part[row])].broker_id, vhosts.at(row), names.at(row)),
         )
         for row in most
     ]
-    return [*found, *[Cell()] * (_NAMED - len(found))]
+    return [*links, *[Cell()] * (_NAMED - len(links))]

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from brokers.rabbitmq.dead_letter_problems import Code, Fault
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
 from dashboard import formats
+from dashboard.queries.wording import and_more, listed
 
 _REASONS = {
     Reason.REJECTED: ("rejected", "a consumer rejects them"),
@@ -37,13 +38,13 @@ class Said:
     whole: str
 
 
-def reasons(found: Sequence[Reason]) -> Said:
+def reasons(possible: Sequence[Reason]) -> Said:
     """Say why letters of a queue can have died."""
-    if not found:
+    if not possible:
         return Said("", "")
-    more = f" +{len(found) - 1}" if len(found) > 1 else ""
-    whole = _listed([_REASONS[one][1] for one in found], "or")
-    return Said(f"{_REASONS[found[0]][0]}{more}", f"Messages are dead-lettered when {whole}.")
+    more = f" +{len(possible) - 1}" if len(possible) > 1 else ""
+    causes = listed([_REASONS[reason][1] for reason in possible], "or")
+    return Said(f"{_REASONS[possible[0]][0]}{more}", f"Messages are dead-lettered when {causes}.")
 
 
 def sources(detail: QueueDetail) -> Said:
@@ -51,10 +52,8 @@ def sources(detail: QueueDetail) -> Said:
     names, number = detail.dead_letters_of, detail.dead_letter_sources
     if names:
         first = ", ".join(names[:_SOURCES_NAMED])
-        rest = number - len(names)
-        more = f" and {formats.count(rest)} more" if rest > 0 else ""
         short = f"{first} +{formats.count(number - _SOURCES_NAMED)}" if number > _SOURCES_NAMED else first
-        return Said(short, f"Dead letters of {', '.join(names)}{more}.")
+        return Said(short, f"Dead letters of {and_more(names, number)}.")
     if detail.waits:
         return Said("only delayed", "Messages wait here for their time, and then go on by its dead-letter exchange.")
     return Said(
@@ -91,9 +90,9 @@ def of_queue(fault: Fault, set_by: str) -> str:
             return f"Dead letters{which} {lost}: they go to the default exchange{by}, and no queue has that name."
         return f"Dead letters{which} {lost}: they go to {exchange}{by}, which has no binding for them."
     if fault.code is Code.CYCLE:
-        which = _listed([_LOST[one] for one in fault.reasons], "or")
+        which = listed([_LOST[reason] for reason in fault.reasons], "or")
         through = [formats.isolated(name) for name in fault.queues[1:]] if fault.queues else ["delay queues"]
-        way = f" through {_listed(through, 'and')}" if through else ""
+        way = f" through {listed(through, 'and')}" if through else ""
         return f"Messages that {which} {lost}: the dead-letter route is a loop{way}, and RabbitMQ drops messages in it."
     if fault.code is Code.DELETED:
         waits, unused = _after(fault.ttl_ms), _after(fault.unused_ms)
@@ -108,8 +107,3 @@ def _after(ttl_ms: int | None) -> str:
     if ttl_ms is None:
         return "a while"
     return formats.duration(ttl_ms / 1000) if ttl_ms >= 1000 else f"{ttl_ms} ms"
-
-
-def _listed(parts: Iterable[str], word: str) -> str:
-    *first, last = parts
-    return f"{', '.join(first)} {word} {last}" if first else last

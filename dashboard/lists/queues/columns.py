@@ -9,7 +9,6 @@ import numpy as np
 
 from brokers.health.queue_capacity import full
 from brokers.lag.consumer_evidence import QueueSigns
-from dashboard import formats
 from dashboard.cells import Cell
 from dashboard.lists.columns import Plain, Tag
 from dashboard.lists.queue_line import QueueColumn, QueueLine, by_text, count, figure
@@ -29,21 +28,21 @@ _FEATURES = {
 
 
 def _state(line: QueueLine) -> Cell:
-    said = SAYINGS[line.state]
+    saying = SAYINGS[line.state]
     word = line.detail.state
     judged = line.state in JUDGED or (line.state is State.UNKNOWN and not np.isnan(line.figure("ready")))
-    exact = _evidence(line) if judged else said.says
+    exact = _evidence(line) if judged else saying.says
     if line.state in {State.OK, State.IDLE} and word and word != "running":
         exact = f"{exact} RabbitMQ reports the state {word}."
-    return Cell(text=said.word, state=said.icon, exact=exact)
+    return Cell(text=saying.word, state=saying.icon, exact=exact)
 
 
 def _evidence(line: QueueLine) -> str:
     """Say what the state of its consumers was seen from."""
-    seen = QueueSigns(**{name: line.figure(name) for name in _EVIDENCE})
+    signs = QueueSigns(**{name: line.figure(name) for name in _EVIDENCE})
     lost = line.part.lost.get(line.known.slot, 0.0)
-    no_more = full_text(full(line.detail, seen.ready, line.figure("message_bytes"), loses=lost > 0), lost)
-    return seen_from(line.figure("consumer_state"), seen, line.detail, no_more)
+    no_more = full_text(full(line.detail, signs.ready, line.figure("message_bytes"), loses=lost > 0), lost)
+    return seen_from(line.figure("consumer_state"), signs, line.detail, no_more)
 
 
 def _lag(line: QueueLine) -> Cell:
@@ -52,9 +51,7 @@ def _lag(line: QueueLine) -> Cell:
 
 def _share(line: QueueLine, name: str) -> Cell:
     value = line.figure(name)
-    if np.isnan(value):
-        return Cell(text=formats.UNKNOWN, unknown=_unknown_share(name, line))
-    return Cell(text=formats.percent(value), zero=value == 0)
+    return cell_of.percent(value, _unknown_share(name, line) if np.isnan(value) else "")
 
 
 def _unknown_share(name: str, line: QueueLine) -> str:
@@ -68,10 +65,7 @@ def _unknown_share(name: str, line: QueueLine) -> str:
 
 
 def _size(line: QueueLine, name: str) -> Cell:
-    value = line.figure(name)
-    if np.isnan(value):
-        return Cell(text=formats.UNKNOWN, unknown=line.why(name))
-    return Cell(text=formats.size(value), exact=formats.exact_size(value), zero=value == 0)
+    return cell_of.size(line.figure(name), line.why(name))
 
 
 def _features(line: QueueLine) -> Plain:
@@ -102,7 +96,7 @@ def _text(key: str, head: str, says: str, css: str, **more: object) -> QueueColu
     return QueueColumn(key=key, head=head, says=says, order=by_text(key), plain=draw, css=css, **more)  # type: ignore[arg-type]
 
 
-_Told = partial(QueueColumn, kind=bool | None)
+_flag = partial(QueueColumn, kind=bool | None)
 _ALL: tuple[QueueColumn, ...] = (
     QueueColumn(
         key="name", head="Queue", says="Name of the queue", order=by_text("name"), value=lambda line: line.known.name
@@ -118,9 +112,9 @@ _ALL: tuple[QueueColumn, ...] = (
         plain=_features,
         css="p4",
     ),
-    _Told(key="durable", value=lambda line: line.detail.durable),
-    _Told(key="auto_delete", value=lambda line: line.detail.auto_delete),
-    _Told(key="exclusive", value=lambda line: line.detail.exclusive),
+    _flag(key="durable", value=lambda line: line.detail.durable),
+    _flag(key="auto_delete", value=lambda line: line.detail.auto_delete),
+    _flag(key="exclusive", value=lambda line: line.detail.exclusive),
     _text(
         "policy",
         "Policy",

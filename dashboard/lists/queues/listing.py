@@ -8,7 +8,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.collect.models import PollState
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.accounts.rights import Rights
@@ -21,12 +20,13 @@ from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import select
 from dashboard.lists.selection import Selection
-from dashboard.queries.collector.broker_polling import polled
+from dashboard.queries.collector.broker_polling import poll_state, polled
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import queue_url
 from dashboard.queries.queues.for_person import rows_of
 from dashboard.queries.queues.states import SAYINGS, State
 from dashboard.queries.queues.table import BrokerPart, Rows
+from dashboard.queries.wording import and_more
 
 # So many sources of dead letters are named.
 _NAMED = 5
@@ -47,15 +47,12 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
     columns = tuple(COLUMNS.values())
 
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
-        """Return every queue of some brokers that the person sees."""
         return rows_of(rights, all_facts)
 
     def select(self, rows: Rows, query: QueuesQuery) -> Selection:
-        """Filter and order."""
         return select(rows, query)
 
     def lines(self, rows: Rows, chosen: Indices) -> Sequence[QueueLine]:
-        """Return some queues."""
         return lines_of(rows, chosen)
 
     def with_past(self, rows: Rows, lines: Sequence[QueueLine], *, live: bool) -> Sequence[QueueLine]:
@@ -67,7 +64,6 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         return with_past(rows, lines, hour)
 
     def values_of(self, line: QueueLine) -> Mapping[str, dict[str, str]]:
-        """Return a queue as operations take it."""
         return {line.key: {"vhost": line.known.vhost, "name": line.known.name}}
 
     def at_stake(self, lines: Sequence[QueueLine]) -> str:
@@ -76,13 +72,12 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         return f"{formats.count(ready)} messages ready, {formats.count(consumers)} consumers."
 
     def row(self, line: QueueLine, *, several: bool) -> Row:
-        """Return what the table draws of a queue beside its cells."""
-        known = line.known
+        queue = line.known
         return Row(
             key=line.key,
-            name=known.name,
-            url=queue_url(line.broker_id, known.vhost, known.name),
-            vhost=known.vhost,
+            name=queue.name,
+            url=queue_url(line.broker_id, queue.vhost, queue.name),
+            vhost=queue.vhost,
             broker=line.broker if several else "",
             edge=SAYINGS[line.state].edge,
             stale=line.state is State.STALE,
@@ -91,27 +86,25 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
 
     def options(self, rows: Rows) -> Mapping[str, Mapping[str, str]]:
         """Return the vhosts and types that there are, and all states."""
-        found = {name: {value: value for value in _present(rows, name)} for name in ("vhost", "type")}
-        return {**found, "state": {state.value: SAYINGS[state].word for state in State}}
+        present = {name: {value: value for value in _present(rows, name)} for name in ("vhost", "type")}
+        return {**present, "state": {state.value: SAYINGS[state].word for state in State}}
 
-    def sentences(self, rows: Rows, selection: Selection, query: QueuesQuery, one: BrokerFacts | None) -> Cells:
+    def sentences(self, rows: Rows, selection: Selection, query: QueuesQuery, broker: BrokerFacts | None) -> Cells:
         """Say how many queues match, what they hold, and how many wait."""
         return {
-            "page.matching": Cell(text=sentences.matching(rows, selection, query, one.name if one else "")),
+            "page.matching": Cell(text=sentences.matching(rows, selection, query, broker.name if broker else "")),
             "page.waiting": Cell(text=sentences.waiting(rows, selection)),
         }
 
     def beside(
-        self, rights: Rights, all_facts: Sequence[BrokerFacts], one: BrokerFacts | None, now_ms: int
+        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return how the one broker is polled."""
-        if one is None or not one.whole:
+        poll = poll_state(broker) if broker else None
+        if broker is None or poll is None:
             return {}, {}
-        poll = PollState.objects.select_related("broker").filter(broker_id=one.id).first()
-        if poll is None:
-            return {}, {}
-        keys = {"often_key": f"b.{one.id}.poll.often", "share_key": f"b.{one.id}.poll.share"}
-        return {"polled": keys}, polled(poll, now_ms, one.shown).cells
+        keys = {"often_key": f"b.{broker.id}.poll.often", "share_key": f"b.{broker.id}.poll.share"}
+        return {"polled": keys}, polled(poll, now_ms, broker.shown).cells
 
 
 def _present(rows: Rows, name: str) -> list[str]:
@@ -122,12 +115,11 @@ def _present(rows: Rows, name: str) -> list[str]:
 def _tags(line: QueueLine) -> tuple[Tag, ...]:
     if not line.detail.holds_letters:
         return ()
-    found = line.detail.dead_letters_of
-    if not found:
+    sources = line.detail.dead_letters_of
+    if not sources:
         return (Tag("named DLQ", "Named like a dead-letter queue, but no known queue dead-letters to it.", "tag--dlq"),)
-    others = line.detail.dead_letter_sources - len(found[:_NAMED])
-    more = f" and {formats.count(others)} more" if others > 0 else ""
-    return (Tag("DLQ", f"Receives dead letters of {', '.join(found[:_NAMED])}{more}.", "tag--dlq"),)
+    names = and_more(sources[:_NAMED], line.detail.dead_letter_sources)
+    return (Tag("DLQ", f"Receives dead letters of {names}.", "tag--dlq"),)
 
 
 QUEUES = Queues()

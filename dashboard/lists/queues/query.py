@@ -23,10 +23,7 @@ class QueuesQuery(ListQuery):
         Chip(True, "Backlog", "Queues with ready messages.", "behind", "warning"),
         api="has_backlog",
     )
-    no_consumers: bool = flag(
-        "Only queues that nobody consumes.",
-        "With or without consumers",
-    )
+    no_consumers: bool = flag("Only queues that nobody consumes.", "With or without consumers")
     lacks_consumer: bool = flag(
         "Only queues with messages ready that need a consumer and have none.",
         "With or without a consumer",

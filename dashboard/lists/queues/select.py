@@ -32,12 +32,12 @@ def select(rows: Rows, query: QueuesQuery) -> Selection:
     if query.name:
         try:
             kept &= named(rows.text("name"), query.name, expression=query.regex)
-        except ExpressionError as found:
-            error = str(found)
+        except ExpressionError as refusal:
+            error = str(refusal)
     for name in ("vhost", "type"):
-        wanted = getattr(query, name)
-        if wanted:
-            kept &= rows.text(name).where(wanted.__eq__)
+        value = getattr(query, name)
+        if value:
+            kept &= rows.text(name).where(value.__eq__)
     if query.state:
         kept &= in_state(rows, query.state)
     quick = quick_flags(rows)
@@ -52,9 +52,8 @@ def select(rows: Rows, query: QueuesQuery) -> Selection:
 def quick_flags(rows: Rows) -> dict[str, Flags]:
     """Return the quick filters. A figure that is unknown passes none: nothing is claimed that is not known."""
     letters = rows.flag("dead") | rows.flag("named")
-    with np.errstate(invalid="ignore"):
-        backlog = (rows.figure("ready") > 0) & ~rows.text("type").where("stream".__eq__)
-        alone = rows.figure("consumers") == 0
+    backlog = (rows.figure("ready") > 0) & ~rows.text("type").where("stream".__eq__)
+    alone = rows.figure("consumers") == 0
     return {
         "backlog": backlog,
         "no_consumers": alone,
@@ -63,21 +62,21 @@ def quick_flags(rows: Rows) -> dict[str, Flags]:
     }
 
 
-def named(names: TextColumn, wanted: str, *, expression: bool) -> Flags:
+def named(names: TextColumn, search: str, *, expression: bool) -> Flags:
     """Tell which names contain a text, or match an expression, whatever their case. Raises ExpressionError."""
     if not expression:
-        folded = wanted.casefold()
+        folded = search.casefold()
         return names.where(lambda name: folded in name.casefold())
-    found = compiled(wanted)
+    pattern = compiled(search)
     ends = time.monotonic() + _EXPRESSION_SECONDS
-    asked = 0
+    tested = 0
 
     def test(name: str) -> bool:
-        nonlocal asked
-        asked += 1
-        if asked % 32 == 0 and time.monotonic() > ends:
+        nonlocal tested
+        tested += 1
+        if tested % 32 == 0 and time.monotonic() > ends:
             raise ExpressionError(f"This expression takes too long over {len(names.values):,} names.")
-        return found.search(name) is not None
+        return pattern.search(name) is not None
 
     return names.where(test)
 
@@ -100,7 +99,7 @@ def compiled(text: str) -> re2._Regexp:
 
 def _in_words(what: str) -> str:
     kind, _, where = what.partition(": ")
-    known = {
+    explanations = {
         "missing )": "a bracket is not closed",
         "unexpected )": "a closing bracket has no opening bracket",
         "missing ]": f"the set {where} is not closed",
@@ -112,7 +111,7 @@ def _in_words(what: str) -> str:
         "invalid repetition size": f"{where} repeats too often",
         "trailing \\": "it ends with a backslash",
     }
-    return known.get(kind, what)
+    return explanations.get(kind, what)
 
 
 def ordered(rows: Rows, kept: Indices, query: QueuesQuery) -> Indices:

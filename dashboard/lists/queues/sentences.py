@@ -15,25 +15,25 @@ def matching(rows: Rows, selection: Selection, query: QueuesQuery, where: str) -
 
     Queues of brokers that are silent are not in the sum, unless all are: what they held is not what they hold.
     """
-    found = selection.ordered
+    matches = selection.ordered
     number = formats.queues(len(rows))
-    said = f"{formats.count(len(found))} of {number}" if query.filtered else number
-    said += f" on {where}" if where else ""
-    fresh = rows.flag("fresh")[found]
-    counted = found[fresh] if fresh.any() else found
-    left_out = len(found) - len(counted)
+    sentence = f"{formats.count(len(matches))} of {number}" if query.filtered else number
+    sentence += f" on {where}" if where else ""
+    fresh = rows.flag("fresh")[matches]
+    counted = matches[fresh] if fresh.any() else matches
+    left_out = len(matches) - len(counted)
     # What streams hold is no backlog.
     counted = counted[~rows.text("type").where("stream".__eq__)[counted]]
     ready = rows.figure("ready")[counted]
     unknown = int(np.isnan(ready).sum())
     if len(counted) == unknown:
-        return f"{said}."
-    said += f", {formats.count(float(np.nansum(ready)))} ready"
+        return f"{sentence}."
+    sentence += f", {formats.count(float(np.nansum(ready)))} ready"
     if unknown:
-        said += f" in those that tell, {formats.count(unknown)} unknown"
+        sentence += f" in those that tell, {formats.count(unknown)} unknown"
     if left_out:
-        said += f", without {formats.count(left_out)} that {'is' if left_out == 1 else 'are'} stale"
-    return f"{said}."
+        sentence += f", without {formats.count(left_out)} that {'is' if left_out == 1 else 'are'} stale"
+    return f"{sentence}."
 
 
 def waiting(rows: Rows, selection: Selection) -> str:
@@ -46,14 +46,13 @@ def waiting(rows: Rows, selection: Selection) -> str:
     counted = selection.ordered[fresh] if fresh.any() else selection.ordered
     no_work = rows.text("type").where("stream".__eq__) | rows.flag("dead") | rows.flag("named") | rows.flag("waits")
     counted = counted[~no_work[counted]]
-    with np.errstate(invalid="ignore"):
-        waits = rows.figure("ready")[counted] > 0
-        lonely = int((waits & (rows.figure("consumers")[counted] == 0)).sum())
+    waits = rows.figure("ready")[counted] > 0
+    lonely = int((waits & (rows.figure("consumers")[counted] == 0)).sum())
     backlog = int(waits.sum())
     if not backlog:
         return ""
     has = "has" if backlog == 1 else "have"
-    said = f"{formats.count(backlog)} {has} a backlog"
+    sentence = f"{formats.count(backlog)} {has} a backlog"
     if lonely == backlog:
-        return f"{said} and no consumer."
-    return f"{said}, {formats.count(lonely)} of them no consumer." if lonely else f"{said}."
+        return f"{sentence} and no consumer."
+    return f"{sentence}, {formats.count(lonely)} of them no consumer." if lonely else f"{sentence}."

@@ -24,10 +24,14 @@ _SOUND: Final = re.compile(r"\^(?:[^$|*]|(?<=\.)\*)*(?:\$$)?")
 
 def all_findings(index: Index) -> list[AccessFinding]:
     """Return the findings of a whole broker, worst first."""
-    found = [*_of_users(index.access)]
+    unsorted = [*_of_users(index.access)]
     for vhost, rows in index.by_vhost.items():
-        found += _of_vhost(index, vhost, rows)
-    return sorted(found, key=lambda one: (-_WORST.index(one.severity), one.code, one.user, one.vhost, one.permission))
+        unsorted += _of_vhost(index, vhost, rows)
+    return sorted(unsorted, key=_worst_first)
+
+
+def _worst_first(finding: AccessFinding) -> tuple[int, str, str, str, str]:
+    return -_WORST.index(finding.severity), finding.code, finding.user, finding.vhost, finding.permission
 
 
 def _of_users(access: Access) -> list[AccessFinding]:
@@ -56,10 +60,10 @@ def _of_vhost(index: Index, vhost: str, rows: Mapping[str, PermissionRow]) -> It
         if is_simple(text) and _SOUND.fullmatch(text):
             continue
         row = PermissionRow(users[0], vhost, **{name: text if name == permission else "" for name in PERMISSIONS})
-        for one in findings(_alone(index, row, text)):
-            yield one
-            says = one.says.removeprefix(users[0])
-            yield from (replace(one, user=user, says=f"{user}{says}") for user in users[1:])
+        for finding in findings(_alone(index, row, text)):
+            yield finding
+            says = finding.says.removeprefix(users[0])
+            yield from (replace(finding, user=user, says=f"{user}{says}") for user in users[1:])
 
 
 def _alone(index: Index, row: PermissionRow, text: str) -> Access:

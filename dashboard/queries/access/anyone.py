@@ -27,14 +27,14 @@ class Allowed:
 
 def anyone(index: Index, question: Question) -> tuple[Allowed, ...]:
     """Return everybody who may do what a question without a user asks."""
-    access, found = index.access, []
+    access, allowed = index.access, []
     for name in sorted(index.by_vhost.get(question.vhost, {}), key=natural):
-        asked = msgspec.structs.replace(question, user=name)
-        answer = some_keys(index, asked) or decide(access, asked)
+        for_user = msgspec.structs.replace(question, user=name)
+        answer = some_keys(index, for_user) or decide(access, for_user)
         if answer.allowed is not False:
             user = access.users.get(name) or User(name)
-            found.append(Allowed(user, drawn(" ".join(answer.why)), sure=answer.allowed is True))
-    return tuple(found)
+            allowed.append(Allowed(user, drawn(" ".join(answer.why)), sure=answer.allowed is True))
+    return tuple(allowed)
 
 
 def can_give_themselves(index: Index, question: Question) -> tuple[User, ...]:
@@ -42,20 +42,20 @@ def can_give_themselves(index: Index, question: Question) -> tuple[User, ...]:
     access = index.access
     able = []
     for name in sorted(access.users, key=natural):
-        asked = msgspec.structs.replace(question, user=name)
-        if "administrator" not in access.users[name].tag_list or decide(access, asked).allowed is not False:
+        for_user = msgspec.structs.replace(question, user=name)
+        if "administrator" not in access.users[name].tag_list or decide(access, for_user).allowed is not False:
             continue
         everything = PermissionRow(name, question.vhost, ".*", ".*", ".*")
-        if decide(replace(access, rows={(name, question.vhost): everything}, topics={}), asked).allowed:
+        if decide(replace(access, rows={(name, question.vhost): everything}, topics={}), for_user).allowed:
             able.append(access.users[name])
     return tuple(able)
 
 
-def vhosts_with(index: Index, asked: Mapping[str, str]) -> list[str]:
+def vhosts_with(index: Index, fields: Mapping[str, str]) -> list[str]:
     """Return the vhosts that have the queues and exchanges of a question that names no vhost."""
     access = index.access
-    exchanges = [asked[name] for name in ("exchange", "source", "destination") if asked.get(name)]
-    queue = asked.get("queue", "")
+    exchanges = [fields[name] for name in ("exchange", "source", "destination") if fields.get(name)]
+    queue = fields.get("queue", "")
     if not queue and not exchanges:
         return []
     return [

@@ -67,10 +67,11 @@ _OPERATIONS: Final = (
 OPERATION_WORDS: Final = tuple(
     Operation(name, words, (*OPERATIONS[name], *more), takes) for name, words, more, takes in _OPERATIONS
 )
-_BY_NAME: Final = {one.name: one for one in OPERATION_WORDS}
+_BY_NAME: Final = {operation.name: operation for operation in OPERATION_WORDS}
 # Fields of the page that are arguments of a declaration.
 _ARGUMENTS: Final = {"dlx": "x-dead-letter-exchange", "ae": "alternate-exchange"}
 
+_VERDICTS: Final = {True: Verdict.YES, False: Verdict.NO, None: Verdict.UNDECIDABLE}
 _NAMED_VHOSTS: Final = 5
 _NAMED: Final = {
     "queue": "queue",
@@ -111,18 +112,15 @@ class Answered:
     @property
     def sure(self) -> int:
         """How many of `people` certainly may."""
-        return sum(one.sure for one in self.people or ())
+        return sum(person.sure for person in self.people or ())
 
     @property
     def anyone(self) -> str:
         """The same question about everybody, as a query string."""
         if self.question is None:
             return ""
-        asked = {"operation": self.question.operation, "vhost": self.question.vhost}
-        for name in _BY_NAME[self.question.operation].fields:
-            argument = _ARGUMENTS.get(name)
-            asked[name] = self.question.arguments.get(argument, "") if argument else getattr(self.question, name)
-        return urlencode({name: value for name, value in asked.items() if value})
+        params = {"operation": self.question.operation, "vhost": self.question.vhost, **_entered(self.question)}
+        return urlencode({name: value for name, value in params.items() if value})
 
     @property
     def others(self) -> str:
@@ -139,28 +137,34 @@ class Answered:
         if self.question is None:
             return joined(())
         operation = _BY_NAME[self.question.operation]
-        found: list[str] = [operation.words]
-        for name in operation.fields:
-            argument = _ARGUMENTS.get(name)
-            text = self.question.arguments.get(argument, "") if argument else getattr(self.question, name)
+        words: list[str] = [operation.words]
+        for name, text in _entered(self.question).items():
             if name == "exchange" and not text:
-                found.append(" the default exchange")
+                words.append(" the default exchange")
             elif text:
                 joins = " from" if operation.words == "unbind" else " to"
                 bound = joins if name == "source" or (name == "exchange" and operation.fields[0] == "queue") else ""
-                found += [f"{bound} {_NAMED[name]} ", code(text)]
+                words += [f"{bound} {_NAMED[name]} ", code(text)]
         place = " to vhost " if operation.name == "connect" else " in vhost "
-        return joined((*found, place, code(self.question.vhost)))
+        return joined((*words, place, code(self.question.vhost)))
 
 
-def answer(seen: SeenAccess, given: Mapping[str, str]) -> Answered | None:
+def _entered(question: Question) -> dict[str, str]:
+    """Return the fields of a question's operation, as the form has them."""
+    return {
+        name: question.arguments.get(_ARGUMENTS[name], "") if name in _ARGUMENTS else getattr(question, name)
+        for name in _BY_NAME[question.operation].fields
+    }
+
+
+def answer(visible: SeenAccess, params: Mapping[str, str]) -> Answered | None:
     """Answer what the fields of the page ask; None where nothing is asked."""
-    if not given.get("operation"):
+    if not params.get("operation"):
         return None
-    fields = _fields(given)
-    access = seen.index.access
+    fields = _fields(params)
+    access = visible.index.access
     if not fields["vhost"]:
-        having = list(access.vhosts) if len(access.vhosts) == 1 else vhosts_with(seen.index, fields)
+        having = list(access.vhosts) if len(access.vhosts) == 1 else vhosts_with(visible.index, fields)
         if len(having) != 1:
             more = f" These have it: {', '.join(having[:_NAMED_VHOSTS])}." if having else ""
             return Answered(None, problem=f"Enter a vhost.{more}")
@@ -170,35 +174,35 @@ def answer(seen: SeenAccess, given: Mapping[str, str]) -> Answered | None:
     except QuestionError as error:
         return Answered(None, problem=str(error))
     if question.user:
-        found = _answered(seen, question)
+        reply = _answered(visible, question)
     elif question.vhost not in access.vhosts:
         return Answered(None, problem=f"There is no vhost {question.vhost!r}.")
     else:
-        able = can_give_themselves(seen.index, question)
-        found = Answered(question, people=anyone(seen.index, question), able=able, note=_also(seen))
-    return replace(found, absent=_absent(seen, question))
+        able = can_give_themselves(visible.index, question)
+        reply = Answered(question, people=anyone(visible.index, question), able=able, note=_also(visible))
+    return replace(reply, absent=_absent(visible, question))
 
 
 def decided(access: Access, question: Question, external: Sequence[str], *, whole: bool = True) -> Answer:
     """Answer a question in full. `whole`: every user of the broker is in `access`, not only those of some vhosts."""
-    if other := elsewhere(access, question, external, whole=whole):
+    if other := elsewhere(access, question, external, sees_all_vhosts=whole):
         return Answer(None, (other,))
     if not whole and question.vhost not in access.vhosts:
         return Answer(None, (f"There is no vhost {question.vhost!r}, or you may not see it.",))
     if not whole and question.user not in access.users:
         return Answer(False, (f"{question.user!r} has no permissions in vhost {question.vhost!r}: no access.",))
-    found = decide(access, question)
-    if found.allowed is False and not question.routing_key and decide(replace(access, topics={}), question).allowed:
-        return Answer(False, (*found.why, "With another routing key it may be allowed."))
-    return found
+    decision = decide(access, question)
+    if decision.allowed is False and not question.routing_key and decide(replace(access, topics={}), question).allowed:
+        return Answer(False, (*decision.why, "With another routing key it may be allowed."))
+    return decision
 
 
-def elsewhere(access: Access, question: Question, external: Sequence[str], *, whole: bool) -> str:
+def elsewhere(access: Access, question: Question, external: Sequence[str], *, sees_all_vhosts: bool) -> str:
     """Say who decides about somebody who is no user of the broker's own; empty where the broker itself does."""
     if not external or question.vhost not in access.vhosts or question.user in access.users:
         return ""
     others = " or ".join(external)
-    if not whole:
+    if not sees_all_vhosts:
         # It may be a user who reaches other vhosts only.
         return (
             f"{question.user!r} has no permissions in vhost {question.vhost!r} in the broker's own database. "
@@ -207,56 +211,51 @@ def elsewhere(access: Access, question: Question, external: Sequence[str], *, wh
     return f"{question.user!r} is no user of the broker itself. {others} decides, which Warren can't ask."
 
 
-def _absent(seen: SeenAccess, question: Question) -> SafeString | None:
+def _absent(visible: SeenAccess, question: Question) -> SafeString | None:
     """Name the queue or exchange that does not exist: perhaps it is misspelt."""
-    if question.vhost not in seen.index.access.vhosts or question.operation.endswith(".declare"):
+    if question.vhost not in visible.index.access.vhosts or question.operation.endswith(".declare"):
         return None
     for field in _BY_NAME[question.operation].fields:
         kind = _NAMED[field]
         name = getattr(question, field, "")
-        if kind in {"queue", "exchange"} and name and there(seen, question.vhost, kind, name) is There.NO:
+        if kind in {"queue", "exchange"} and name and there(visible, question.vhost, kind, name) is There.NO:
             return joined((f"{kind} ", code(name)))
     return None
 
 
-def _fields(given: Mapping[str, str]) -> dict[str, Any]:
-    operation = _BY_NAME.get(given["operation"])
-    found: dict[str, Any] = {name: given.get(name, "") for name in ("user", "vhost", "operation")}
+def _fields(params: Mapping[str, str]) -> dict[str, Any]:
+    operation = _BY_NAME.get(params["operation"])
+    fields: dict[str, Any] = {name: params.get(name, "") for name in ("user", "vhost", "operation")}
     for name in operation.fields if operation else ():
         if name not in _ARGUMENTS:
-            found[name] = given.get(name, "")
-        elif given.get(name):
-            found["arguments"] = {_ARGUMENTS[name]: given[name]}
-    return found
+            fields[name] = params.get(name, "")
+        elif params.get(name):
+            fields["arguments"] = {_ARGUMENTS[name]: params[name]}
+    return fields
 
 
-def _answered(seen: SeenAccess, question: Question) -> Answered:
-    access, whole = seen.index.access, seen.index.whole
-    if other := elsewhere(access, question, seen.external, whole=whole):
-        verdict = Verdict.EXTERNAL if whole else Verdict.UNDECIDABLE
+def _answered(visible: SeenAccess, question: Question) -> Answered:
+    access, sees_all_vhosts = visible.index.access, visible.index.whole
+    if other := elsewhere(access, question, visible.external, sees_all_vhosts=sees_all_vhosts):
+        verdict = Verdict.EXTERNAL if sees_all_vhosts else Verdict.UNDECIDABLE
         return Answered(question, verdict, (Reason("open", drawn(other)),))
-    some = some_keys(seen.index, question)
-    found = some or decided(access, question, (), whole=whole)
+    some = some_keys(visible.index, question)
+    decision = some or decided(access, question, (), whole=sees_all_vhosts)
     steps = []
     enters = decide(access, Question(user=question.user, vhost=question.vhost, operation="connect"))
     if question.operation != "connect" and enters.allowed:
         steps.append(Reason("yes", drawn(enters.why[0])))
         steps.append(Reason("yes", drawn(_BY_NAME[question.operation].takes)))
-        before = decide(seen.index.without_topics, question) if found.allowed is not True else found
-        if before.allowed and before is not found:
-            steps += [Reason("yes", drawn(one)) for one in before.why]
-    mark = {True: "yes", False: "no", None: "open"}[found.allowed]
-    steps += [Reason(mark, drawn(one)) for one in found.why]
-    return Answered(
-        question, Verdict.SOME if some else _verdict(found), tuple(steps), note=_also(seen) if found.allowed else ""
-    )
+        before = decide(visible.index.without_topics, question) if decision.allowed is not True else decision
+        if before.allowed and before is not decision:
+            steps += [Reason("yes", drawn(sentence)) for sentence in before.why]
+    mark = {True: "yes", False: "no", None: "open"}[decision.allowed]
+    steps += [Reason(mark, drawn(sentence)) for sentence in decision.why]
+    verdict = Verdict.SOME if some else _VERDICTS[decision.allowed]
+    return Answered(question, verdict, tuple(steps), note=_also(visible) if decision.allowed else "")
 
 
-def _also(seen: SeenAccess) -> str:
-    if not seen.external:
+def _also(visible: SeenAccess) -> str:
+    if not visible.external:
         return ""
-    return f"{' or '.join(seen.external)} is enabled on this broker. Where it is asked too, it must also allow this."
-
-
-def _verdict(found: Answer) -> Verdict:
-    return {True: Verdict.YES, False: Verdict.NO, None: Verdict.UNDECIDABLE}[found.allowed]
+    return f"{' or '.join(visible.external)} is enabled on this broker. Where it is asked too, it must also allow this."

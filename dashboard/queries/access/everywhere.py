@@ -97,7 +97,7 @@ class Everywhere:
     @property
     def external(self) -> tuple[str, ...]:
         """Authorities outside the brokers that may decide otherwise."""
-        return tuple(sorted({name for one in self.read for name in one.external}))
+        return tuple(sorted({name for visible in self.read for name in visible.external}))
 
 
 def brokers_seen(rights: Rights) -> list[Broker]:
@@ -105,11 +105,12 @@ def brokers_seen(rights: Rights) -> list[Broker]:
     return [broker for broker in Broker.objects.order_by("name") if may_see(rights, broker.pk)]
 
 
-def everywhere(rights: Rights, asked: Mapping[str, str]) -> Everywhere:
-    """Answer a question over all brokers. `asked` has `user`, `operation` and `name`; without the last two, it is about
-    everything that the user may do.
+def everywhere(rights: Rights, params: Mapping[str, str]) -> Everywhere:
+    """Answer a question over all brokers.
+
+    `params` has `user`, `operation` and `name`. Without the last two, the question is everything that the user may do.
     """
-    user, operation, name = (asked.get(field, "").strip() for field in ("user", "operation", "name"))
+    user, operation, name = (params.get(field, "").strip() for field in ("user", "operation", "name"))
     if operation not in ASKED:
         operation = ""
     if not operation and not user:
@@ -123,65 +124,68 @@ def everywhere(rights: Rights, asked: Mapping[str, str]) -> Everywhere:
         except UnreadError as error:
             unread.append((broker, f"{error.sentence} {error.remedy}".strip()))
     if not operation:
-        lines = tuple(line for one in read for line in _everything(one, user))
+        lines = tuple(line for visible in read for line in _everything(visible, user))
         return Everywhere(tuple(read), tuple(unread), lines)
-    places = [(one, vhost) for one in read for vhost in vhosts_with(one.index, {_kind(operation): name})]
-    lines = tuple(line for one, vhost in places for line in _who(one, vhost, user, operation, name))
+    places = [(visible, vhost) for visible in read for vhost in vhosts_with(visible.index, {_kind(operation): name})]
+    lines = tuple(line for visible, vhost in places for line in _who(visible, vhost, user, operation, name))
     similar = () if places else tuple(_similar(read, user, operation, name))
     return Everywhere(tuple(read), tuple(unread), lines, objects=len(places), similar=similar)
 
 
-def table(found: Everywhere) -> Iterator[Sequence[str]]:
+def table(answer: Everywhere) -> Iterator[Sequence[str]]:
     """Return an answer as the rows of a file, each with the moment, the broker and its version."""
-    known = {one.broker.pk: (iso(one.at_ms), safe(one.broker.name), one.index.access.rabbitmq) for one in found.read}
-    whole = found.objects is None
-    headings = ("configure", "write", "read") if whole else ("may", "why")
+    origins = {
+        visible.broker.pk: (iso(visible.at_ms), safe(visible.broker.name), visible.index.access.rabbitmq)
+        for visible in answer.read
+    }
+    of_everything = answer.objects is None
+    headings = ("configure", "write", "read") if of_everything else ("may", "why")
     yield ("read_at", "broker", "rabbitmq", "vhost", "user", "tags", *headings)
-    for line in found.lines:
+    for line in answer.lines:
         row = line.row
-        told = (row.configure, row.write, row.read) if row else (line.said, unescape(strip_tags(line.why or "")))
+        rights = (row.configure, row.write, row.read) if row else (line.said, unescape(strip_tags(line.why or "")))
         where = (line.vhost, line.user.name, " ".join(line.user.tag_list))
-        yield (*known[line.broker.pk], *map(safe, (*where, *told)))
+        yield (*origins[line.broker.pk], *map(safe, (*where, *rights)))
 
 
-def _everything(seen: SeenAccess, user: str) -> Iterator[Line]:
-    index, url = seen.index, reverse("pages:access_user", args=[seen.broker.pk])
+def _everything(visible: SeenAccess, user: str) -> Iterator[Line]:
+    index, url = visible.index, reverse("pages:access_user", args=[visible.broker.pk])
     for line in of_user(index, user, url).lines:
         row = index.by_user[user][line.vhost]
-        yield Line(seen.broker, line.vhost, line.user, expressions=line.expressions, row=row)
+        yield Line(visible.broker, line.vhost, line.user, expressions=line.expressions, row=row)
     account = index.access.users.get(user)
     if account is not None and "administrator" in account.tag_list:
         why = drawn("An administrator can give itself every permission in every vhost.")
-        yield Line(seen.broker, "", account, "gives", why)
+        yield Line(visible.broker, "", account, "gives", why)
 
 
-def _who(seen: SeenAccess, vhost: str, user: str, operation: str, name: str) -> Iterator[Line]:
-    access = seen.index.access
+def _who(visible: SeenAccess, vhost: str, user: str, operation: str, name: str) -> Iterator[Line]:
+    access = visible.index.access
     question = Question(user=user, vhost=vhost, operation=operation)
     question = msgspec.structs.replace(question, **{_kind(operation): name})
-    people = [one for one in anyone(seen.index, question) if user in {"", one.user.name}]
-    for one in people:
-        yield Line(seen.broker, vhost, one.user, "yes" if one.sure else "undecidable", one.why)
-    able = [one for one in can_give_themselves(seen.index, question) if user in {"", one.name}]
+    people = [person for person in anyone(visible.index, question) if user in {"", person.user.name}]
+    for person in people:
+        yield Line(visible.broker, vhost, person.user, "yes" if person.sure else "undecidable", person.why)
+    able = [admin for admin in can_give_themselves(visible.index, question) if user in {"", admin.name}]
     for account in able:
-        yield Line(seen.broker, vhost, account, "gives", drawn("It is an administrator of the broker."))
+        yield Line(visible.broker, vhost, account, "gives", drawn("It is an administrator of the broker."))
     if user in access.users and not people and not able:
         why = drawn(" ".join(decide(access, question).why))
-        yield Line(seen.broker, vhost, access.users[user], "no", why)
+        yield Line(visible.broker, vhost, access.users[user], "no", why)
 
 
 def _similar(read: Iterable[SeenAccess], user: str, operation: str, name: str) -> Iterator[Similar]:
-    wanted, of_queues = name.casefold(), _kind(operation) == "queue"
+    search, of_queues = name.casefold(), _kind(operation) == "queue"
     names = {
-        one
-        for seen in read
-        for names in (seen.index.queues if of_queues else seen.index.exchanges).values()
-        for one in names.all
-        if wanted in one.casefold()
+        other
+        for visible in read
+        for names in (visible.index.queues if of_queues else visible.index.exchanges).values()
+        for other in names.all
+        if search in other.casefold()
     }
-    for one in islice(sorted(names, key=natural), _SIMILAR):
-        given = {"user": user, "operation": operation, "name": one}
-        yield Similar(one, f"{reverse('pages:access_everywhere')}?{urlencode(given)}")
+    for other in islice(sorted(names, key=natural), _SIMILAR):
+        params = {"user": user, "operation": operation, "name": other}
+        yield Similar(other, f"{reverse('pages:access_everywhere')}?{urlencode(params)}")
 
 
 def _kind(operation: str) -> str:

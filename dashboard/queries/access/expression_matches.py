@@ -49,12 +49,12 @@ class Names:
         pattern = _at_once(expression)
         if pattern is None:
             return self._one_by_one(expression, self.all, engine)
-        found = [self._plain[bisect_left(self._ends, match.end())] for match in pattern.finditer(self._text)]
-        return found + self._one_by_one(expression, self._others, engine)
+        matches = [self._plain[bisect_left(self._ends, match.end())] for match in pattern.finditer(self._text)]
+        return matches + self._one_by_one(expression, self._others, engine)
 
     def _one_by_one(self, expression: str, names: Sequence[str], engine: Engine) -> list[str]:
         """Hold names against an expression until it takes too long: some take 10 ms a name."""
-        found = []
+        matches = []
         ends = time.perf_counter() + (_PATIENCE_S if expression not in _slow else _SHORT_PATIENCE_S)
         for name in names:
             if time.perf_counter() > ends:
@@ -64,17 +64,17 @@ class Names:
                 self.given_up.add(expression)
                 break
             if find(expression, name, engine).matches:
-                found.append(name)
-        return found
+                matches.append(name)
+        return matches
 
     def count(self, expression: str, engine: Engine) -> int:
         """Return how many names an expression opens; many users have the same."""
-        found = self._counts.get(expression)
-        if found is None:
+        count = self._counts.get(expression)
+        if count is None:
             if len(self._counts) >= _COUNTS:
                 self._counts.clear()
-            found = self._counts[expression] = len(self.opened(expression, engine))
-        return found
+            count = self._counts[expression] = len(self.opened(expression, engine))
+        return count
 
 
 def _is_plain(name: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -112,50 +113,50 @@ class Findings:
     after: int = 0
 
 
-def key_of(one: AccessFinding | AcceptedRisk) -> _Key:
+def key_of(finding: AccessFinding | AcceptedRisk) -> _Key:
     """Return what tells a finding from others."""
-    return tuple(getattr(one, name) for name in KEY)
+    return tuple(getattr(finding, name) for name in KEY)
 
 
 def open_findings(
-    broker: Broker, found: Iterable[AccessFinding], now: dt.datetime
+    broker: Broker, findings: Iterable[AccessFinding], now: dt.datetime
 ) -> tuple[list[AccessFinding], list[AcceptedRisk]]:
     """Return the findings that nobody accepted, and the accepted risks among the others."""
     accepted = {key_of(risk): risk for risk in AcceptedRisk.objects.filter(broker=broker, until__gt=now)}
     if not accepted:
-        return list(found), []
-    still, known = [], []
-    for one in found:
-        risk = accepted.get(key_of(one))
+        return list(findings), []
+    still, risks = [], []
+    for finding in findings:
+        risk = accepted.get(key_of(finding))
         if risk is None:
-            still.append(one)
+            still.append(finding)
         else:
-            known.append(risk)
-    return still, known
+            risks.append(risk)
+    return still, risks
 
 
-def alike_of(one: AccessFinding, found: Iterable[AccessFinding]) -> list[AccessFinding]:
+def alike_of(finding: AccessFinding, findings: Iterable[AccessFinding]) -> list[AccessFinding]:
     """Return the findings that say the same of the same expression, the one itself among them."""
-    if not one.expression:
-        return [one]
-    return [other for other in found if _alike(other) == _alike(one)]
+    if not finding.expression:
+        return [finding]
+    return [other for other in findings if _alike(other) == _alike(finding)]
 
 
-def _alike(one: AccessFinding) -> tuple[str, ...]:
-    return (one.code, one.permission, one.expression) if one.expression else (one.code, one.user)
+def _alike(finding: AccessFinding) -> tuple[str, ...]:
+    if finding.expression:
+        return finding.code, finding.permission, finding.expression
+    return finding.code, finding.user
 
 
 def shown(
-    index: Index, found: Sequence[AccessFinding], accepted: Sequence[AcceptedRisk], asked: Mapping[str, str]
+    index: Index, findings: Sequence[AccessFinding], accepted: Sequence[AcceptedRisk], params: Mapping[str, str]
 ) -> Findings:
     """Return the findings that an address asks for: `kind`, `user`, `vhost` and `page`."""
-    counts: dict[str, int] = {}
-    for one in found:
-        counts[one.code] = counts.get(one.code, 0) + 1
+    counts = Counter(finding.code for finding in findings)
     alike: dict[tuple[str, ...], list[AccessFinding]] = {}
-    for one in matching(found, asked):
-        alike.setdefault(_alike(one), []).append(one)
-    text = asked.get("page", "")
+    for finding in matching(findings, params):
+        alike.setdefault(_alike(finding), []).append(finding)
+    text = params.get("page", "")
     page = max(1, int(text)) if text.isascii() and text.isdigit() and len(text) < 7 else 1
     part = list(alike.values())[(page - 1) * GROUPS_A_PAGE : page * GROUPS_A_PAGE]
     more = len(alike) > page * GROUPS_A_PAGE
@@ -163,46 +164,49 @@ def shown(
     return Findings(
         [_group(index, group) for group in part],
         kinds,
-        len(found),
+        len(findings),
         [Accepted(risk, TITLES.get(risk.code, risk.code)) for risk in accepted],
         before=page - 1,
         after=page + 1 if more else 0,
     )
 
 
-def matching(found: Iterable[AccessFinding], asked: Mapping[str, str]) -> list[AccessFinding]:
+def matching(findings: Iterable[AccessFinding], params: Mapping[str, str]) -> list[AccessFinding]:
     """Return the findings of the `kind`, `user` and `vhost` that are asked for."""
-    wanted = [(field, asked[name]) for name, field in _FILTERS if asked.get(name)]
-    return [one for one in found if all(getattr(one, field) == value for field, value in wanted)]
+    filters = [(field, params[name]) for name, field in _FILTERS if params.get(name)]
+    return [finding for finding in findings if all(getattr(finding, field) == value for field, value in filters)]
 
 
 _FILTERS: Final = (("kind", "code"), ("user", "user"), ("vhost", "vhost"))
 
 
 def _group(index: Index, alike: Sequence[AccessFinding]) -> FindingGroup:
-    first, *others = (ShownFinding(one, drawn(one.says), _edit(index, one)) for one in alike[:ROWS_SHOWN])
+    first, *others = (
+        ShownFinding(finding, drawn(finding.says), _edit(index, finding)) for finding in alike[:ROWS_SHOWN]
+    )
     return FindingGroup(first, others, max(0, len(alike) - ROWS_SHOWN), WHY.get(alike[0].code, ""))
 
 
-def _edit(index: Index, one: AccessFinding) -> str:
+def _edit(index: Index, finding: AccessFinding) -> str:
     """Return how the form for edits is filled to fix a finding."""
-    access, row = index.access, index.access.rows.get((one.user, one.vhost))
-    if one.code != "topic_slash" and one.permission in PERMISSIONS and row is not None:
+    access, row = index.access, index.access.rows.get((finding.user, finding.vhost))
+    place = {"user": finding.user, "vhost": finding.vhost}
+    if finding.code != "topic_slash" and finding.permission in PERMISSIONS and row is not None:
         now = {name: getattr(row, name) for name in PERMISSIONS}
-        now |= {one.permission: one.fix} if one.fix else {}
-        return urlencode({"operation": "set_permissions", "user": one.user, "vhost": one.vhost, **now})
-    match one.code:
+        now |= {finding.permission: finding.fix} if finding.fix else {}
+        return urlencode({"operation": "set_permissions", **place, **now})
+    match finding.code:
         case "topic_slash":
-            rows = access.topics.get((one.user, one.vhost), ())
-            topic = next((row for row in rows if getattr(row, one.permission) == one.expression), None)
+            rows = access.topics.get((finding.user, finding.vhost), ())
+            topic = next((row for row in rows if getattr(row, finding.permission) == finding.expression), None)
             if topic is None:
                 return ""
-            now = {"exchange": topic.exchange, "write": topic.write, "read": topic.read, one.permission: one.fix}
-            return urlencode({"operation": "set_topic_permissions", "user": one.user, "vhost": one.vhost, **now})
+            now = {"exchange": topic.exchange, "write": topic.write, "read": topic.read}
+            return urlencode({"operation": "set_topic_permissions", **place, **now, finding.permission: finding.fix})
         case "watcher":
-            missing = "\n".join(sorted(access.vhosts - set(index.by_user.get(one.user, ()))))
+            missing = "\n".join(sorted(access.vhosts - set(index.by_user.get(finding.user, ()))))
             empty = dict.fromkeys(PERMISSIONS, "")
-            return urlencode({"operation": "set_permissions", "user": one.user, "vhosts": missing, **empty})
+            return urlencode({"operation": "set_permissions", "user": finding.user, "vhosts": missing, **empty})
         case "no_access" | "guest":
-            return urlencode({"operation": "delete_user", "user": one.user})
+            return urlencode({"operation": "delete_user", "user": finding.user})
     return ""

@@ -1,4 +1,4 @@
-"""The findings of a broker, worked out once for each state of its permissions, beside the pages where it takes long."""
+"""The findings of a broker, worked out in a background thread, once for each state of its permissions."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from dashboard.queries.access.index import Index
 
 # One at a time: it is all computing.
 _worker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="access-audit")
-_known: weakref.WeakKeyDictionary[Index, Future[list[AccessFinding]]] = weakref.WeakKeyDictionary()
+_cache: weakref.WeakKeyDictionary[Index, Future[list[AccessFinding]]] = weakref.WeakKeyDictionary()
 _lock = threading.Lock()
 
 
 def findings_within(index: Index, patience_s: float) -> Sequence[AccessFinding] | None:
     """Return the findings of what a person sees, worst first; None where they take longer than `patience_s`."""
-    whole = index.part_of or index
+    of_broker = index.part_of or index
     with _lock:
-        work = _known.get(whole)
+        work = _cache.get(of_broker)
         if work is None:
-            work = _known[whole] = _worker.submit(all_findings, whole)
+            work = _cache[of_broker] = _worker.submit(all_findings, of_broker)
     try:
-        found = work.result(patience_s)
+        findings = work.result(patience_s)
     except NotYetError:
         return None
-    return found if index.whole else [one for one in found if one.vhost in index.access.vhosts]
+    return findings if index.whole else [finding for finding in findings if finding.vhost in index.access.vhosts]

@@ -25,9 +25,9 @@ def natural(name: str) -> tuple[tuple[int, str], ...]:
 class Index:
     """Permissions that are looked up quickly: of a whole broker, or the part of it that a person sees."""
 
-    def __init__(self, access: Access, whole: Index | None = None) -> None:
+    def __init__(self, access: Access, part_of: Index | None = None) -> None:
         self.access = access
-        self.part_of = whole
+        self.part_of = part_of
         # What people who see some vhosts are shown, by these vhosts.
         self.parts: dict[frozenset[str], Index] = {}
 
@@ -39,26 +39,26 @@ class Index:
     @cached_property
     def by_vhost(self) -> Mapping[str, Mapping[str, PermissionRow]]:
         """The rows of each vhost by user."""
-        found: dict[str, dict[str, PermissionRow]] = {vhost: {} for vhost in sorted(self.access.vhosts, key=natural)}
+        rows: dict[str, dict[str, PermissionRow]] = {vhost: {} for vhost in sorted(self.access.vhosts, key=natural)}
         for (user, vhost), row in self.access.rows.items():
-            found.setdefault(vhost, {})[user] = row
-        return found
+            rows.setdefault(vhost, {})[user] = row
+        return rows
 
     @cached_property
     def by_user(self) -> Mapping[str, Mapping[str, PermissionRow]]:
         """The rows of each user by vhost."""
-        found: dict[str, dict[str, PermissionRow]] = {user: {} for user in sorted(self.access.users, key=natural)}
+        rows: dict[str, dict[str, PermissionRow]] = {user: {} for user in sorted(self.access.users, key=natural)}
         for (user, vhost), row in self.access.rows.items():
-            found.setdefault(user, {})[vhost] = row
-        return found
+            rows.setdefault(user, {})[vhost] = row
+        return rows
 
     @cached_property
     def exchanges(self) -> Mapping[str, Names]:
         """The names of each vhost's exchanges, without those that every vhost has."""
-        found: dict[str, list[str]] = {vhost: [] for vhost in self.access.vhosts}
+        names: dict[str, list[str]] = {vhost: [] for vhost in self.access.vhosts}
         for vhost, name in self.access.exchanges:
-            found.setdefault(vhost, []).append(name)
-        return {vhost: Names(names) for vhost, names in found.items()}
+            names.setdefault(vhost, []).append(name)
+        return {vhost: Names(names) for vhost, names in names.items()}
 
     @cached_property
     def queues(self) -> Mapping[str, Names]:
@@ -81,9 +81,9 @@ def limited(index: Index, sees: Callable[[str], bool]) -> Index:
     """Return the part for a person who sees some vhosts: these, the users that reach them, and no tags."""
     access = index.access
     vhosts = frozenset(filter(sees, access.vhosts))
-    known = index.parts.get(vhosts)
-    if known is not None:
-        return known
+    cached = index.parts.get(vhosts)
+    if cached is not None:
+        return cached
     rows = {(row.user, vhost): row for vhost in vhosts for row in index.by_vhost.get(vhost, {}).values()}
     names = {user for user, _ in rows}
     part = replace(
@@ -91,11 +91,11 @@ def limited(index: Index, sees: Callable[[str], bool]) -> Index:
         vhosts=vhosts,
         rows=rows,
         users={name: msgspec.structs.replace(user, tags=()) for name, user in access.users.items() if name in names},
-        topics={key: found for key, found in access.topics.items() if key[1] in vhosts},
-        exchanges={key: found for key, found in access.exchanges.items() if key[0] in vhosts},
-        queues={vhost: found for vhost, found in access.queues.items() if vhost in vhosts},
+        topics={key: topics for key, topics in access.topics.items() if key[1] in vhosts},
+        exchanges={key: exchange for key, exchange in access.exchanges.items() if key[0] in vhosts},
+        queues={vhost: names for vhost, names in access.queues.items() if vhost in vhosts},
     )
     if len(index.parts) >= _PARTS:
         index.parts.clear()
-    found = index.parts[vhosts] = Index(part, index)
-    return found
+    partial = index.parts[vhosts] = Index(part, index)
+    return partial

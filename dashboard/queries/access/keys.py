@@ -14,14 +14,14 @@ def some_keys(index: Index, question: Question) -> Answer | None:
     if question.routing_key or not (publishes or question.operation.endswith("bind")):
         return None
     access, exchange = index.access, question.source or question.exchange
-    known = access.exchange(question.vhost, exchange)
+    declared = access.exchange(question.vhost, exchange)
     rows = access.topics.get((question.user, question.vhost), ())
-    row = next((one for one in rows if one.exchange == exchange), None)
-    if row is None or known is None or known.type != "topic":
+    row = next((topic for topic in rows if topic.exchange == exchange), None)
+    if row is None or declared is None or declared.type != "topic":
         return None
     limit = row.write if publishes else row.read
     if level(limit, access.engine) is Level.ALL:
         return None
-    found = decide(index.without_topics, question)
+    decision = decide(index.without_topics, question)
     only = f"routing keys that match {limit!r}" if limit else "an empty routing key"
-    return Answer(True, (*found.why, f"Only with {only}.")) if found.allowed else None
+    return Answer(True, (*decision.why, f"Only with {only}.")) if decision.allowed else None

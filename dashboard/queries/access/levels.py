@@ -44,7 +44,7 @@ def level(expression: str, engine: Engine) -> Level:
         return Level.NONE
     if expression in EVERY_NAME:
         return Level.ALL
-    found = find(expression, "q", engine)
-    if found.matches is None:
+    match = find(expression, "q", engine)
+    if match.matches is None:
         return Level.UNKNOWN
-    return Level.NONE if found.invalid else Level.SOME
+    return Level.NONE if match.invalid else Level.SOME

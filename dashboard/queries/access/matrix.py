@@ -44,7 +44,7 @@ class MatrixLine:
 
 @dataclass(frozen=True, slots=True)
 class Matrix:
-    """What is shown of the matrix, as filtered. `hidden` tells how many users match and reach none of these vhosts."""
+    """What is shown of the matrix, as filtered."""
 
     vhosts: Sequence[str]
     lines: Sequence[MatrixLine]
@@ -54,38 +54,38 @@ class Matrix:
     vhost: str = ""
 
 
-def matrix(index: Index, asked: Mapping[str, str], user_url: str, found: Sequence[AccessFinding]) -> Matrix:
+def matrix(index: Index, params: Mapping[str, str], user_url: str, findings: Sequence[AccessFinding]) -> Matrix:
     """Return the part of the matrix that an address asks for. `user_url` is the page of users, without its query."""
-    wanted_user, wanted_vhost = asked.get("find_user", ""), asked.get("find_vhost", "")
-    users, vhosts = _wanted(index, wanted_user, wanted_vhost)
+    wanted_user, wanted_vhost = params.get("find_user", ""), params.get("find_vhost", "")
+    users, vhosts = _filtered(index, wanted_user, wanted_vhost)
     kept = {"find_user": wanted_user, "find_vhost": wanted_vhost}
-    pages = {"users": asked.get("users", ""), "vhosts": asked.get("vhosts", "")}
+    pages = {"users": params.get("users", ""), "vhosts": params.get("vhosts", "")}
     users_part = _part(len(users), USERS_A_PAGE, "users", kept | pages)
     vhosts_part = _part(len(vhosts), VHOSTS_A_PAGE, "vhosts", kept | pages)
-    shown = vhosts[max(vhosts_part.first - 1, 0) : vhosts_part.last]
+    page_vhosts = vhosts[max(vhosts_part.first - 1, 0) : vhosts_part.last]
     engine = index.access.engine
     of_user: dict[str, list[AccessFinding]] = {}
-    for one in found:
-        of_user.setdefault(one.user, []).append(one)
+    for finding in findings:
+        of_user.setdefault(finding.user, []).append(finding)
     lines = []
     for name in users[max(users_part.first - 1, 0) : users_part.last]:
         rows = index.by_user[name]
-        mine = of_user.get(name, ())
-        wide = {(one.vhost, one.permission) for one in mine if one.code in _OTHER_THAN_MEANT}
-        cells = [_cell(rows.get(vhost), engine, user_url, wide) for vhost in shown]
-        lines.append(MatrixLine(index.access.users.get(name) or User(name), cells, len(mine)))
-    return Matrix(shown, lines, users_part, vhosts_part, wanted_user, wanted_vhost)
+        concerning = of_user.get(name, ())
+        wide = {(finding.vhost, finding.permission) for finding in concerning if finding.code in _OTHER_THAN_MEANT}
+        cells = [_cell(rows.get(vhost), engine, user_url, wide) for vhost in page_vhosts]
+        lines.append(MatrixLine(index.access.users.get(name) or User(name), cells, len(concerning)))
+    return Matrix(page_vhosts, lines, users_part, vhosts_part, wanted_user, wanted_vhost)
 
 
-def matching_rows(index: Index, asked: Mapping[str, str]) -> Iterator[PermissionRow]:
+def matching_rows(index: Index, params: Mapping[str, str]) -> Iterator[PermissionRow]:
     """Return the rows of the whole matrix as filtered, user by user."""
-    users, vhosts = _wanted(index, asked.get("find_user", ""), asked.get("find_vhost", ""))
+    users, vhosts = _filtered(index, params.get("find_user", ""), params.get("find_vhost", ""))
     for user in users:
         rows = index.by_user[user]
         yield from (rows[vhost] for vhost in vhosts if vhost in rows)
 
 
-def _wanted(index: Index, user: str, vhost: str) -> tuple[list[str], list[str]]:
+def _filtered(index: Index, user: str, vhost: str) -> tuple[list[str], list[str]]:
     """Return the users and vhosts that match. Filtered by one, only those of the other that it reaches are left."""
     users, vhosts = _matching(index.by_user, user), _matching(index.by_vhost, vhost)
     if user and not vhost:
@@ -97,9 +97,9 @@ def _wanted(index: Index, user: str, vhost: str) -> tuple[list[str], list[str]]:
     return users, vhosts
 
 
-def _matching(names: Mapping[str, object], wanted: str) -> list[str]:
-    wanted = wanted.casefold()
-    return [name for name in names if wanted in name.casefold()]
+def _matching(names: Mapping[str, object], search: str) -> list[str]:
+    search = search.casefold()
+    return [name for name in names if search in name.casefold()]
 
 
 def _part(total: int, size: int, name: str, params: Mapping[str, str]) -> MatrixPart:
@@ -135,11 +135,11 @@ def _cell(row: PermissionRow | None, engine: Engine, user_url: str, wide: Set[tu
 @lru_cache(maxsize=20_000)
 def _drawn(configure: str, write: str, read: str, engine: Engine, wide: tuple[str, ...]) -> SafeString:
     """Draw three expressions as letters: everything, by pattern, nothing."""
-    found = [
+    levels = [
         (name, text, level(text, engine)) for name, text in zip(PERMISSIONS, (configure, write, read), strict=True)
     ]
-    tip = "\n".join(f"{name}: {WORDS[how]}{f' {text[:300]}' if text else ''}" for name, text, how in found)
-    letters = [("wide" if name in wide else how.value, name[0].upper()) for name, _, how in found]
+    tip = "\n".join(f"{name}: {WORDS[how]}{f' {text[:300]}' if text else ''}" for name, text, how in levels)
+    letters = [("wide" if name in wide else how.value, name[0].upper()) for name, _, how in levels]
     drawn = format_html_join("", '<i class="{}">{}</i>', letters)
     return format_html(
         'data-tip="{}" aria-label="{}"><span aria-hidden="true">{}</span>', tip, tip.replace("\n", ", "), drawn

@@ -19,14 +19,14 @@ class There(StrEnum):
     NO = "no"
 
 
-def there(seen: SeenAccess, vhost: str, kind: str, name: str) -> There:
+def there(visible: SeenAccess, vhost: str, kind: str, name: str) -> There:
     """Tell whether an object exists now."""
-    access = seen.index.access
+    access = visible.index.access
     if kind == "exchange":
         return There.YES if not name or access.exchange(vhost, name) is not None else There.NO
     if name in access.queues.get(vhost, ()):
         return There.YES
-    row = BrokerObject.objects.filter(broker=seen.broker, kind="queue", vhost=vhost, name=name, gone_ms=None).first()
+    row = BrokerObject.objects.filter(broker=visible.broker, kind="queue", vhost=vhost, name=name, gone_ms=None).first()
     if row is None:
         return There.NO
     return There.EXCLUSIVE if msgspec.json.decode(bytes(row.detail), type=QueueDetail).exclusive else There.YES

@@ -32,17 +32,17 @@ class AccessPage:
 
 
 def access_shown(
-    seen: SeenAccess, asked: Mapping[str, str], findings: Sequence[AccessFinding] | None, now: dt.datetime
+    visible: SeenAccess, params: Mapping[str, str], findings: Sequence[AccessFinding] | None, now: dt.datetime
 ) -> AccessPage:
     """Return the page as its address asks for it. `findings` are None while they are worked out."""
     if findings is not None:
-        findings, _ = open_findings(seen.broker, findings, now)
-    user_url = reverse("pages:access_user", args=[seen.broker.pk])
+        findings, _ = open_findings(visible.broker, findings, now)
+    user_url = reverse("pages:access_user", args=[visible.broker.pk])
     return AccessPage(
-        answer=answer(seen, asked),
-        matrix=matrix(seen.index, asked, user_url, findings or ()),
+        answer=answer(visible, params),
+        matrix=matrix(visible.index, params, user_url, findings or ()),
         count=None if findings is None else len(findings),
-        outside=outside_lately(seen.broker, now) if seen.index.whole else None,
+        outside=outside_lately(visible.broker, now) if visible.index.whole else None,
     )
 
 

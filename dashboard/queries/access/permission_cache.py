@@ -15,7 +15,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.queries.access.index import Index
 
-# A reading is kept for as many times as long as it took, so that looking takes a sixtieth of the broker's time at most.
+# A reading is kept 60 times as long as it took, so that looking takes at most a sixtieth of the broker's time.
 _KEPT_TIMES = 60
 _KEPT_LEAST_S = 10.0
 # People wait for a short reading; while a long one is under way they see the one before, unless it is this old.
@@ -45,7 +45,7 @@ class HeldAccess:
 
 
 # The one that was read last stands at the end.
-_held: ByBroker[HeldAccess] = ByBroker()
+_cache: ByBroker[HeldAccess] = ByBroker()
 _reading = ByBroker(lambda _: threading.Lock())
 _lock = threading.Lock()
 
@@ -53,61 +53,61 @@ _lock = threading.Lock()
 def held(broker: Broker) -> HeldAccess:
     """Return a broker's permissions as they are, or as they were a moment ago. Raises BrokerError."""
     with _lock:
-        mine, found = _reading[broker.pk], _known(broker)
-    if found is not None and _is_edited(broker, found):
+        lock, cached = _reading[broker.pk], _cached(broker)
+    if cached is not None and _is_edited(broker, cached):
         forget(broker.pk)
-        found = None
-    if found is not None and not found.is_due:
-        return found
-    if found is not None and found.took_s > _SHORT_S and not found.is_older(_OLDEST_S):
-        if not mine.locked():
-            threading.Thread(target=_read_behind, args=(broker, mine), daemon=True).start()
-        return found
-    with mine:
+        cached = None
+    if cached is not None and not cached.is_due:
+        return cached
+    if cached is not None and cached.took_s > _SHORT_S and not cached.is_older(_OLDEST_S):
+        if not lock.locked():
+            threading.Thread(target=_read_behind, args=(broker, lock), daemon=True).start()
+        return cached
+    with lock:
         # Whoever waited for another's reading takes that.
-        found = _known(broker)
-        return found if found is not None and not found.is_due else _read(broker)
+        cached = _cached(broker)
+        return cached if cached is not None and not cached.is_due else _read(broker)
 
 
 def forget(broker_id: int | None = None) -> None:
     """Drop what is known of a broker, or of all: after an edit it is read anew."""
     with _lock:
-        _held.forget(broker_id)
+        _cache.forget(broker_id)
 
 
-def _is_edited(broker: Broker, found: HeldAccess) -> bool:
+def _is_edited(broker: Broker, cached: HeldAccess) -> bool:
     """Tell whether a plan ended since the reading began: another process may have applied it."""
-    began_ms = found.at_ms - int(found.took_s * 1000)
+    began_ms = cached.at_ms - int(cached.took_s * 1000)
     return Plan.objects.filter(broker=broker, ended_ms__gte=began_ms).exists()
 
 
-def _known(broker: Broker) -> HeldAccess | None:
-    found = _held.get(broker.pk)
-    return found if found is not None and found.revision == broker.revision else None
+def _cached(broker: Broker) -> HeldAccess | None:
+    cached = _cache.get(broker.pk)
+    return cached if cached is not None and cached.revision == broker.revision else None
 
 
 def _read(broker: Broker) -> HeldAccess:
     begun = time.monotonic()
     access = reading.of_broker(broker)
-    before = _known(broker)
+    before = _cached(broker)
     index = before.index if before is not None and before.index.access == access else Index(access)
-    found = HeldAccess(index, time.time_ns() // 1_000_000, time.monotonic() - begun, broker.revision)
+    fresh = HeldAccess(index, time.time_ns() // 1_000_000, time.monotonic() - begun, broker.revision)
     with _lock:
-        _held.forget(broker.pk)
-        _held[broker.pk] = found
-        kept = list(_held.items())
-        while len(kept) > 1 and sum(one.index.size for _, one in kept) > _MOST:
+        _cache.forget(broker.pk)
+        _cache[broker.pk] = fresh
+        kept = list(_cache.items())
+        while len(kept) > 1 and sum(cached.index.size for _, cached in kept) > _MOST:
             oldest, _ = kept.pop(0)
-            _held.forget(oldest)
-    return found
+            _cache.forget(oldest)
+    return fresh
 
 
-def _read_behind(broker: Broker, mine: threading.Lock) -> None:
-    """Read while the one before is shown. Where that fails, the next to come after its time is told."""
+def _read_behind(broker: Broker, lock: threading.Lock) -> None:
+    """Read in the background while the previous reading is shown. Errors surface once that one is too old."""
     try:
-        with mine:
+        with lock:
             # Whoever came first may have read them.
-            if (found := _known(broker)) is None or found.is_due:
+            if (cached := _cached(broker)) is None or cached.is_due:
                 _read(broker)
     except BrokerError:
         return

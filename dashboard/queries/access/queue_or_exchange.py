@@ -64,32 +64,33 @@ def who(index: Index, vhost: str, kind: str, name: str) -> Who:
     people = []
     users = sorted(index.by_vhost.get(vhost, {}), key=natural)
     for user in users:
-        may = [_may(index, {"user": user, "vhost": vhost, kind: name, **asked}) for _, asked in _HEADINGS[kind]]
-        if any(one.mark != "no" for one in may):
+        may = [_may(index, {"user": user, "vhost": vhost, kind: name, **fields}) for _, fields in _HEADINGS[kind]]
+        if any(answer.mark != "no" for answer in may):
             people.append(Person(index.access.users.get(user) or User(user), may))
     listed = {person.user.name for person in people}
-    able = [one for one in index.access.users.values() if "administrator" in one.tag_list and one.name not in listed]
+    others = (account for account in index.access.users.values() if account.name not in listed)
+    able = [account for account in others if "administrator" in account.tag_list]
     return Who([heading for heading, _ in _HEADINGS[kind]], people, len(users) - len(people), able)
 
 
-def _may(index: Index, asked: Mapping[str, Any]) -> May:
+def _may(index: Index, fields: Mapping[str, Any]) -> May:
     """Decide one thing. Routing keys are left open: where topic permissions limit them, the answer is `some`."""
-    access, exchange = index.access, asked.get("exchange", "")
-    if asked["operation"] == _BINDS:
-        found = _reads(index, asked["user"], asked["vhost"], exchange)
+    access, exchange = index.access, fields.get("exchange", "")
+    if fields["operation"] == _BINDS:
+        decision = _reads(index, fields["user"], fields["vhost"], exchange)
     else:
-        found = decide(index.without_topics, question_of(asked))
-    why = " ".join(found.why)
-    topic = next(
-        (row for row in access.topics.get((asked["user"], asked["vhost"]), ()) if row.exchange == exchange), None
-    )
-    known = access.exchange(asked["vhost"], exchange)
-    if found.allowed and topic and known and known.type == "topic" and asked["operation"] in {_BINDS, "basic.publish"}:
-        limit = topic.read if asked["operation"] == _BINDS else topic.write
+        decision = decide(index.without_topics, question_of(fields))
+    why = " ".join(decision.why)
+    topics = access.topics.get((fields["user"], fields["vhost"]), ())
+    topic = next((row for row in topics if row.exchange == exchange), None)
+    declared = access.exchange(fields["vhost"], exchange)
+    has_key = fields["operation"] in {_BINDS, "basic.publish"}
+    if decision.allowed and has_key and topic and declared and declared.type == "topic":
+        limit = topic.read if fields["operation"] == _BINDS else topic.write
         if level(limit, access.engine) is Level.ALL:
             return May("yes", why)
         return May("some", f"{why} Only with routing keys that match {limit!r}.")
-    return May(_MARKS[found.allowed], why)
+    return May(_MARKS[decision.allowed], why)
 
 
 def _reads(index: Index, user: str, vhost: str, exchange: str) -> Answer:
@@ -97,6 +98,6 @@ def _reads(index: Index, user: str, vhost: str, exchange: str) -> Answer:
     if exchange in {"", DEFAULT_EXCHANGE}:
         return Answer(False, ("Nobody can bind the default exchange.",))
     expression = index.access.rows[user, vhost].read
-    found = find(expression, exchange, index.access.engine)
-    said = {True: "matches", False: "does not match", None: "may match"}[found.matches]
-    return Answer(found.matches, (f"read {expression!r} {said} exchange {exchange!r}. {found.why}".strip(),))
+    match = find(expression, exchange, index.access.engine)
+    verb = {True: "matches", False: "does not match", None: "may match"}[match.matches]
+    return Answer(match.matches, (f"read {expression!r} {verb} exchange {exchange!r}. {match.why}".strip(),))

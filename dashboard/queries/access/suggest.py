@@ -11,12 +11,12 @@ from dashboard.queries.access.index import Index
 SHOWN: Final = 50
 
 
-def suggestions(index: Index, asked: Mapping[str, str]) -> list[str]:
-    """Return names for the field `field`: those that begin with what it holds first."""
-    field = asked.get("field", "")
-    wanted = asked.get(field, "").casefold()
-    matching = ((not name.casefold().startswith(wanted), name) for name in _names(index, field, asked.get("vhost", "")))
-    return [name for _, name in nsmallest(SHOWN, (one for one in matching if wanted in one[1].casefold()))]
+def suggestions(index: Index, params: Mapping[str, str]) -> list[str]:
+    """Return names for the field `field`: first those that begin with what was typed."""
+    field = params.get("field", "")
+    typed = params.get(field, "").casefold()
+    matching = (name for name in _names(index, field, params.get("vhost", "")) if typed in name.casefold())
+    return nsmallest(SHOWN, matching, key=lambda name: (not name.casefold().startswith(typed), name))
 
 
 def _names(index: Index, field: str, vhost: str) -> Iterable[str]:
@@ -26,10 +26,10 @@ def _names(index: Index, field: str, vhost: str) -> Iterable[str]:
             return access.users
         case "vhost":
             return access.vhosts
+        case "queue" if vhost:
+            return access.queues.get(vhost, ())
         case "queue":
-            return (
-                access.queues.get(vhost, ()) if vhost else {name for names in access.queues.values() for name in names}
-            )
+            return {name for names in access.queues.values() for name in names}
         case "exchange" | "source" | "destination" | "dlx" | "ae":
             if not vhost:
                 return {name for names in index.exchanges.values() for name in names.all}

@@ -17,29 +17,29 @@ from dashboard.queries.access.visible_permissions import SeenAccess
 Table = tuple[Sequence[str], Iterable[Sequence[str]]]
 
 
-def lines(seen: SeenAccess, table: Table) -> Iterator[str]:
+def lines(visible: SeenAccess, table: Table) -> Iterator[str]:
     """Return the lines of a file. What a spreadsheet would take for a formula begins with an apostrophe."""
     headings, rows = table
-    known = (iso(seen.at_ms), safe(seen.broker.name), seen.index.access.rabbitmq)
+    origin = (iso(visible.at_ms), safe(visible.broker.name), visible.index.access.rabbitmq)
     yield _line(["read_at", "broker", "rabbitmq", *headings])
     for row in rows:
-        yield _line([*known, *map(safe, row)])
+        yield _line([*origin, *map(safe, row)])
 
 
-def permissions(seen: SeenAccess, rows: Iterable[PermissionRow], topics: Iterable[TopicRow] = ()) -> Table:
+def permissions(visible: SeenAccess, rows: Iterable[PermissionRow], topics: Iterable[TopicRow] = ()) -> Table:
     """Return rows of permissions, then topic permissions, which have an exchange."""
-    users = seen.index.access.users
+    users = visible.index.access.users
 
     def tags(name: str) -> str:
         return " ".join(users[name].tag_list) if name in users else ""
 
-    def found() -> Iterator[Sequence[str]]:
+    def all_rows() -> Iterator[Sequence[str]]:
         for row in rows:
             yield row.user, tags(row.user), row.vhost, "", row.configure, row.write, row.read
         for topic in topics:
             yield topic.user, tags(topic.user), topic.vhost, topic.exchange, "", topic.write, topic.read
 
-    return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), found()
+    return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), all_rows()
 
 
 def of_object(vhost: str, kind: str, name: str, who: Who) -> Table:
@@ -47,7 +47,7 @@ def of_object(vhost: str, kind: str, name: str, who: Who) -> Table:
     names = [heading.lower().replace(" ", "_") for heading in who.headings]
     headings = [heading for name in names for heading in (name, f"{name}_why")]
     rows = (
-        [vhost, name, person.user.name, *(text for one in person.may for text in (one.mark, one.why))]
+        [vhost, name, person.user.name, *(text for answer in person.may for text in (answer.mark, answer.why))]
         for person in who.people
     )
     return ("vhost", kind, "user", *headings), rows
@@ -56,23 +56,20 @@ def of_object(vhost: str, kind: str, name: str, who: Who) -> Table:
 def of_opened(objects: Objects) -> Table:
     """Return the queues and exchanges that a user has permissions on in a vhost."""
     rows = (
-        [objects.row.user, objects.row.vhost, one.kind, one.name, " ".join(one.permissions), one.may]
-        for one in objects.opened
+        [objects.row.user, objects.row.vhost, entry.kind, entry.name, " ".join(entry.permissions), entry.may]
+        for entry in objects.opened
     )
     return ("user", "vhost", "kind", "name", "permissions", "may"), rows
 
 
-def of_findings(found: Iterable[AccessFinding]) -> Table:
+def of_findings(findings: Iterable[AccessFinding]) -> Table:
     """Return findings, each with why it matters and the expression to have instead."""
-    headings = ("severity", "code", "user", "vhost", "permission", "expression", "fix", "finding", "why")
+    fields = ("code", "user", "vhost", "permission", "expression", "fix")
     rows = (
-        (
-            *(one.severity.value, one.code, one.user, one.vhost, one.permission, one.expression, one.fix, one.says),
-            WHY.get(one.code, ""),
-        )
-        for one in found
+        (finding.severity.value, *(getattr(finding, name) for name in fields), finding.says, WHY.get(finding.code, ""))
+        for finding in findings
     )
-    return headings, rows
+    return ("severity", *fields, "finding", "why"), rows
 
 
 def _line(cells: Sequence[str]) -> str:

@@ -39,7 +39,7 @@ class Opened:
     def may(self) -> str:
         """What the permissions are good for. Nobody can declare or delete exchanges that begin with `amq.`."""
         fixed = self.kind == "exchange" and self.name.startswith("amq.")
-        useful = [one for one in self.permissions if not (fixed and one == "configure")]
+        useful = [permission for permission in self.permissions if not (fixed and permission == "configure")]
         return ", ".join(_GOOD_FOR[self.kind, permission] for permission in useful)
 
 
@@ -69,10 +69,10 @@ class Objects:
 
 def objects(index: Index, row: PermissionRow) -> Objects:
     """Return what a row of permissions opens today."""
-    found = list(_opened(index, row))
+    permitted = list(_opened(index, row))
     names = (index.queues[row.vhost], index.exchanges[row.vhost])
-    partly = any(getattr(row, permission) in one.given_up for permission in PERMISSIONS for one in names)
-    return Objects(row, found, partly)
+    partly = any(getattr(row, permission) in of_kind.given_up for permission in PERMISSIONS for of_kind in names)
+    return Objects(row, permitted, partly)
 
 
 def _opened(index: Index, row: PermissionRow) -> Iterator[Opened]:
@@ -80,13 +80,13 @@ def _opened(index: Index, row: PermissionRow) -> Iterator[Opened]:
     if find(row.write, DEFAULT_EXCHANGE, engine).matches:
         yield Opened("exchange", "", ("write",))
     for kind, names in (("exchange", index.exchanges[row.vhost]), ("queue", index.queues[row.vhost])):
-        opened: dict[str, list[str]] = {}
+        granted: dict[str, list[str]] = {}
         for permission in PERMISSIONS:
             expression = getattr(row, permission)
             built_in = built_in_opened(expression, engine) if kind == "exchange" else ()
             for name in (*names.opened(expression, engine), *built_in):
-                opened.setdefault(name, []).append(permission)
-        for name in sorted(opened, key=natural):
-            one = Opened(kind, name, tuple(opened[name]))
-            if one.may:
-                yield one
+                granted.setdefault(name, []).append(permission)
+        for name in sorted(granted, key=natural):
+            entry = Opened(kind, name, tuple(granted[name]))
+            if entry.may:
+                yield entry

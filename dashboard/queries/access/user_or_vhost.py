@@ -42,10 +42,9 @@ _NOTHING: Final = format_html('<span class="t3">{}</span>', "nothing")
 def of_user(index: Index, name: str, user_url: str) -> Reach:
     """Return what a user may do, vhost by vhost. `user_url` is the page of users, without its query."""
     rows = index.by_user.get(name, {})
-    lines = [_line(index, rows[vhost], user_url) for vhost in sorted(rows, key=natural)]
-    return Reach(
-        lines, [row for vhost in sorted(rows, key=natural) for row in index.access.topics.get((name, vhost), ())]
-    )
+    vhosts = sorted(rows, key=natural)
+    lines = [_line(index, rows[vhost], user_url) for vhost in vhosts]
+    return Reach(lines, [row for vhost in vhosts for row in index.access.topics.get((name, vhost), ())])
 
 
 def of_vhost(index: Index, vhost: str, user_url: str) -> Reach:

@@ -56,18 +56,18 @@ def seen(rights: Rights, broker: Broker) -> SeenAccess:
     """Return what a person sees of a broker's permissions. Raises RefusedError and UnreadError."""
     if not may_see(rights, broker.pk):
         raise RefusedError(refusal(rights, Role.OPERATOR, broker))
-    whole = rights.may(Role.OPERATOR, broker.pk)
+    sees_all_vhosts = rights.may(Role.OPERATOR, broker.pk)
     if broker.paused:
         sentence = f"Polling of {broker.name} is paused: nothing is asked of it."
         raise UnreadError(sentence, "Resume it to see who may do what.")
     try:
-        found = held(broker)
+        cached = held(broker)
     except BrokerError as error:
-        if whole:
+        if sees_all_vhosts:
             raise UnreadError(error.sentence, error.remedy) from error
         raise UnreadError(f"{broker.name} does not tell its permissions at the moment.", "") from error
-    index = found.index if whole else limited(found.index, rights.vhost_test(broker.pk, Role.OPERATOR))
-    return SeenAccess(broker, index, found.at_ms, external(broker.pk))
+    index = cached.index if sees_all_vhosts else limited(cached.index, rights.vhost_test(broker.pk, Role.OPERATOR))
+    return SeenAccess(broker, index, cached.at_ms, external(broker.pk))
 
 
 def external(broker_id: int) -> tuple[str, ...]:

@@ -104,9 +104,9 @@ class EditForm:
 
 def form(broker: Broker, operation: str, entered: Mapping[str, str], errors: Mapping[str, str]) -> EditForm:
     """Return the form of an operation, with what was entered, else with what the broker has now."""
-    there = known(broker)
+    records = known(broker)
     needed, possible = OPERATIONS[operation]
-    now = _now(there, operation, entered)
+    now = _now(records, operation, entered)
     fields: list[Field] = []
     for name in (*needed, *possible):
         if name == "limits":
@@ -122,8 +122,8 @@ def form(broker: Broker, operation: str, entered: Mapping[str, str], errors: Map
         _only(operation, entered) if operation in EXPRESSIONS else None,
         tuple(field for field in fields if field.name not in _KEYS),
         more,
-        _names(there, RecordKind.USER, "user"),
-        _names(there, RecordKind.VHOST, "vhost"),
+        _names(records, RecordKind.USER, "user"),
+        _names(records, RecordKind.VHOST, "vhost"),
     )
 
 
@@ -133,8 +133,8 @@ def values_now(broker: Broker, operation: str, entered: Mapping[str, str]) -> Ed
     keys: dict[str, str] = {name: entered.get(name, "") for name in _KEYS if name in needed}
     if not all(value for name, value in keys.items() if name != "exchange"):
         return None
-    found = form(broker, operation, keys, {})
-    return found if found.loads else None
+    filled = form(broker, operation, keys, {})
+    return filled if filled.loads else None
 
 
 def values_shown(broker: Broker, operation: str, of: str) -> dict[str, str]:
@@ -142,39 +142,39 @@ def values_shown(broker: Broker, operation: str, of: str) -> dict[str, str]:
     needed, _ = OPERATIONS[operation]
     names = [name for name in _KEYS if name in needed]
     keys: dict[str, str] = dict(zip(names, map(unquote, of.split("/")), strict=False))
-    found = values_now(broker, operation, keys)
-    return {field.name: field.value for field in found.values} if found else {}
+    filled = values_now(broker, operation, keys)
+    return {field.name: field.value for field in filled.values} if filled else {}
 
 
 def edit_of(operation: str, entered: Mapping[str, str]) -> dict[str, Any]:
     """Return the edit that was entered, as JSON for `edits_of`. Raises EditError for a limit that is no number."""
     needed, possible = OPERATIONS[operation]
-    found: dict[str, Any] = {"operation": operation}
+    edit: dict[str, Any] = {"operation": operation}
     expressions = EXPRESSIONS.get(operation, ())
     only = entered.get("only", "")
-    wanted = (only,) if only in expressions else expressions
+    changing = (only,) if only in expressions else expressions
     for name in (*needed, *possible):
         value = entered.get(name, "")
         if name == "vhost":
-            found |= _vhosts(entered)
+            edit |= _vhosts(entered)
         elif name == "limits":
-            found["limits"] = _limits(operation, entered)
+            edit["limits"] = _limits(operation, entered)
         elif name == "without_password":
-            found |= {name: True} if value else {}
+            edit |= {name: True} if value else {}
         elif name == "tags":
-            found["tags"] = [tag.strip() for tag in value.split(",") if tag.strip()]
+            edit["tags"] = [tag.strip() for tag in value.split(",") if tag.strip()]
         elif name in expressions:
             # Blank is an expression too: it allows nothing.
-            found |= {name: value.replace("\r", "")} if name in wanted else {}
+            edit |= {name: value.replace("\r", "")} if name in changing else {}
         elif value or name in needed:
-            found[name] = value.replace("\r", "")
-    return found
+            edit[name] = value.replace("\r", "")
+    return edit
 
 
 def known(broker: Broker) -> Records:
     """Return the records of a broker as they were read last, none where they never were."""
-    seen = AccessSeen.objects.filter(broker=broker, at_ms__isnull=False).first()
-    return history.unpack(bytes(seen.records)) if seen else {}
+    row = AccessSeen.objects.filter(broker=broker, at_ms__isnull=False).first()
+    return history.unpack(bytes(row.records)) if row else {}
 
 
 def unread(broker: Broker) -> str:
@@ -186,23 +186,23 @@ def _vhosts(entered: Mapping[str, str]) -> dict[str, Any]:
     if entered.get("vhost_pattern"):
         return {"vhost_pattern": entered["vhost_pattern"]}
     listed = [line for line in entered.get("vhosts", "").replace("\r", "").split("\n") if line.strip()]
-    one = entered.get("vhost", "")
-    names = list(dict.fromkeys([*([one] if one else []), *listed]))
-    return {"vhost": names[0] if len(names) == 1 else names or one}
+    vhost = entered.get("vhost", "")
+    names = list(dict.fromkeys([*([vhost] if vhost else []), *listed]))
+    return {"vhost": names[0] if len(names) == 1 else names or vhost}
 
 
 def _limits(operation: str, entered: Mapping[str, str]) -> dict[str, Any]:
     names = USER_LIMITS if operation == "set_user_limits" else VHOST_LIMITS
-    found: dict[str, Any] = {}
+    limits: dict[str, Any] = {}
     for name in names:
         text = entered.get(name, "").strip().replace(",", "")
         if text and not (text.isascii() and text.isdigit()):
             raise EditError("Enter a whole number, or leave it blank for no limit.", field=name)
-        found[name] = int(text) if text else None
-    return found
+        limits[name] = int(text) if text else None
+    return limits
 
 
-def _now(there: Records, operation: str, entered: Mapping[str, str]) -> Value:
+def _now(records: Records, operation: str, entered: Mapping[str, str]) -> Value:
     """Return the values that the form begins with."""
     user, vhost = entered.get("user", ""), entered.get("vhost", "")
     keys = {
@@ -214,8 +214,8 @@ def _now(there: Records, operation: str, entered: Mapping[str, str]) -> Value:
     }
     if operation == "set_topic_permissions" and user and vhost and entered.get("exchange"):
         # Without topic permissions every routing key is allowed.
-        return there.get(keys[operation], {"write": ".*", "read": ".*"})
-    return there.get(keys[operation], {}) if operation in keys else {}
+        return records.get(keys[operation], {"write": ".*", "read": ".*"})
+    return records.get(keys[operation], {}) if operation in keys else {}
 
 
 def _field(name: str, operation: str, entered: Mapping[str, str], now: Value, errors: Mapping[str, str]) -> Field:
@@ -229,15 +229,15 @@ def _field(name: str, operation: str, entered: Mapping[str, str], now: Value, er
     if name == "without_password":
         choices = (("", "A password"), ("yes", "No password"))
         return Field(name, label, entered.get(name, ""), hint, choices=choices, error=errors.get(name, ""))
-    found = now.get(name, "")
-    value = entered.get(name, ", ".join(found) if isinstance(found, list) else str(found))
+    current = now.get(name, "")
+    value = entered.get(name, ", ".join(current) if isinstance(current, list) else str(current))
     return Field(name, label, value, hint, example, names, error=errors.get(name, ""))
 
 
 def _limit(name: str, entered: Mapping[str, str], now: Value, errors: Mapping[str, str]) -> Field:
     # A limit below zero is none.
-    held = now.get(name)
-    value = entered.get(name, "" if held is None or held < 0 else str(held))
+    current = now.get(name)
+    value = entered.get(name, "" if current is None or current < 0 else str(current))
     what = name.removeprefix("max-")
     return Field(name, f"Most {what}", value, "Blank: no limit. 0 refuses all.", error=errors.get(name, ""))
 
@@ -259,8 +259,8 @@ def _more(operation: str, entered: Mapping[str, str], errors: Mapping[str, str])
     return (vhosts, Field("vhost_pattern", "All vhosts that match", value, hint, "tenant-*", error=error))
 
 
-def _names(there: Records, kind: RecordKind, field: str) -> tuple[str, ...]:
-    return tuple(sorted(getattr(key, field) for key in there if key.kind is kind)[:_MOST_NAMES])
+def _names(records: Records, kind: RecordKind, field: str) -> tuple[str, ...]:
+    return tuple(sorted(getattr(key, field) for key in records if key.kind is kind)[:_MOST_NAMES])
 
 
 # Label, hint, example, suggestions.

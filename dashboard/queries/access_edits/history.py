@@ -69,26 +69,25 @@ class HistoryShown:
     unsure: tuple[str, ...] = ()
 
 
-def history_shown(broker: Broker, asked: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryShown:
+def history_shown(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryShown:
     """Return the history; `from` and `to` ask for a difference (`to` blank: now), `before` for older changes."""
-    seen = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)
-    start, end = asked.get("from", ""), asked.get("to", "")
-    shown = HistoryShown(
-        _moment(seen.first_ms), _moment(seen.at_ms), seen.problem, start, end, tuple(_spans(start, end, zone, now))
-    )
+    reading = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)
+    start, end = params.get("from", ""), params.get("to", "")
+    spans = tuple(_spans(start, end, zone, now))
+    page = HistoryShown(_moment(reading.first_ms), _moment(reading.at_ms), reading.problem, start, end, spans)
     if start or end:
         span, error = _span(start, end, zone, now)
-        found = history.difference(broker, *span) if not error else []
-        first = tuple(map(worded, found[:MOST_DIFFERENCES]))
-        unsure = () if error else tuple(_unsure(seen, *span))
-        return replace(shown, difference=first, more=len(found) - len(first), error=error, unsure=unsure)
+        changes = history.difference(broker, *span) if not error else []
+        first = tuple(map(worded, changes[:MOST_DIFFERENCES]))
+        unsure = () if error else tuple(_unsure(reading, *span))
+        return replace(page, difference=first, more=len(changes) - len(first), error=error, unsure=unsure)
     rows = AccessChange.objects.filter(broker=broker).order_by("-id")
-    before = asked.get("before", "")
+    before = params.get("before", "")
     if before.isascii() and before.isdigit() and len(before) < 19:
         rows = rows.filter(id__lt=int(before))
     listed = list(rows[: A_PAGE + 1])
     older = listed[A_PAGE - 1].pk if len(listed) > A_PAGE else None
-    return replace(shown, changes=tuple(map(_seen, listed[:A_PAGE])), older=older)
+    return replace(page, changes=tuple(map(_change, listed[:A_PAGE])), older=older)
 
 
 def _spans(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> Iterator[Span]:
@@ -109,24 +108,24 @@ def _span(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> tuple[tupl
     return (int(began.timestamp() * 1000), int(ended.timestamp() * 1000)), ""
 
 
-def _unsure(seen: AccessSeen, began_ms: int, ended_ms: int) -> Iterator[str]:
+def _unsure(reading: AccessSeen, began_ms: int, ended_ms: int) -> Iterator[str]:
     """Say what Warren can't know of the time between two moments, since it read nothing then."""
-    if seen.first_ms is None or seen.at_ms is None:
+    if reading.first_ms is None or reading.at_ms is None:
         yield "Warren has not read this broker's access yet."
         return
-    if 0 < began_ms < seen.first_ms:
-        yield f"Warren first read access at {formats.full_time(seen.first_ms)}. What changed before is not known."
-    if ended_ms > seen.at_ms + _SELDOM_MS:
-        yield f"Access was read last at {formats.full_time(seen.at_ms)}. What changed after that is not known."
+    if 0 < began_ms < reading.first_ms:
+        yield f"Warren first read access at {formats.full_time(reading.first_ms)}. What changed before is not known."
+    if ended_ms > reading.at_ms + _SELDOM_MS:
+        yield f"Access was read last at {formats.full_time(reading.at_ms)}. What changed after that is not known."
     for moment in (began_ms, ended_ms):
-        rows = AccessChange.objects.filter(broker=seen.broker, since_ms__lt=moment, at_ms__gt=moment)
+        rows = AccessChange.objects.filter(broker=reading.broker, since_ms__lt=moment, at_ms__gt=moment)
         gap = rows.filter(at_ms__gt=F("since_ms") + _SELDOM_MS).first()
         if gap is not None:
             since, at = formats.full_time(gap.since_ms), formats.full_time(gap.at_ms)
             yield f"Access was not read between {since} and {at}. When the changes of that time were made is not known."
 
 
-def _seen(row: AccessChange) -> SeenChange:
+def _change(row: AccessChange) -> SeenChange:
     change = Change(history.key_of(row), row.before, row.after)
     who = row.by_whom or OUTSIDE
     return SeenChange(worded(change, password=row.password), who, _at(row.at_ms), _at(row.since_ms), row.plan_id)

@@ -78,15 +78,15 @@ class PlanShown:
     @property
     def new_user(self) -> str:
         """A user that the plan made, who has no permissions yet; empty for none."""
-        made = [row.step for row in self.rows if row.step.outcome == StepOutcome.DONE]
-        names = [step.user for step in made if step.kind == RecordKind.USER and step.before is None]
-        permitted = {step.user for step in made if step.kind == RecordKind.PERMISSIONS}
+        done = [row.step for row in self.rows if row.step.outcome == StepOutcome.DONE]
+        names = [step.user for step in done if step.kind == RecordKind.USER and step.before is None]
+        permitted = {step.user for step in done if step.kind == RecordKind.PERMISSIONS}
         return next((name for name in names if name not in permitted), "")
 
     @property
     def warnings(self) -> list[tuple[FindingSeverity, SafeString]]:
         """What to know before, each with how bad it is."""
-        return [(one.severity, drawn(one.says)) for one in self.preview.warnings]
+        return [(warning.severity, drawn(warning.says)) for warning in self.preview.warnings]
 
     @property
     def solved(self) -> list[SafeString]:
@@ -110,25 +110,16 @@ def plan_shown(plan: Plan) -> PlanShown:
     failed = list(steps.filter(outcome=StepOutcome.FAILED).order_by("number")[:MOST_ROWS])
     rest = steps.exclude(outcome=StepOutcome.FAILED).order_by("number")[: MOST_ROWS - len(failed)]
     rows = tuple(_row(step) for step in (*failed, *rest))
-    total = steps.count()
+    total, done = steps.count(), steps.filter(outcome=StepOutcome.DONE).count()
     state = standing(plan)
-    return PlanShown(
-        plan,
-        title_of(plan),
-        state,
-        _STATES[state],
-        preview_in(plan),
-        rows,
-        total,
-        steps.filter(outcome=StepOutcome.DONE).count(),
-    )
+    return PlanShown(plan, title_of(plan), state, _STATES[state], preview_in(plan), rows, total, done)
 
 
 def title_of(plan: Plan) -> str:
     """Return a plan's name: its change where it has one, else how many."""
-    asked = plan.steps.filter(follows=False)
-    first = asked.order_by("number").first()
-    what = counted(asked.count(), "change") if first is None or asked.count() > 1 else _row(first).worded.title
+    requested = plan.steps.filter(follows=False)
+    first = requested.order_by("number").first()
+    what = counted(requested.count(), "change") if first is None or requested.count() > 1 else _row(first).worded.title
     return what if plan.undo_of is None else _undoing(plan.undo_of)
 
 

@@ -45,8 +45,8 @@ class Worded:
         return f"{verb} {self.what[:1].lower()}{self.what[1:]}"
 
     def __str__(self) -> str:
-        told = ", ".join(f"{line.name} {_shown(line.before)} → {_shown(line.after)}" for line in self.changed)
-        return f"{self.what}: {self.did}{f' ({told})' if told else ''}"
+        changes = ", ".join(f"{line.name} {_quoted(line.before)} → {_quoted(line.after)}" for line in self.changed)
+        return f"{self.what}: {self.did}{f' ({changes})' if changes else ''}"
 
 
 def worded(change: Change, *, password: bool = False) -> Worded:
@@ -58,12 +58,7 @@ def worded(change: Change, *, password: bool = False) -> Worded:
         # Most users have no tags, which is nothing to tell of.
         lines = [line for line in lines if line.before or line.after]
     did = "created" if before is None else "deleted" if after is None else "changed"
-    if change.key.kind in {
-        RecordKind.PERMISSIONS,
-        RecordKind.TOPIC_PERMISSIONS,
-        RecordKind.USER_LIMITS,
-        RecordKind.VHOST_LIMITS,
-    }:
+    if change.key.kind not in {RecordKind.USER, RecordKind.VHOST}:
         did = {"created": "set", "deleted": "cleared"}.get(did, did)
     if password:
         did = f"{did}, with a new password" if before is None or before != after else "new password"
@@ -88,13 +83,13 @@ def _what(change: Change) -> str:
 
 
 def _text(value: Value | None, name: str) -> str | None:
-    found: Any = (value or {}).get(name)
-    if value is None or found is None:
+    field: Any = (value or {}).get(name)
+    if value is None or field is None:
         return None
-    return ", ".join(map(str, found)) if isinstance(found, list) else str(found)
+    return ", ".join(map(str, field)) if isinstance(field, list) else str(field)
 
 
-def _shown(text: str | None) -> str:
+def _quoted(text: str | None) -> str:
     return _NONE if text is None else f"“{text}”"
 
 

@@ -50,33 +50,35 @@ def matches(rule: CompiledRule, brokers: Iterable[Broker], now_ms: int) -> Itera
     if not has_measure(rule.watches.kind, rule.measure):
         return
     for broker in brokers:
-        shown = present(broker.pk) if rule.watches.takes_broker(broker.name) else None
-        if shown is None:
+        snapshot = present(broker.pk) if rule.watches.takes_broker(broker.name) else None
+        if snapshot is None:
             continue
-        slots, objects = _watched(rule, shown)
-        values = _values(rule, shown, slots, now_ms)
+        slots, objects = _watched(rule, snapshot)
+        values = _values(rule, snapshot, slots, now_ms)
         yield Matches(broker, objects, values, rule.condition.met(values))
 
 
-def _watched(rule: CompiledRule, shown: LatestSnapshot) -> tuple[NDArray[np.uint32], tuple[KnownObject | None, ...]]:
+def _watched(rule: CompiledRule, snapshot: LatestSnapshot) -> tuple[NDArray[np.uint32], tuple[KnownObject | None, ...]]:
     if rule.watches.kind is Kind.BROKER:
         return np.zeros(1, np.uint32), (None,)
-    table, test = shown.table(rule.watches.kind), matcher(rule.watches)
-    rows = [row for row, known in enumerate(table.objects) if known.gone_ms is None and test(known)]
+    table, test = snapshot.table(rule.watches.kind), matcher(rule.watches)
+    rows = [row for row, candidate in enumerate(table.objects) if candidate.gone_ms is None and test(candidate)]
     return table.slots[rows], tuple(table.objects[row] for row in rows)
 
 
-def _values(rule: CompiledRule, shown: LatestSnapshot, slots: NDArray[np.uint32], now_ms: int) -> NDArray[np.float64]:
+def _values(
+    rule: CompiledRule, snapshot: LatestSnapshot, slots: NDArray[np.uint32], now_ms: int
+) -> NDArray[np.float64]:
     kind = rule.watches.kind
     if rule.measure == STALENESS:
-        return np.array([broker_outages.seconds(shown.broker_id, now_ms)])
+        return np.array([broker_outages.seconds(snapshot.broker_id, now_ms)])
     if (kind, rule.measure) in PROBLEMS:
-        return problem_values(shown, kind, rule.measure, slots)
+        return problem_values(snapshot, kind, rule.measure, slots)
     if rule.condition.predict_ms and len(slots):
         # The line is drawn anew each minute.
-        found = RuleReader(shown.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).moments(rule, slots)
-        return found.values[:, -1] if len(found.times_ms) else np.full(len(slots), np.nan)
-    table, values = shown.table(kind), column(shown, kind, rule.measure)
+        moments = RuleReader(snapshot.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).moments(rule, slots)
+        return moments.values[:, -1] if len(moments.times_ms) else np.full(len(slots), np.nan)
+    table, values = snapshot.table(kind), column(snapshot, kind, rule.measure)
     if not len(table.slots):  # a poll of depths alone tells nothing of the broker as a whole
         return np.full(len(slots), np.nan)
     return values[np.searchsorted(table.slots, slots)]
@@ -88,24 +90,24 @@ def update_values(alerts: Iterable[Alert], now_ms: int) -> None:
     Those without such a value in the last two minutes keep the one of their last change.
     """
     groups: dict[int, dict[int, list[Alert]]] = {}
-    for alert in sorted(alerts, key=lambda one: one.slot):
+    for alert in sorted(alerts, key=lambda alert: alert.slot):
         if alert.state in OPEN and has_measure(Kind(alert.rule.kind), alert.rule.measure):
             groups.setdefault(alert.broker_id, {}).setdefault(alert.rule_id, []).append(alert)
     for broker_id, by_rule in groups.items():
         reader = RuleReader(broker_id, now_ms - _NOW_MS, now_ms)
         rules = [
-            (evaluated(group[0].rule), np.array([one.slot for one in group], np.uint32), group)
+            (evaluated(group[0].rule), np.array([alert.slot for alert in group], np.uint32), group)
             for group in by_rule.values()
             if group[0].rule.measure != STALENESS
         ]
         reader.prepare([(rule, slots) for rule, slots, _ in rules])
         for rule, slots, group in rules:
-            found = reader.moments(rule, slots)
-            for alert, values, met in zip(group, found.values, rule.condition.met(found.values), strict=True):
+            moments = reader.moments(rule, slots)
+            for alert, values, met in zip(group, moments.values, rule.condition.met(moments.values), strict=True):
                 if met.any():
                     alert.value = storable(float(values[met][-1]))
-                    seen = [*values[met].tolist(), *([] if alert.peak is None else [alert.peak])]
-                    alert.peak = storable(max(seen) if rule.condition.below is None else min(seen))
+                    candidates = [*values[met].tolist(), *([] if alert.peak is None else [alert.peak])]
+                    alert.peak = storable(max(candidates) if rule.condition.below is None else min(candidates))
 
 
 def shown_measure(measure: str) -> str:
@@ -113,40 +115,40 @@ def shown_measure(measure: str) -> str:
     return _SHOWN_FOR.get(measure, measure)
 
 
-def value_now(shown: LatestSnapshot | None, kind: Kind, slot: int, measure: str) -> float:
+def value_now(snapshot: LatestSnapshot | None, kind: Kind, slot: int, measure: str) -> float:
     """Return what an object's measure is now, NaN for *unknown*."""
-    if shown is None or not has_measure(kind, measure) or measure == STALENESS:
+    if snapshot is None or not has_measure(kind, measure) or measure == STALENESS:
         return math.nan
     if (kind, measure) in PROBLEMS:
-        return float(problem_values(shown, kind, measure, np.array([slot], np.uint32))[0])
-    row = shown.table(kind).row(slot)
-    return math.nan if row is None else float(column(shown, kind, measure)[row])
+        return float(problem_values(snapshot, kind, measure, np.array([slot], np.uint32))[0])
+    row = snapshot.table(kind).row(slot)
+    return math.nan if row is None else float(column(snapshot, kind, measure)[row])
 
 
-def hour_of(shown: LatestSnapshot | None, kind: Kind, slot: int, measure: str) -> Spark | None:
+def hour_of(snapshot: LatestSnapshot | None, kind: Kind, slot: int, measure: str) -> Spark | None:
     """Draw the last hour of an object's measure; None where there is nothing to draw."""
-    if shown is None or measure == STALENESS or (kind, measure) in PROBLEMS or not has_measure(kind, measure):
+    if snapshot is None or measure == STALENESS or (kind, measure) in PROBLEMS or not has_measure(kind, measure):
         return None
-    return _hour(shown.broker_id, kind, slot, measure, shown.at_ms // _SPARK_MS)
+    return _hour(snapshot.broker_id, kind, slot, measure, snapshot.at_ms // _SPARK_MS)
 
 
 @lru_cache(maxsize=1024)
 def _hour(broker_id: int, kind: Kind, slot: int, measure: str, minute: int) -> Spark | None:
     end_ms = (minute + 1) * _SPARK_MS
-    found = read_each(broker_id, kind, [slot], [measure], end_ms - HOUR_POINTS * _SPARK_MS, end_ms, step_ms=_SPARK_MS)
-    if not len(found.times_ms):
+    history = read_each(broker_id, kind, [slot], [measure], end_ms - HOUR_POINTS * _SPARK_MS, end_ms, step_ms=_SPARK_MS)
+    if not len(history.times_ms):
         return None
-    drawn = sparkline(over_an_hour(found.times_ms, found.values[measure][0]).tolist())
+    drawn = sparkline(over_an_hour(history.times_ms, history.values[measure][0]).tolist())
     return drawn if drawn.line else None
 
 
-def letters_of(shown: LatestSnapshot) -> dict[tuple[str, str], str]:
+def letters_of(snapshot: LatestSnapshot) -> dict[tuple[str, str], str]:
     """Return the queue that a queue's dead letters go to, by vhost and name; a dead-letter queue's is itself."""
-    found: dict[tuple[str, str], str] = {}
-    for known in shown.table(Kind.QUEUE).objects:
-        if not known.detail or b'"dead_letters_of"' not in known.detail:
+    targets: dict[tuple[str, str], str] = {}
+    for queue in snapshot.table(Kind.QUEUE).objects:
+        if not queue.detail or b'"dead_letters_of"' not in queue.detail:
             continue
-        detail = msgspec.json.decode(known.detail, type=QueueDetail)
-        found |= {(known.vhost, source): known.name for source in detail.dead_letters_of}
-        found[known.vhost, known.name] = known.name
-    return found
+        detail = msgspec.json.decode(queue.detail, type=QueueDetail)
+        targets |= {(queue.vhost, source): queue.name for source in detail.dead_letters_of}
+        targets[queue.vhost, queue.name] = queue.name
+    return targets

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import datetime as dt
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlencode
-
-from django.urls import reverse
 
 from brokers.alerts.models import Alert, AlertSeverity, Rule
 from brokers.alerts.silences import literally
@@ -25,6 +24,7 @@ from dashboard.queries.alerts.current_values import hour_of, letters_of, shown_m
 from dashboard.queries.alerts.open_alerts import Judged, Standing
 from dashboard.queries.alerts.rule_words import fires_when, is_flag, plural
 from dashboard.queries.alerts.visible_alerts import vhost_of
+from dashboard.queries.queues.addresses import letters_url
 
 # So many objects of a row are listed, and so many rows have a sparkline.
 _LISTED, _DRAWN = 100, 30
@@ -125,36 +125,37 @@ class Card:
 def cards(rights: Rights, judged: Sequence[Judged], zone: dt.tzinfo, now_ms: int) -> tuple[tuple[Card, ...], Cells]:
     """Return the cards of what fires, the gravest first, and their live cells."""
     groups: dict[tuple[int, int, Standing], list[Judged]] = {}
-    held: dict[int, list[Alert]] = {}
-    for one in judged:
-        if one.standing is Standing.HELD_BACK:
-            held.setdefault(one.alert.broker_id, []).append(one.alert)
+    held_back: dict[int, list[Alert]] = {}
+    for entry in judged:
+        if entry.standing is Standing.HELD_BACK:
+            held_back.setdefault(entry.alert.broker_id, []).append(entry.alert)
         else:
-            groups.setdefault((one.alert.rule_id, one.alert.broker_id, one.standing), []).append(one)
-    brokers = {one.alert.broker_id: one.alert.broker for one in judged}
-    presents = {broker_id: present(broker_id) for broker_id in brokers}
-    letters = {broker_id: letters_of(shown) if shown else {} for broker_id, shown in presents.items()}
+            groups.setdefault((entry.alert.rule_id, entry.alert.broker_id, entry.standing), []).append(entry)
+    brokers = {entry.alert.broker_id: entry.alert.broker for entry in judged}
+    snapshots = {broker_id: present(broker_id) for broker_id in brokers}
+    letters = {broker_id: letters_of(snapshot) if snapshot else {} for broker_id, snapshot in snapshots.items()}
     cells: Cells = {}
-    places: dict[tuple[int, str | None], list[FiringRow]] = {(broker_id, None): [] for broker_id in held}
+    places: dict[tuple[int, str | None], list[FiringRow]] = {(broker_id, None): [] for broker_id in held_back}
     for place, group in enumerate(sorted(groups.values(), key=_order)):
         broker_id = group[0].alert.broker_id
-        shown = presents[broker_id]
-        row, alerts = _row(group, shown, letters[broker_id], zone, now_ms)
-        cells |= _cells(row, alerts, shown, draws=place < _DRAWN)
+        snapshot = snapshots[broker_id]
+        row, alerts = _row(group, snapshot, letters[broker_id], zone, now_ms)
+        cells |= _cells(row, alerts, snapshot, draws=place < _DRAWN)
         vhost = next(iter(row.vhosts)) if len(row.vhosts) == 1 and "" not in row.vhosts else None
         places.setdefault((broker_id, vhost), []).append(row)
-    found = []
+    unsorted = []
     for (broker_id, vhost), rows in places.items():
-        mine = held.get(broker_id, []) if vhost is None else []
+        explained = held_back.get(broker_id, []) if vhost is None else []
         may = all(rights.may(Role.OPERATOR, broker_id, name or None) for row in rows for name in row.vhosts)
-        found.append(Card(brokers[broker_id], vhost, tuple(rows), *_held_words(mine), may_operate=may and bool(rows)))
-    return tuple(sorted(found, key=_card_order)), cells
+        card = Card(brokers[broker_id], vhost, tuple(rows), *_held_words(explained), may_operate=may and bool(rows))
+        unsorted.append(card)
+    return tuple(sorted(unsorted, key=_card_order)), cells
 
 
 def _order(group: Sequence[Judged]) -> tuple[int, int, int]:
     """What waits for somebody first, then by severity, then the newest."""
     first = group[0]
-    fired_ms = max(one.alert.fired_ms or 0 for one in group)
+    fired_ms = max(entry.alert.fired_ms or 0 for entry in group)
     return list(Standing).index(first.standing), _RANKS.get(first.alert.rule.severity, 0), -fired_ms
 
 
@@ -165,7 +166,7 @@ def _card_order(card: Card) -> tuple[bool, int, int]:
 
 def _row(
     group: Sequence[Judged],
-    shown: LatestSnapshot | None,
+    snapshot: LatestSnapshot | None,
     letters: Mapping[tuple[str, str], str],
     zone: dt.tzinfo,
     now_ms: int,
@@ -173,11 +174,11 @@ def _row(
     first = group[0]
     rule, standing = first.alert.rule, first.standing
     kind = Kind(first.alert.kind)
-    alerts = _worst_first(rule, kind, shown, [one.alert for one in group])
+    alerts = _worst_first(rule, kind, snapshot, [entry.alert for entry in group])
     vhosts = frozenset(vhost_of(alert) for alert in alerts)
     key = f"a.{rule.pk}.{first.alert.broker_id}.{standing.value}"
     # Only the first are worked out: a storm may have ten thousand.
-    objects = tuple(_found(key, alert, letters) for alert in alerts[:_LISTED])
+    objects = tuple(_object(key, alert, letters) for alert in alerts[:_LISTED])
     row = FiringRow(
         rule=rule,
         standing=standing,
@@ -195,11 +196,11 @@ def _row(
     return row, alerts[:_LISTED]
 
 
-def _worst_first(rule: Rule, kind: Kind, shown: LatestSnapshot | None, alerts: list[Alert]) -> list[Alert]:
+def _worst_first(rule: Rule, kind: Kind, snapshot: LatestSnapshot | None, alerts: list[Alert]) -> list[Alert]:
     measure, sign = shown_measure(rule.measure), 1 if rule.below is not None else -1
 
     def key(alert: Alert) -> tuple[bool, float, str]:
-        now = value_now(shown, kind, alert.slot, measure)
+        now = value_now(snapshot, kind, alert.slot, measure)
         return math.isnan(now), 0.0 if math.isnan(now) else sign * now, alert.object
 
     return sorted(alerts, key=key)
@@ -210,12 +211,10 @@ def _several(kind: Kind, count: int, vhosts: frozenset[str]) -> str:
     return f"{number} of {formats.count(len(vhosts))} vhosts" if len(vhosts) > 1 and kind is not Kind.VHOST else number
 
 
-def _found(row_key: str, alert: Alert, letters: Mapping[tuple[str, str], str]) -> FiringObject:
-    url, letters_url = object_url(alert), ""
-    if alert.kind == Kind.QUEUE and (holder := letters.get((alert.vhost, alert.object))) is not None:
-        query = urlencode({"vhost": alert.vhost, "name": holder})
-        letters_url = f"{reverse('pages:letters', args=[alert.broker_id])}?{query}"
-    return FiringObject(f"{row_key}.{alert.slot}", visible(alert.object), url, letters_url)
+def _object(row_key: str, alert: Alert, letters: Mapping[tuple[str, str], str]) -> FiringObject:
+    holder = letters.get((alert.vhost, alert.object)) if alert.kind == Kind.QUEUE else None
+    dead_letters = "" if holder is None else letters_url(alert.broker_id, alert.vhost, holder)
+    return FiringObject(f"{row_key}.{alert.slot}", visible(alert.object), object_url(alert), dead_letters)
 
 
 def value_text(rule: Rule, value: float) -> str:
@@ -237,8 +236,8 @@ def _says(group: Sequence[Judged], alerts: Sequence[Alert], zone: dt.tzinfo, now
         at = formats.time_of_day(newest.acknowledged_ms, zone, now_ms)
         comment = f": “{newest.comment}”" if newest.comment else ""
         return f"Acknowledged by {newest.acknowledged_by} at {at}{comment}"
-    said = fires_when(first.alert.rule)
-    return f"{said[:1].upper()}{said[1:]}"
+    condition = fires_when(first.alert.rule)
+    return f"{condition[:1].upper()}{condition[1:]}"
 
 
 def _fields(rule: Rule, alerts: Sequence[Alert], vhosts: frozenset[str]) -> str:
@@ -251,25 +250,23 @@ def _fields(rule: Rule, alerts: Sequence[Alert], vhosts: frozenset[str]) -> str:
     return urlencode(fields)
 
 
-def _cells(row: FiringRow, alerts: Sequence[Alert], shown: LatestSnapshot | None, *, draws: bool) -> Cells:
+def _cells(row: FiringRow, alerts: Sequence[Alert], snapshot: LatestSnapshot | None, *, draws: bool) -> Cells:
     rule, worst = row.rule, alerts[0]
     kind, measure = Kind(worst.kind), shown_measure(rule.measure)
-    texts = [value_text(rule, value_now(shown, kind, alert.slot, measure)) for alert in alerts]
-    found = {one.key: Cell(text=text) for one, text in zip(row.objects, texts, strict=True)}
-    found[f"{row.key}.value"] = Cell(text=texts[0])
-    found[f"{row.key}.since"] = Cell(since_ms=min(alert.began_ms for alert in alerts))
-    spark = hour_of(shown, kind, worst.slot, measure) if draws and row.standing is not Standing.SILENCED else None
+    texts = [value_text(rule, value_now(snapshot, kind, alert.slot, measure)) for alert in alerts]
+    cells = {entry.key: Cell(text=text) for entry, text in zip(row.objects, texts, strict=True)}
+    cells[f"{row.key}.value"] = Cell(text=texts[0])
+    cells[f"{row.key}.since"] = Cell(since_ms=min(alert.began_ms for alert in alerts))
+    spark = hour_of(snapshot, kind, worst.slot, measure) if draws and row.standing is not Standing.SILENCED else None
     if spark is not None:
-        found[row.spark] = Cell(spark=spark)
-    return found
+        cells[row.spark] = Cell(spark=spark)
+    return cells
 
 
 def _held_words(alerts: Iterable[Alert]) -> tuple[str, str]:
     """Say how many alerts are held back, and which."""
-    by_rule: dict[str, int] = {}
-    for alert in alerts:
-        by_rule[alert.rule.name] = by_rule.get(alert.rule.name, 0) + 1
-    count = sum(by_rule.values())
+    by_rule = Counter(alert.rule.name for alert in alerts)
+    count = by_rule.total()
     if not count:
         return "", ""
     named = [f"{name} ({formats.count(number)})" if number > 1 else name for name, number in sorted(by_rule.items())]

@@ -19,9 +19,10 @@ from dashboard.queries.alerts import words
 from dashboard.queries.alerts.rule_words import plural
 from dashboard.queries.alerts.visible_alerts import sees_place
 from dashboard.queries.queues.addresses import queue_url
+from dashboard.queries.wording import day_name
 
 PAGE_SIZE = 60
-# Groups read at once, and how often: somebody who sees one vhost of many is given what was found by then.
+# Groups in one query, and the most queries. Somebody who sees one vhost of many gets what was found by then.
 _AT_ONCE, _READS = 400, 10
 _CHANGED_PLACE = Case(When(alert__kind=Kind.VHOST.value, then=F("alert__object")), default=F("alert__vhost"))
 
@@ -87,22 +88,22 @@ def history(
 
     There are more than `most` lines where the last of them has others of the same moment: `before_ms` would skip those.
     """
-    found, next_ms = _groups(rights, brokers, before_ms or now_ms + 60_000, most)
-    rules = Rule.objects.in_bulk({one.rule_id for one in found})
-    told = _told(found)
+    groups, next_ms = _groups(rights, brokers, before_ms or now_ms + 60_000, most)
+    rules = Rule.objects.in_bulk({group.rule_id for group in groups})
+    notified = _notified(groups)
     days: dict[dt.date, list[Event]] = {}
-    for one in found:
-        if one.rule_id in rules:
-            event = _event(one, rules[one.rule_id], brokers[one.broker_id], told, zone)
+    for group in groups:
+        if group.rule_id in rules:
+            event = _event(group, rules[group.rule_id], brokers[group.broker_id], notified, zone)
             days.setdefault(event.at.date(), []).append(event)
     today = dt.datetime.fromtimestamp(now_ms / 1000, zone).date()
-    return History(tuple(Day(_day_name(day, today), tuple(events)) for day, events in days.items()), next_ms)
+    return History(tuple(Day(day_name(day, today), tuple(events)) for day, events in days.items()), next_ms)
 
 
 def _groups(
     rights: Rights, brokers: Mapping[int, Broker], before_ms: int, most: int
 ) -> tuple[list[_Group], int | None]:
-    found: dict[tuple[int, int, int, str], _Group] = {}
+    groups: dict[tuple[int, int, int, str], _Group] = {}
     last_ms, at_once = 0, _AT_ONCE
     for _ in range(_READS):
         rows = _read(brokers, before_ms, at_once)
@@ -116,15 +117,15 @@ def _groups(
         for row in rows:
             if not sees_place(rights, row["alert__broker_id"], row["place"]):
                 continue
-            if len(found) >= most and row["at_ms"] < last_ms:
-                return list(found.values()), last_ms
+            if len(groups) >= most and row["at_ms"] < last_ms:
+                return list(groups.values()), last_ms
             last_ms = row["at_ms"]
             key = last_ms, row["alert__rule_id"], row["alert__broker_id"], row["after"]
-            _add(found.setdefault(key, _Group(*key)), row)
+            _add(groups.setdefault(key, _Group(*key)), row)
         if not is_cut:
-            return list(found.values()), None
+            return list(groups.values()), None
         before_ms = rows[-1]["at_ms"]
-    return list(found.values()), before_ms
+    return list(groups.values()), before_ms
 
 
 def _read(brokers: Mapping[int, Broker], before_ms: int, most: int) -> list[dict[str, Any]]:
@@ -160,43 +161,44 @@ def _add(group: _Group, row: Mapping[str, Any]) -> None:
     group.told_ms = max(group.told_ms or 0, row["told_ms"] or 0) or None
 
 
-def _told(groups: Sequence[_Group]) -> dict[tuple[int | None, int | None, int], list[str]]:
+def _notified(groups: Sequence[_Group]) -> dict[tuple[int | None, int | None, int], list[str]]:
     """Return the names of the channels that were told, by rule, broker and when."""
-    moments = {one.told_ms for one in groups if one.told_ms and one.after == AlertPhase.FIRING}
+    moments = {group.told_ms for group in groups if group.told_ms and group.after == AlertPhase.FIRING}
     rows = Notification.objects.filter(
         kind=Notification.Kind.FIRING, created_ms__in=moments, outcome=Notification.Outcome.SENT
     )
-    found: dict[tuple[int | None, int | None, int], list[str]] = {}
+    channels: dict[tuple[int | None, int | None, int], list[str]] = {}
     for rule_id, broker_id, at_ms, name in rows.order_by("channel__name").values_list(
         "rule_id", "broker_id", "created_ms", "channel__name"
     ):
-        found.setdefault((rule_id, broker_id, at_ms), []).append(name)
-    return found
+        channels.setdefault((rule_id, broker_id, at_ms), []).append(name)
+    return channels
 
 
 def _event(
-    one: _Group,
+    group: _Group,
     rule: Rule,
     broker: Broker,
-    told: Mapping[tuple[int | None, int | None, int], Iterable[str]],
+    notified: Mapping[tuple[int | None, int | None, int], Iterable[str]],
     zone: dt.tzinfo,
 ) -> Event:
-    fires = one.after == AlertPhase.FIRING
+    fires = group.after == AlertPhase.FIRING
     on = formats.isolated(broker.name)
-    if one.count > 1:
-        what, url = plural(one.kind, one.count), ""
-    elif one.kind is Kind.BROKER:
+    if group.count > 1:
+        what, url = plural(group.kind, group.count), ""
+    elif group.kind is Kind.BROKER:
         what, url, on = on, "", ""
     else:
-        what = visible(one.name)
-        url = queue_url(broker.pk, one.vhost, one.name) if one.kind is Kind.QUEUE else ""
+        what = visible(group.name)
+        url = queue_url(broker.pk, group.vhost, group.name) if group.kind is Kind.QUEUE else ""
     if fires:
-        names = list(told.get((one.rule_id, one.broker_id, one.told_ms or 0), ()))
+        names = list(notified.get((group.rule_id, group.broker_id, group.told_ms or 0), ()))
         says = f"notified {', '.join(names)}" if names else ""
     else:
-        says = f"{words.ENDS.get(one.ended_by, 'over')} after {formats.duration((one.ended_ms - one.began_ms) / 1000)}"
+        lasted = formats.duration((group.ended_ms - group.began_ms) / 1000)
+        says = f"{words.ENDS.get(group.ended_by, 'over')} after {lasted}"
     return Event(
-        at=dt.datetime.fromtimestamp(one.at_ms / 1000, zone),
+        at=dt.datetime.fromtimestamp(group.at_ms / 1000, zone),
         icon=rule.severity if fires else "ok",
         tone=rule.severity if fires else "ok",
         rule=rule,
@@ -205,11 +207,3 @@ def _event(
         where=on,
         says=says,
     )
-
-
-def _day_name(day: dt.date, today: dt.date) -> str:
-    if day == today:
-        return "Today"
-    if day == today - dt.timedelta(days=1):
-        return "Yesterday"
-    return f"{day:%A} {day.day} {day:%B}{'' if day.year == today.year else f' {day.year}'}"

@@ -27,12 +27,8 @@ _ENDED_SHOWN = 20
 _UNKNOWN_MS = 1_500_000
 
 
+# The colour of a state is named like its icon, but for these.
 _TONES = {"paused": "idle", "queued": "idle"}
-
-
-def tone(icon: str) -> str:
-    """Return the colour of a state by its icon."""
-    return _TONES.get(icon, icon)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +47,7 @@ class RuleRow:
     @property
     def tone(self) -> str:
         """The colour of its state."""
-        return tone(self.icon)
+        return _TONES.get(self.icon, self.icon)
 
 
 def rule_rows(now_ms: int) -> list[RuleRow]:
@@ -63,8 +59,8 @@ def rule_rows(now_ms: int) -> list[RuleRow]:
     for rule_id, state, number in standing.annotate(number=Count("pk")):
         counts.setdefault(rule_id, Counter())[state] += number
     known_ms: Counter[int] = Counter()
-    for known in Watch.objects.filter(broker__paused=False).values_list("known_ms", flat=True):
-        for rule_id, at_ms in known.items():
+    for by_rule in Watch.objects.filter(broker__paused=False).values_list("known_ms", flat=True):
+        for rule_id, at_ms in by_rule.items():
             known_ms[int(rule_id)] = max(known_ms[int(rule_id)], at_ms)
     rows, channels = [], list(Channel.objects.filter(enabled=True))
     for rule in Rule.objects.order_by("name"):
@@ -103,52 +99,50 @@ class SilenceRow:
 def silence_rows(rights: Rights, brokers: Mapping[int, Broker], zone: dt.tzinfo, now_ms: int) -> list[SilenceRow]:
     """Return the silences that a person sees: those that are on or will be, and the last that ended."""
     rows = Silence.objects.select_related("rule")
-    found = [*rows.filter(ends_ms__gt=now_ms).order_by("starts_ms")]
-    found += rows.filter(ends_ms__lte=now_ms).order_by("-ends_ms")[:_ENDED_SHOWN]
+    candidates = [*rows.filter(ends_ms__gt=now_ms).order_by("starts_ms")]
+    candidates += rows.filter(ends_ms__lte=now_ms).order_by("-ends_ms")[:_ENDED_SHOWN]
     ids = {broker.name: broker.pk for broker in brokers.values()}
-    shown = []
-    for one in found:
-        broker_id, vhost = ids.get(silences.named(one.broker)), silences.named(one.vhost)
-        if not _sees(rights, one, broker_id, vhost):
+    listed = []
+    for silence in candidates:
+        broker_id, vhost = ids.get(silences.named(silence.broker)), silences.named(silence.vhost)
+        if not _sees(rights, silence, broker_id):
             continue
-        state = "over" if one.ends_ms <= now_ms else "coming" if one.starts_ms > now_ms else "on"
+        state = "over" if silence.ends_ms <= now_ms else "coming" if silence.starts_ms > now_ms else "on"
         may = rights.may(Role.OPERATOR, broker_id, (vhost or None) if broker_id else None)
-        starts, ends = (dt.datetime.fromtimestamp(at / 1000, zone) for at in (one.starts_ms, one.ends_ms))
-        shown.append(SilenceRow(one, silenced(one), starts, ends, state, may and state != "over"))
-    return shown
+        starts, ends = (dt.datetime.fromtimestamp(at / 1000, zone) for at in (silence.starts_ms, silence.ends_ms))
+        listed.append(SilenceRow(silence, silenced(silence), starts, ends, state, may and state != "over"))
+    return listed
 
 
 def silence_count(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> int:
     """Count the silences that are on, as far as the person sees them."""
     ids = {broker.name: broker.pk for broker in brokers.values()}
-    return sum(
-        _sees(rights, one, ids.get(silences.named(one.broker)), silences.named(one.vhost))
-        for one in silences.in_force(now_ms)
-    )
+    return sum(_sees(rights, silence, ids.get(silences.named(silence.broker))) for silence in silences.in_force(now_ms))
 
 
-def sees_silence(rights: Rights, one: Silence) -> bool:
+def sees_silence(rights: Rights, silence: Silence) -> bool:
     """Tell whether a person sees a silence."""
-    name = silences.named(one.broker)
+    name = silences.named(silence.broker)
     broker_id = Broker.objects.filter(name=name).values_list("pk", flat=True).first() if name else None
-    return _sees(rights, one, broker_id, silences.named(one.vhost))
+    return _sees(rights, silence, broker_id)
 
 
-def _sees(rights: Rights, one: Silence, broker_id: int | None, vhost: str) -> bool:
+def _sees(rights: Rights, silence: Silence, broker_id: int | None) -> bool:
     if rights.may(Role.VIEWER):
         return True
-    return bool(one.broker) and broker_id is not None and sees_place(rights, broker_id, vhost)
+    vhost = silences.named(silence.vhost)
+    return bool(silence.broker) and broker_id is not None and sees_place(rights, broker_id, vhost)
 
 
-def silenced(one: Silence) -> str:
+def silenced(silence: Silence) -> str:
     """Say what a silence is about: `Lag above 120 s on payments.* in payments on shop-prod`, `everything`."""
     broker, vhost, name = (
-        visible(_plain(pattern)) if pattern else "" for pattern in (one.broker, one.vhost, one.object)
+        visible(_plain(pattern)) if pattern else "" for pattern in (silence.broker, silence.vhost, silence.object)
     )
     places = [name, f"vhost {vhost}" if vhost and not name else vhost, broker]
     where = " on ".join(filter(None, [" in ".join(filter(None, places[:2])), places[2]]))
-    if one.rule is not None:
-        return f"{one.rule.name}{f' on {where}' if where else ''}"
+    if silence.rule is not None:
+        return f"{silence.rule.name}{f' on {where}' if where else ''}"
     return f"all alerts{f' of {where}' if where else ''}"
 
 
@@ -170,26 +164,27 @@ class ChannelRow:
     @property
     def tone(self) -> str:
         """The colour of its state."""
-        return tone(self.icon)
+        return _TONES.get(self.icon, self.icon)
 
 
 def channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
     """Return all channels, those that fail first."""
     due = Notification.objects.filter(outcome=Notification.Outcome.DUE).order_by().values_list("channel_id")
     waiting = dict(due.annotate(number=Count("pk")))
-    rows = [_channel(one, waiting.get(one.pk, 0), zone, now_ms) for one in Channel.objects.order_by("name")]
+    rows = [_channel(channel, waiting.get(channel.pk, 0), zone, now_ms) for channel in Channel.objects.order_by("name")]
     return sorted(rows, key=lambda row: not row.channel.last_error)
 
 
-def _channel(one: Channel, waiting: int, zone: dt.tzinfo, now_ms: int) -> ChannelRow:
-    last = formats.time_of_day(one.last_ms, zone, now_ms) if one.last_ms else ""
-    if not one.enabled:
+def _channel(channel: Channel, waiting: int, zone: dt.tzinfo, now_ms: int) -> ChannelRow:
+    last = formats.time_of_day(channel.last_ms, zone, now_ms) if channel.last_ms else ""
+    if not channel.enabled:
         icon, says = "paused", "Off"
-    elif one.last_error:
-        since = formats.time_of_day(one.failing_since_ms, zone, now_ms) if one.failing_since_ms else last
-        icon, says = "warning", f"Fails since {since}: {one.last_error}"
+    elif channel.last_error:
+        since = formats.time_of_day(channel.failing_since_ms, zone, now_ms) if channel.failing_since_ms else last
+        icon, says = "warning", f"Fails since {since}: {channel.last_error}"
     elif last:
         icon, says = "ok", f"Last delivery {last}"
     else:
         icon, says = "queued", "Nothing was sent yet"
-    return ChannelRow(one, KINDS[one.kind].label if one.kind in KINDS else one.kind, receiver(one), icon, says, waiting)
+    kind = KINDS[channel.kind].label if channel.kind in KINDS else channel.kind
+    return ChannelRow(channel, kind, receiver(channel), icon, says, waiting)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import numpy as np
@@ -13,11 +13,11 @@ from brokers.alerts.rule import evaluated
 from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.formats import visible
 from dashboard.queries.alerts.current_values import matches
 from dashboard.queries.alerts.firing import value_text
 from dashboard.queries.alerts.rule_words import fires_when, plural
+from dashboard.queries.wording import and_more
 
 _NAMED = 3
 
@@ -39,7 +39,7 @@ class Preview:
         if not self.count:
             return f"No {plural(self.kind, 1).removeprefix('1 ')} matches now."
         match = "matches" if self.count == 1 else "match"
-        return f"{plural(self.kind, self.count)} {match} now: {_named(self.names, self.count)}."
+        return f"{plural(self.kind, self.count)} {match} now: {and_more(self.names, self.count)}."
 
     @property
     def would(self) -> str:
@@ -58,12 +58,7 @@ class Preview:
         if not self.hit:
             return "Nothing now"
         named = [f"{name} ({value})" if value else name for name, value in self.hits]
-        return f"{plural(self.kind, self.hit)} now: {_named(named, self.hit)}"
-
-
-def _named(names: Sequence[str], count: int) -> str:
-    more = count - len(names)
-    return f"{', '.join(names)}{f' and {formats.count(more)} more' if more > 0 else ''}"
+        return f"{plural(self.kind, self.hit)} now: {and_more(named, self.hit)}"
 
 
 def preview(rule: Rule, brokers: Iterable[Broker], now_ms: int) -> Preview:
@@ -71,14 +66,14 @@ def preview(rule: Rule, brokers: Iterable[Broker], now_ms: int) -> Preview:
     count = unknown = hit = 0
     names: list[str] = []
     hits: list[tuple[str, str]] = []
-    for found in matches(evaluated(rule), brokers, now_ms):
-        count += len(found.objects)
-        unknown += int(np.isnan(found.values).sum())
-        hit += int(found.met.sum())
-        all_names = [visible(known.name) if known else found.broker.name for known in found.objects]
+    for watched in matches(evaluated(rule), brokers, now_ms):
+        count += len(watched.objects)
+        unknown += int(np.isnan(watched.values).sum())
+        hit += int(watched.met.sum())
+        all_names = [visible(candidate.name) if candidate else watched.broker.name for candidate in watched.objects]
         names += all_names[: _NAMED - len(names)]
-        met = np.flatnonzero(found.met)[: _NAMED - len(hits)].tolist()
-        texts = ["" if rule.states else value_text(rule, float(found.values[place])) for place in met]
+        met = np.flatnonzero(watched.met)[: _NAMED - len(hits)].tolist()
+        texts = ["" if rule.states else value_text(rule, float(watched.values[place])) for place in met]
         hits += [(all_names[place], text) for place, text in zip(met, texts, strict=True)]
     return Preview(Kind(rule.kind), count, tuple(names), unknown, hit, tuple(hits))
 
@@ -98,11 +93,11 @@ class Offer:
 def offers(brokers: Iterable[Broker], now_ms: int) -> list[Offer]:
     """Return the templates of whose name there is no rule, with what each would say now."""
     used, brokers = set(Rule.objects.values_list("name", flat=True)), list(brokers)
-    found = []
+    unused = []
     for number, template in enumerate(TEMPLATES):
         document = template.document
         if document.name not in used:
             rule = rule_of(document)
-            said = preview(rule, brokers, now_ms)
-            found.append(Offer(number, document.name, template.why, fires_when(rule), document.severity, said))
-    return found
+            outlook = preview(rule, brokers, now_ms)
+            unused.append(Offer(number, document.name, template.why, fires_when(rule), document.severity, outlook))
+    return unused

@@ -40,31 +40,26 @@ class Judged:
 def firing(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> list[Judged]:
     """Return what fires on some brokers and a person sees, judged."""
     rows = read(Alert.objects.filter(broker_id__in=list(brokers), state__in=FIRING).order_by("pk")[:MOST], brokers)
-    seen = [alert for alert in rows if sees(rights, alert)]
-    if not seen:
+    visible = [alert for alert in rows if sees(rights, alert)]
+    if not visible:
         return []
-    # Whoever may not see a cause is told of what follows from it as of any other alert.
-    quiet, causes = (
-        list(silences.in_force(now_ms)),
-        Causes(one for one in _causes(brokers, now_ms) if sees(rights, one)),
-    )
-    return [_judge(alert, quiet, causes, now_ms) for alert in seen]
+    quiet = list(silences.in_force(now_ms))
+    possible = read(Alert.objects.filter(may_be_causes(now_ms), broker_id__in=list(brokers)), brokers)
+    # A cause that the person may not see holds nothing back for them.
+    causes = Causes(cause for cause in possible if sees(rights, cause))
+    return [_judge(alert, quiet, causes, now_ms) for alert in visible]
 
 
 def read(rows: Iterable[Alert], brokers: Mapping[int, Broker]) -> list[Alert]:
     """Return alerts that share their rules and brokers in memory: there may be very many of few."""
     alerts = list(rows)
     rules = Rule.objects.in_bulk({alert.rule_id for alert in alerts})
-    found = []
+    linked = []
     for alert in alerts:
         if alert.rule_id in rules:  # else it was deleted this moment
             alert.rule, alert.broker = rules[alert.rule_id], brokers[alert.broker_id]
-            found.append(alert)
-    return found
-
-
-def _causes(brokers: Mapping[int, Broker], now_ms: int) -> list[Alert]:
-    return read(Alert.objects.filter(may_be_causes(now_ms), broker_id__in=list(brokers)), brokers)
+            linked.append(alert)
+    return linked
 
 
 def _judge(alert: Alert, quiet: Sequence[Silence], causes: Causes, now_ms: int) -> Judged:

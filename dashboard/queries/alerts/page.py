@@ -78,14 +78,13 @@ class AlertsPage:
 
     @property
     def summary(self) -> str:
-        """Say what of what fires needs nobody now."""
-        parts = [
-            (Standing.ACKNOWLEDGED, "acknowledged"),
-            (Standing.SILENCED, "silenced"),
-            (Standing.HELD_BACK, "held back by a cause"),
+        """Count the firing alerts that need nobody now."""
+        counts = [
+            (self.judged.get(Standing.ACKNOWLEDGED), "acknowledged"),
+            (self.judged.get(Standing.SILENCED), "silenced"),
+            (self.judged.get(Standing.HELD_BACK), "held back by a cause"),
         ]
-        said = [f"{formats.count(self.judged[one])} {word}" for one, word in parts if self.judged.get(one)]
-        return ", ".join(said)
+        return ", ".join(f"{formats.count(count)} {word}" for count, word in counts if count)
 
     @property
     def subscription(self) -> dict[str, str]:
@@ -102,7 +101,7 @@ class AlertsPage:
 
 
 def _shape(row: FiringRow) -> tuple[object, ...]:
-    return row.key, row.several, row.says, sorted(one.key for one in row.objects)
+    return row.key, row.several, row.says, sorted(entry.key for entry in row.objects)
 
 
 def _newest(recent: History) -> object:
@@ -122,16 +121,15 @@ def alerts_page(rights: Rights, tab: Tab, zone: dt.tzinfo, now_ms: int) -> Alert
     if tab is Tab.FIRING:
         judged = firing(rights, brokers, now_ms)
         recent = history(rights, brokers, zone, now_ms, most=_BESIDE)
-        counts = {standing: sum(one.standing is standing for one in judged) for standing in Standing}
+        counts = {standing: sum(entry.standing is standing for entry in judged) for standing in Standing}
     elif tab is Tab.PENDING:
-        rows = read(
-            Alert.objects.filter(broker_id__in=list(brokers), state=AlertPhase.PENDING).order_by("pk")[:MOST], brokers
-        )
-        judged, recent, counts = [Judged(one, Standing.PENDING) for one in rows if sees(rights, one)], History(), {}
+        pending = Alert.objects.filter(broker_id__in=list(brokers), state=AlertPhase.PENDING).order_by("pk")[:MOST]
+        judged = [Judged(alert, Standing.PENDING) for alert in read(pending, brokers) if sees(rights, alert)]
+        recent, counts = History(), {}
     else:
         return bare
-    found, cells = cards(rights, judged, zone, now_ms)
-    return replace(bare, cards=found, cells=cells, recent=recent, judged=counts)
+    places, cells = cards(rights, judged, zone, now_ms)
+    return replace(bare, cards=places, cells=cells, recent=recent, judged=counts)
 
 
 def _bare(rights: Rights, tab: Tab, brokers: Mapping[int, Broker], now_ms: int) -> AlertsPage:
@@ -147,7 +145,7 @@ def _bare(rights: Rights, tab: Tab, brokers: Mapping[int, Broker], now_ms: int) 
     return AlertsPage(
         tab=tab,
         firing=fires,
-        tabs=tuple(TabLink(one, word, formats.count(number) if number else "") for one, word, number in counts),
+        tabs=tuple(TabLink(target, word, formats.count(number) if number else "") for target, word, number in counts),
         rules=rules,
         reads_rules=reads,
         evaluated=_evaluated() if reads else None,
@@ -156,8 +154,7 @@ def _bare(rights: Rights, tab: Tab, brokers: Mapping[int, Broker], now_ms: int) 
 
 def _evaluated() -> Evaluated | None:
     rows = list(Watch.objects.filter(at_ms__gt=0).values_list("at_ms", "objects_seen", "took_ms"))
-    return (
-        Evaluated(max(row[0] for row in rows), sum(row[1] for row in rows), sum(row[2] for row in rows))
-        if rows
-        else None
-    )
+    if not rows:
+        return None
+    at_ms, objects, took_ms = zip(*rows, strict=True)
+    return Evaluated(max(at_ms), sum(objects), sum(took_ms))

@@ -112,35 +112,35 @@ def past(
 
 def _past(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int) -> Past:
     began, worked = time.perf_counter(), time.thread_time()
-    wanted = evaluated(rule)
+    compiled = evaluated(rule)
     start_ms = now_ms - SPANS[span][2] * _DAY_MS
-    mine = [(broker, _directory(broker.pk)) for broker in brokers if wanted.watches.takes_broker(broker.name)]
-    found = [(broker, backtest(wanted, broker, known, start_ms, now_ms)) for broker, known in mine]
+    directories = [(broker, _directory(broker.pk)) for broker in brokers if compiled.watches.takes_broker(broker.name)]
+    backtests = [(broker, backtest(compiled, broker, directory, start_ms, now_ms)) for broker, directory in directories]
     took_s, worked_s = time.perf_counter() - began, time.thread_time() - worked
-    periods = [period for broker, episodes in found for period in _periods(broker, episodes, now_ms)]
+    periods = [period for broker, episodes in backtests for period in _periods(broker, episodes, now_ms)]
     periods.sort(key=lambda period: period[1][0].fired_ms, reverse=True)
-    worst = worst_of(wanted, found, mine, start_ms, now_ms)
+    worst = worst_of(compiled, backtests, directories, start_ms, now_ms)
     spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
-    subject, chart, known_share = chart_of(rule, wanted, worst, spans, start_ms, now_ms, zone)
-    count = sum(len(slots_of(wanted.watches, directory)) for _, directory in mine)
+    subject, chart, known_share = chart_of(rule, compiled, worst, spans, start_ms, now_ms, zone)
+    count = sum(len(slots_of(compiled.watches, directory)) for _, directory in directories)
     return Past(
         span=span,
         times=len(periods),
         fired=tuple(_fired(rule, broker, some, ends_ms, now_ms, zone) for broker, some, ends_ms in periods[:_LISTED]),
-        watched=plural(wanted.watches.kind, count),
+        watched=plural(compiled.watches.kind, count),
         subject=subject,
         chart=chart,
         known=known_share,
         took=formats.seconds(took_s),
-        others=_others(wanted, mine, start_ms, now_ms, periods) if worked_s < _QUICK_S else (),
+        others=_others(compiled, directories, start_ms, now_ms, periods) if worked_s < _QUICK_S else (),
     )
 
 
 def _directory(broker_id: int) -> Directory:
     """Objects that are gone are of the past, too."""
-    known = _directories[broker_id]
-    known.refresh()
-    return known
+    directory = _directories[broker_id]
+    directory.refresh()
+    return directory
 
 
 Period = tuple[Broker, list[Episode], int]
@@ -148,15 +148,15 @@ Period = tuple[Broker, list[Episode], int]
 
 def _periods(broker: Broker, episodes: Sequence[Episode], now_ms: int) -> list[Period]:
     """Put together what would have fired at the same time: people hear of it as one."""
-    found: list[Period] = []
-    for one in episodes:
-        ends_ms = one.ended_ms or now_ms
-        if found and one.fired_ms <= found[-1][2]:
-            _, some, before_ms = found[-1]
-            found[-1] = broker, [*some, one], max(before_ms, ends_ms)
+    periods: list[Period] = []
+    for episode in episodes:
+        ends_ms = episode.ended_ms or now_ms
+        if periods and episode.fired_ms <= periods[-1][2]:
+            _, some, before_ms = periods[-1]
+            periods[-1] = broker, [*some, episode], max(before_ms, ends_ms)
         else:
-            found.append((broker, [one], ends_ms))
-    return found
+            periods.append((broker, [episode], ends_ms))
+    return periods
 
 
 def _fired(
@@ -164,16 +164,16 @@ def _fired(
 ) -> Fired:
     first = episodes[0]
     pick = min if rule.below is not None else max
-    worst = pick(episodes, key=lambda one: one.peak)
+    worst = pick(episodes, key=lambda episode: episode.peak)
     measured = not rule.predict_ms and (rule.above is not None or rule.below is not None)
     peak = value_text(rule, worst.peak) if measured else ""
     name = visible(worst.object)
-    objects = len({one.slot for one in episodes})
+    objects = len({episode.slot for episode in episodes})
     what = name if objects == 1 else f"{plural(Kind(rule.kind), objects)}, the worst {name}"
     extreme = "down to" if rule.below is not None else "up to"
     where = "" if rule.kind == Kind.BROKER else f" on {formats.isolated(broker.name)}"
     lasted = formats.duration((ends_ms - first.fired_ms) / 1000)
-    still = any(one.ended_ms is None for one in episodes)
+    still = any(episode.ended_ms is None for episode in episodes)
     return Fired(
         at=dt.datetime.fromtimestamp(first.fired_ms / 1000, zone),
         lasted=f"still firing after {lasted}" if still and ends_ms == now_ms else f"for {lasted}",
@@ -182,34 +182,34 @@ def _fired(
 
 
 def _others(
-    wanted: CompiledRule,
-    mine: Sequence[tuple[Broker, Directory]],
+    compiled: CompiledRule,
+    directories: Sequence[tuple[Broker, Directory]],
     start_ms: int,
     now_ms: int,
     periods: Sequence[Period],
 ) -> tuple[Other, ...]:
     """Try lower and higher thresholds over the same time."""
-    condition = wanted.condition
+    condition = compiled.condition
     level = condition.above if condition.above is not None else condition.below
-    if not level or level <= 0 or unit_of(wanted.watches.kind, wanted.measure) == "flag":
+    if not level or level <= 0 or unit_of(compiled.watches.kind, compiled.measure) == "flag":
         return ()
-    found = {level: periods}
+    by_threshold = {level: periods}
     for factor in _FACTORS:
-        other = round_in_unit(wanted.watches.kind, wanted.measure, level * factor)
+        other = round_in_unit(compiled.watches.kind, compiled.measure, level * factor)
         clear = None if condition.clear is None else condition.clear * other / level
         above, below = (other, None) if condition.above is not None else (None, other)
-        tried = replace(wanted, condition=replace(condition, above=above, below=below, clear=clear))
-        found[other] = [
+        variant = replace(compiled, condition=replace(condition, above=above, below=below, clear=clear))
+        by_threshold[other] = [
             period
-            for broker, known in mine
-            for period in _periods(broker, backtest(tried, broker, known, start_ms, now_ms), now_ms)
+            for broker, directory in directories
+            for period in _periods(broker, backtest(variant, broker, directory, start_ms, now_ms), now_ms)
         ]
     return tuple(
         Other(
-            threshold=written(wanted.watches.kind, wanted.measure, one),
+            threshold=written(compiled.watches.kind, compiled.measure, threshold),
             times=times(len(some)),
             lasted=formats.duration(sum(ends_ms - episodes[0].fired_ms for _, episodes, ends_ms in some) / 1000),
-            chosen=one == level,
+            chosen=threshold == level,
         )
-        for one, some in sorted(found.items())
+        for threshold, some in sorted(by_threshold.items())
     )

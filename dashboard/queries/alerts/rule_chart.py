@@ -6,6 +6,7 @@ import datetime as dt
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 import numpy as np
 from numpy.typing import NDArray
@@ -56,8 +57,8 @@ def rule_chart(
 
     `write` writes a value, `rounded` returns the next one that reads well.
     """
-    known = values[np.isfinite(values)]
-    highest, lowest = (float(known.max()), float(known.min())) if len(known) else (0.0, 0.0)
+    finite = values[np.isfinite(values)]
+    highest, lowest = (float(finite.max()), float(finite.min())) if len(finite) else (0.0, 0.0)
     bottom, top = _scale(lowest, highest, threshold, rounded)
     span = max(1, end_ms - start_ms)
 
@@ -94,25 +95,16 @@ def _scale(
 
 
 def _paths(places: Sequence[float], values: Sequence[float], y: Callable[[float], float]) -> tuple[str, str]:
-    runs: list[list[str]] = []
-    ends: list[tuple[float, float]] = []
-    open_run = False
-    for place, value in zip(places, values, strict=True):
-        if math.isnan(value):
-            open_run = False
+    """Return the SVG paths of the line and of the area under it. Both break at NaN."""
+    line = area = ""
+    for is_gap, points in groupby(zip(places, values, strict=True), key=lambda point: math.isnan(point[1])):
+        if is_gap:
             continue
-        if not open_run:
-            runs.append([])
-            ends.append((place, place))
-            open_run = True
-        runs[-1].append(f"{place:.1f} {y(value)}")
-        ends[-1] = ends[-1][0], place
-    line = "".join(f"M{'L'.join(run)}{'h.01' if len(run) == 1 else ''}" for run in runs)
-    area = "".join(
-        f"M{'L'.join(run)}L{last:.1f} {HEIGHT}L{first:.1f} {HEIGHT}Z"
-        for run, (first, last) in zip(runs, ends, strict=True)
-        if len(run) > 1
-    )
+        run = list(points)
+        path = "M" + "L".join(f"{place:.1f} {y(value)}" for place, value in run)
+        line += path if len(run) > 1 else f"{path}h.01"
+        if len(run) > 1:
+            area += f"{path}L{run[-1][0]:.1f} {HEIGHT}L{run[0][0]:.1f} {HEIGHT}Z"
     return line, area
 
 
@@ -127,5 +119,5 @@ def _days(start_ms: int, end_ms: int, zone: dt.tzinfo) -> tuple[str, ...]:
     short = end_ms - start_ms <= 2 * 86_400_000
     count = 7 if not short else 6
     moments = [start_ms + (end_ms - start_ms) * place // count for place in range(count + 1)]
-    at = [dt.datetime.fromtimestamp(one / 1000, zone) for one in moments]
-    return tuple(f"{one:%H:%M}" if short else f"{one:%a} {one.day}" for one in at)
+    at = [dt.datetime.fromtimestamp(at_ms / 1000, zone) for at_ms in moments]
+    return tuple(f"{moment:%H:%M}" if short else f"{moment:%a} {moment.day}" for moment in at)

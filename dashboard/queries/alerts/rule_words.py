@@ -67,8 +67,8 @@ def meets(rule: Rule) -> str:
         return words.finding(rule, rule.above)
     name = words.label(rule)
     if is_flag(rule):
-        known = {("running", False): "node down", ("running", True): "node running"}
-        return known.get((rule.measure, rule.below is None), name if rule.below is None else f"no {name}")
+        phrases = {("running", False): "node down", ("running", True): "node running"}
+        return phrases.get((rule.measure, rule.below is None), name if rule.below is None else f"no {name}")
     if rule.states:
         return f"consumers {' or '.join(state.replace('_', ' ') for state in rule.states)}"
     within = f" within {formats.duration(rule.predict_ms / 1000)}" if rule.predict_ms else ""
@@ -77,5 +77,5 @@ def meets(rule: Rule) -> str:
 
 def is_flag(rule: Rule) -> bool:
     """Tell whether its measure is only on or off."""
-    found = measure(Kind(rule.kind), rule.measure)
-    return (Kind(rule.kind), rule.measure) in PROBLEMS or (found is not None and found.unit == "flag")
+    spec = measure(Kind(rule.kind), rule.measure)
+    return (Kind(rule.kind), rule.measure) in PROBLEMS or (spec is not None and spec.unit == "flag")

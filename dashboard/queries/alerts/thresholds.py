@@ -71,8 +71,8 @@ def unit_of(kind: Kind, name: str) -> str:
     """Return a measure's unit; seconds for the staleness of a broker."""
     if (kind, name) in PROBLEMS:
         return "flag"
-    found = measure(kind, name)
-    return found.unit if found else "s"
+    spec = measure(kind, name)
+    return spec.unit if spec else "s"
 
 
 def scale_of(kind: Kind, name: str) -> Scale:
@@ -82,8 +82,8 @@ def scale_of(kind: Kind, name: str) -> Scale:
 
 def label_of(kind: Kind, name: str) -> str:
     """Name a measure in a list."""
-    found = measure(kind, name)
-    return found.label if found else "No answer" if name == STALENESS else PROBLEMS.get((kind, name), name)
+    spec = measure(kind, name)
+    return spec.label if spec else "No answer" if name == STALENESS else PROBLEMS.get((kind, name), name)
 
 
 def choices(chosen: tuple[Kind, str]) -> Iterator[tuple[str, list[tuple[str, str]]]]:
@@ -92,7 +92,7 @@ def choices(chosen: tuple[Kind, str]) -> Iterator[tuple[str, list[tuple[str, str
         first = _FIRST.get(kind, ())
         names = [
             *first,
-            *(one.name for one in measures_of(kind) if one.form is not Form.COUNTER and one.name not in first),
+            *(spec.name for spec in measures_of(kind) if spec.form is not Form.COUNTER and spec.name not in first),
         ]
         kept = [
             name
@@ -118,7 +118,7 @@ def round_up(value: float) -> float:
     if not 0 < value < 1e300:
         return 1.0
     size = 10.0 ** int(f"{value:e}".split("e")[1])
-    return next(found for factor in _FACTORS if (found := factor * size) >= value * (1 - 1e-9))
+    return next(rounded for factor in _FACTORS if (rounded := factor * size) >= value * (1 - 1e-9))
 
 
 def round_in_unit(kind: Kind, name: str, value: float) -> float:

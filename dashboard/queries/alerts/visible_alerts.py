@@ -31,9 +31,9 @@ def sees_place(rights: Rights, broker_id: int, vhost: str) -> bool:
     return rights.sees_whole(broker_id) or (bool(vhost) and rights.sees_vhost(broker_id, vhost))
 
 
-def ids_seen(rights: Rights, found: QuerySet[Alert]) -> list[int]:
+def ids_seen(rights: Rights, alerts: QuerySet[Alert]) -> list[int]:
     """Return the ids of those alerts of a query that a person sees, in its order: there may be very many."""
-    rows = found.annotate(place=PLACE).values_list("pk", "broker_id", "place")
+    rows = alerts.annotate(place=PLACE).values_list("pk", "broker_id", "place")
     return [pk for pk, broker_id, vhost in rows.iterator() if sees_place(rights, broker_id, vhost)]
 
 

@@ -91,9 +91,9 @@ def line(alert: Alert, now_ms: int) -> str:
         # It was silent for as long as the rule allows when the alert began.
         return f"{where(alert)}: {finding(rule, (rule.above or 0) + lasted_s)}"
     lasts = f"for {formats.duration(lasted_s)}"
-    found = f"{where(alert)}: {finding(rule, alert.value)}"
+    measured = f"{where(alert)}: {finding(rule, alert.value)}"
     compared = condition(rule)
-    return f"{found}, {compared} {lasts}" if compared else f"{found}, {lasts}"
+    return f"{measured}, {compared} {lasts}" if compared else f"{measured}, {lasts}"
 
 
 def end_line(alert: Alert) -> str:
@@ -119,15 +119,15 @@ ENDS = {
 
 def label(rule: Rule) -> str:
     """Name a rule's measure within a sentence: `time lag`."""
-    found = measure(Kind(rule.kind), rule.measure)
-    name = found.label if found else rule.measure.replace("_", " ")
+    spec = measure(Kind(rule.kind), rule.measure)
+    name = spec.label if spec else rule.measure.replace("_", " ")
     return name if name[1:2].isupper() else f"{name[:1].lower()}{name[1:]}"
 
 
 def value_text(rule: Rule, value: float) -> str:
     """Write a value of a rule's measure with its unit: `794 s`, `12,345 messages`, `61 %`, `20 GiB`."""
-    found = measure(Kind(rule.kind), rule.measure)
-    unit = found.unit if found else "s"
+    spec = measure(Kind(rule.kind), rule.measure)
+    unit = spec.unit if spec else "s"
     if abs(value) >= _NEVER:
         value = math.copysign(math.inf, value)
     match unit:

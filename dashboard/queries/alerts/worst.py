@@ -32,21 +32,21 @@ Place = tuple[Broker, int, str]
 
 def worst_of(
     rule: CompiledRule,
-    found: Sequence[tuple[Broker, Sequence[Episode]]],
-    mine: Sequence[tuple[Broker, Directory]],
+    backtests: Sequence[tuple[Broker, Sequence[Episode]]],
+    directories: Sequence[tuple[Broker, Directory]],
     start_ms: int,
     end_ms: int,
 ) -> Place | None:
     """Return the object to draw: the worst that fired, else the one that came nearest."""
     below = rule.condition.below is not None
-    fired = [(one.peak, broker, one) for broker, episodes in found for one in episodes]
+    fired = [(episode.peak, broker, episode) for broker, episodes in backtests for episode in episodes]
     if fired:
-        _, broker, one = (min if below else max)(fired, key=lambda item: item[0])
-        return broker, one.slot, visible(one.object)
+        _, broker, episode = (min if below else max)(fired, key=lambda item: item[0])
+        return broker, episode.slot, visible(episode.object)
     if (rule.watches.kind, rule.measure) in PROBLEMS:
         return None
     near: list[tuple[float, Place]] = []
-    for broker, directory in mine:
+    for broker, directory in directories:
         if rule.watches.kind is Kind.BROKER:
             near.append((0.0, (broker, 0, broker.name)))
             continue
@@ -58,14 +58,14 @@ def worst_of(
         most = len(slots) if below else 1
         ranked = top(broker.pk, rule.watches.kind, rule.measure, most, start_ms, end_ms, by=by, slots=slots)
         for last in ranked[-1:]:
-            known = directory.known(rule.watches.kind, last.slot)
-            near.append((last.value, (broker, last.slot, visible(known.name) if known else "")))
+            nearest = directory.known(rule.watches.kind, last.slot)
+            near.append((last.value, (broker, last.slot, visible(nearest.name) if nearest else "")))
     return (min if below else max)(near, key=lambda item: item[0])[1] if near else None
 
 
 def chart_of(
     rule: Rule,
-    wanted: CompiledRule,
+    compiled: CompiledRule,
     worst: Place | None,
     fired: Sequence[tuple[int, int]],
     start_ms: int,
@@ -76,29 +76,21 @@ def chart_of(
     if worst is None:
         return "", None, ""
     broker, slot, name = worst
-    times_ms, values = _series(wanted, broker, slot, start_ms, end_ms)
+    times_ms, values = _series(compiled, broker, slot, start_ms, end_ms)
     if not np.isfinite(values).any():
         return name, None, ""
-    known = formats.percent(_known(times_ms, values, start_ms, end_ms))
+    coverage = formats.percent(_coverage(times_ms, values, start_ms, end_ms))
     # A new installation has no week of history: the chart begins with the first value.
     first = int(np.flatnonzero(np.isfinite(values))[0])
     times_ms, values, start_ms = times_ms[first:], values[first:], int(times_ms[first])
-    kind, threshold = wanted.watches.kind, rule.above if rule.above is not None else rule.below
-    chart = rule_chart(
-        times_ms,
-        values,
-        fired,
-        start_ms,
-        end_ms,
-        threshold,
-        partial(written, kind, rule.measure),
-        partial(round_in_unit, kind, rule.measure),
-        zone,
-    )
-    return name, chart, known
+    threshold = rule.above if rule.above is not None else rule.below
+    write = partial(written, compiled.watches.kind, rule.measure)
+    rounded = partial(round_in_unit, compiled.watches.kind, rule.measure)
+    chart = rule_chart(times_ms, values, fired, start_ms, end_ms, threshold, write, rounded, zone)
+    return name, chart, coverage
 
 
-def _known(times_ms: NDArray[np.int64], values: NDArray[np.float64], start_ms: int, end_ms: int) -> float:
+def _coverage(times_ms: NDArray[np.int64], values: NDArray[np.float64], start_ms: int, end_ms: int) -> float:
     """Return for how much of a time values are known; before the first there may be nothing at all."""
     step = float(np.median(np.diff(times_ms))) if len(times_ms) > 1 else 0.0
     return min(1.0, float(np.isfinite(values).sum()) * step / (end_ms - start_ms))
@@ -108,8 +100,8 @@ def _series(
     rule: CompiledRule, broker: Broker, slot: int, start_ms: int, end_ms: int
 ) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
     if rule.measure == STALENESS:
-        found = staleness(broker.pk, start_ms, end_ms)
-        times_ms, values = _highest(found.times_ms, found.values[0], start_ms, end_ms)
+        outages = staleness(broker.pk, start_ms, end_ms)
+        times_ms, values = _highest(outages.times_ms, outages.values[0], start_ms, end_ms)
         # At other times it answered, as long as Warren has known it.
         return times_ms, np.where(np.isnan(values) & (times_ms >= broker.created_at.timestamp() * 1000), 0.0, values)
     if (rule.watches.kind, rule.measure) in PROBLEMS:
@@ -124,6 +116,6 @@ def _highest(
 ) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
     """Return the highest value of each step; NaN where a step has none."""
     step = max(1, (end_ms - start_ms) // _POINTS)
-    found = np.full(_POINTS + 1, np.nan)
-    np.fmax.at(found, np.minimum((times_ms - start_ms) // step, _POINTS), values)
-    return start_ms + np.arange(_POINTS + 1) * step, found
+    highest = np.full(_POINTS + 1, np.nan)
+    np.fmax.at(highest, np.minimum((times_ms - start_ms) // step, _POINTS), values)
+    return start_ms + np.arange(_POINTS + 1) * step, highest

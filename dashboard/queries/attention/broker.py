@@ -14,24 +14,26 @@ from brokers.health.problem import Code, Problem, Severity
 from brokers.rabbitmq.endpoint import address_of
 from brokers.rabbitmq.errors import grant_command
 from dashboard import formats
-from dashboard.queries.attention.letters import letters_need
 from dashboard.queries.attention.nodes import node_need
 from dashboard.queries.attention.problem_notice import ProblemNotice, need
-from dashboard.queries.attention.queues import queue_need
+from dashboard.queries.attention.queues import letters_need, queue_need
 from dashboard.queries.figures.facts import BrokerFacts
+from dashboard.queries.wording import listed
 
 
 def needs(facts: BrokerFacts) -> list[ProblemNotice]:
     """Return what needs a person on one broker, worst first."""
-    return worst_first(_said(facts, problem) for problem in facts.problems())
+    return worst_first(_notice(facts, problem) for problem in facts.problems())
 
 
-def worst_first(found: Iterable[ProblemNotice]) -> list[ProblemNotice]:
+def worst_first(notices: Iterable[ProblemNotice]) -> list[ProblemNotice]:
     """Order by severity, then by weight, then by name."""
-    return sorted(found, key=lambda one: (rank(one.severity), -one.weight, one.broker.casefold(), one.key))
+    return sorted(
+        notices, key=lambda notice: (rank(notice.severity), -notice.weight, notice.broker.casefold(), notice.key)
+    )
 
 
-def _said(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
+def _notice(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     if problem.queues is not None:
         return queue_need(facts, problem, problem.queues)
     if problem.letters is not None:
@@ -49,9 +51,9 @@ _COUNTED = {
 }
 
 
-def counted(found: Iterable[ProblemNotice]) -> str:
+def counted(notices: Iterable[ProblemNotice]) -> str:
     """Count problems by how much they press: `2 critical, 1 warning`; empty where there is none."""
-    numbers = Counter(one.severity for one in found)
+    numbers = Counter(notice.severity for notice in notices)
     return ", ".join(
         f"{formats.count(numbers[severity])} {words[numbers[severity] > 1]}"
         for severity, words in _COUNTED.items()
@@ -59,25 +61,27 @@ def counted(found: Iterable[ProblemNotice]) -> str:
     )
 
 
-def headline(found: Sequence[ProblemNotice]) -> str:
+def headline(notices: Sequence[ProblemNotice]) -> str:
     """Say how many problems there are."""
-    return f"{counted(found) or 'No problems'}."
+    return f"{counted(notices) or 'No problems'}."
 
 
 def quiet(all_facts: Sequence[BrokerFacts]) -> str:
     """Say what is known to be well where there is no problem, and no more than the person sees and Warren knows."""
     fresh = [facts for facts in all_facts if facts.fresh]
-    whole = [facts for facts in fresh if facts.whole]
+    seen_whole = [facts for facts in fresh if facts.whole]
     if not fresh:
         return "No broker reports figures at the moment."
-    if not whole:
+    if not seen_whole:
         return "No problems in the vhosts that you can see."
-    told = all(
-        node.running == 1 and node.memory_alarm == 0 and node.disk_alarm == 0 for facts in whole for node in facts.nodes
+    all_well = all(
+        node.running == 1 and node.memory_alarm == 0 and node.disk_alarm == 0
+        for facts in seen_whole
+        for node in facts.nodes
     )
-    if not told or not all(facts.nodes for facts in whole):
+    if not all_well or not all(facts.nodes for facts in seen_whole):
         return "No problems found, but not every node reports whether it runs and whether it has an alarm."
-    where = "" if len(whole) == len(fresh) else " of the brokers that you can see as a whole"
+    where = "" if len(seen_whole) == len(fresh) else " of the brokers that you can see as a whole"
     if len(fresh) < len(all_facts):  # paused, or not polled yet
         where = where or " of the brokers that report figures"
     return f"All nodes{where} are running without alarms, and every queue that needs a consumer has one."
@@ -109,17 +113,8 @@ def _silent(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     if facts.outdated and problem.code is Code.LATE:
         sentence, short = "gives no new figures", "No new figures"
     age = f"Last figures: {formats.clock(facts.at_ms)}." if facts.at_ms else "No figures yet."
-    return need(
-        facts,
-        "silent",
-        problem,
-        facts.name,
-        sentence,
-        short=short,
-        why=f"{age} {facts.reason()}".strip(),
-        icon="stale",
-        since_ms=facts.failing_since_ms or facts.at_ms,
-    )
+    why, since_ms = f"{age} {facts.reason()}".strip(), facts.failing_since_ms or facts.at_ms
+    return need(facts, "silent", problem, facts.name, sentence, short=short, why=why, icon="stale", since_ms=since_ms)
 
 
 def _address_unreachable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -141,7 +136,7 @@ def _address_unreachable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
 
 
 def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    said, colon, command = facts.prometheus_missing.partition(": rabbitmq-plugins")
+    reason, colon, command = facts.prometheus_missing.partition(": rabbitmq-plugins")
     return need(
         facts,
         "prometheus",
@@ -149,43 +144,29 @@ def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
         facts.name,
         "has a node without a usable Prometheus endpoint",
         short="No Prometheus",
-        why=f"{said}: it costs the broker less and tells more." if colon else said,
+        why=f"{reason}: it costs the broker less and tells more." if colon else reason,
         command=f"rabbitmq-plugins{command}".rstrip(".") if colon else "",
     )
 
 
 def _probe_failed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    return need(
-        facts,
-        "probe",
-        problem,
-        facts.name,
-        "does not pass messages on",
-        short="Flow probe fails",
-        why="The message of the flow probe did not come through. Its page says which step fails, and what to do.",
-        probe=True,
-    )
+    sentence = "does not pass messages on"
+    why = "The message of the flow probe did not come through. Its page says which step fails, and what to do."
+    return need(facts, "probe", problem, facts.name, sentence, short="Flow probe fails", why=why, probe=True)
 
 
 def _partition(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     short = short_names(
-        [*(node.name for node in facts.nodes), *(one for node in facts.nodes for one in node.partitions)]
+        [*(node.name for node in facts.nodes), *(peer for node in facts.nodes for peer in node.partitions)]
     )
     pairs = "; ".join(
         f"{node.short} has lost contact with {listed([short(name) for name in node.partitions])}"
         for node in facts.nodes
         if node.partitions
     )
-    return need(
-        facts,
-        "partition",
-        problem,
-        facts.name,
-        "is partitioned",
-        short="Partitioned",
-        why=f"{pairs}. Each side works on its own until the nodes of one side are restarted.",
-        since_ms=facts.since("partition", ""),
-    )
+    why = f"{pairs}. Each side works on its own until the nodes of one side are restarted."
+    since = facts.since("partition", "")
+    return need(facts, "partition", problem, facts.name, "is partitioned", short="Partitioned", why=why, since_ms=since)
 
 
 def _publishers_blocked(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -204,13 +185,6 @@ def _vhosts_closed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     why = f"{facts.username or 'Warren’s user'} has no permissions in {names}. To give it read access to definitions:"
     command = grant_command(closed[0], facts.username)
     return need(facts, "unreadable", problem, subject, rest, short="No access", why=why, command=command)
-
-
-def listed(names: Sequence[str]) -> str:
-    """Return names as a sentence has them: `a, b and c`."""
-    if len(names) < 2:
-        return "".join(names)
-    return f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 _BROKER: dict[Code, Callable[[BrokerFacts, Problem], ProblemNotice]] = {

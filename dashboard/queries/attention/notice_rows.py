@@ -1,18 +1,17 @@
-"""A need as a page shows it: with its link, and since when in the viewer's zone."""
+"""A problem notice as a page shows it: with its link, and its start in the viewer's zone."""
 
 from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from urllib.parse import urlencode
 
 from django.urls import reverse
 
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.attention.problem_notice import ProblemNotice
-from dashboard.queries.queues.addresses import queue_url, queues_url
+from dashboard.queries.queues.addresses import letters_url, queue_url, queues_url
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,36 +36,36 @@ class ShownNeed:
         return f"page.need.{self.key}.why"
 
 
-def why_cells(found: Iterable[ShownNeed]) -> Cells:
-    """Return the cells of the reasons; the rest of a need changes seldom, and the page is drawn anew then."""
-    return {need.why_key: Cell(text=need.why) for need in found}
+def why_cells(rows: Iterable[ShownNeed]) -> Cells:
+    """Return the cells of the reasons; the rest of a row seldom changes, and then the page is redrawn."""
+    return {row.why_key: Cell(text=row.why) for row in rows}
 
 
-def unchanging(found: Iterable[ShownNeed]) -> tuple[ShownNeed, ...]:
-    """Return needs without what their cells say: what the shape of a view is made of."""
-    return tuple(replace(need, why="") for need in found)
+def unchanging(rows: Iterable[ShownNeed]) -> tuple[ShownNeed, ...]:
+    """Return the rows without their live text, for the shape of a view."""
+    return tuple(replace(row, why="") for row in rows)
 
 
-def shown(found: Iterable[ProblemNotice], zone: dt.tzinfo, now_ms: int) -> tuple[ShownNeed, ...]:
-    """Return needs ready to be drawn."""
+def shown(notices: Iterable[ProblemNotice], zone: dt.tzinfo, now_ms: int) -> tuple[ShownNeed, ...]:
+    """Return notices ready to be drawn."""
     now = dt.datetime.fromtimestamp(now_ms / 1000, zone)
-    return tuple(_shown(need, zone, now) for need in found)
+    return tuple(_row(notice, zone, now) for notice in notices)
 
 
-def _shown(need: ProblemNotice, zone: dt.tzinfo, now: dt.datetime) -> ShownNeed:
-    since = formats.moment(need.since_ms, zone)
+def _row(notice: ProblemNotice, zone: dt.tzinfo, now: dt.datetime) -> ShownNeed:
+    since = formats.moment(notice.since_ms, zone)
     return ShownNeed(
-        key=need.key,
-        severity=need.severity.value,
-        icon=need.icon or need.severity.value,
-        subject=need.subject,
-        sentence=need.sentence,
-        why=need.why,
-        command=need.command,
-        url=url_of(need),
+        key=notice.key,
+        severity=notice.severity.value,
+        icon=notice.icon or notice.severity.value,
+        subject=notice.subject,
+        sentence=notice.sentence,
+        why=notice.why,
+        command=notice.command,
+        url=url_of(notice),
         since=since,
         since_text=moment(since, now) if since else "",
-        since_word=f"{need.since_of} since{' before' if need.since_before else ''}".lstrip(),
+        since_word=f"{notice.since_of} since{' before' if notice.since_before else ''}".lstrip(),
     )
 
 
@@ -79,17 +78,16 @@ def moment(at: dt.datetime, now: dt.datetime) -> str:
     return f"{at.day} {at:%b %H:%M}" if at.year == now.year else f"{at.day} {at:%b %Y}"
 
 
-def url_of(need: ProblemNotice) -> str:
+def url_of(notice: ProblemNotice) -> str:
     """Return the page that shows it: the queue or its dead letters, queues of the vhost, else the broker."""
-    if need.letters and need.queue is not None:
-        named = urlencode({"vhost": need.vhost or "", "name": need.queue})
-        return f"{reverse('pages:letters', args=[need.broker_id])}?{named}"
-    if need.probe:
-        return reverse("pages:flow_probe", args=[need.broker_id])
-    if need.letters:
-        return f"{reverse('pages:broker_dead_letters', args=[need.broker_id])}?sort=-growth"
-    if need.queue is not None and need.vhost is not None:
-        return queue_url(need.broker_id, need.vhost, need.queue)
-    if need.vhost is not None:
-        return queues_url(need.broker_id, vhost=need.vhost, state=need.state)
-    return reverse("pages:broker", args=[need.broker_id])
+    if notice.letters and notice.queue is not None:
+        return letters_url(notice.broker_id, notice.vhost or "", notice.queue)
+    if notice.probe:
+        return reverse("pages:flow_probe", args=[notice.broker_id])
+    if notice.letters:
+        return f"{reverse('pages:broker_dead_letters', args=[notice.broker_id])}?sort=-growth"
+    if notice.queue is not None and notice.vhost is not None:
+        return queue_url(notice.broker_id, notice.vhost, notice.queue)
+    if notice.vhost is not None:
+        return queues_url(notice.broker_id, vhost=notice.vhost, state=notice.state)
+    return reverse("pages:broker", args=[notice.broker_id])

@@ -1,9 +1,10 @@
-"""Queues that need a person, in sentences: nobody consumes them, or whoever does not keep up. Pure."""
+"""Queues that need a person, in sentences: they are down, full, not consumed in time, or fill with dead letters."""
 
 from __future__ import annotations
 
 import math
 
+from brokers.health.dead_letters import DeadLetters
 from brokers.health.problem import Code, Problem
 from brokers.health.queues import TROUBLES, QueueGroup
 from brokers.lag.state import ConsumerState
@@ -13,6 +14,7 @@ from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.capacity_words import full_text, lost_text
 from dashboard.queries.queues.evidence import evidence
+from dashboard.queries.wording import number_of
 
 
 def queue_need(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
@@ -26,21 +28,23 @@ def queue_need(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> Probl
     return _troubled(facts, problem, group)
 
 
-def _down(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
-    common = {"vhost": group.vhost, "state": "", "why": "Nothing goes in and nothing comes out."}
-    key = f"down.{_place(facts, group)}"
+def _notice(
+    facts: BrokerFacts, key: str, problem: Problem, group: QueueGroup, verbs: tuple[str, str], **more: object
+) -> ProblemNotice:
+    """Word a problem of one queue or of several in a vhost. `verbs` has the singular and the plural."""
+    # People who are limited to some vhosts can read keys, so the slot is disguised.
+    key = f"{key}.{vhost_key(facts.id, group.vhost_slot) if group.vhost_slot >= 0 else 'v'}"
     if group.queues == 1:
-        sentence = f"in {group.vhost} on {facts.name} is down"
-        return need(facts, key, problem, group.largest, sentence, queue=group.largest, short="Queue down", **common)
-    return need(
-        facts,
-        key,
-        problem,
-        f"{formats.count(group.queues)} queues in {group.vhost}",
-        f"on {facts.name} are down",
-        short=f"{formats.count(group.queues)} queues down",
-        **common,
-    )
+        sentence = f"in {group.vhost} on {facts.name} {verbs[0]}"
+        return need(facts, key, problem, group.largest, sentence, vhost=group.vhost, queue=group.largest, **more)
+    subject = f"{formats.count(group.queues)} queues in {group.vhost}"
+    return need(facts, key, problem, subject, f"on {facts.name} {verbs[1]}", vhost=group.vhost, **more)
+
+
+def _down(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
+    short = "Queue down" if group.queues == 1 else f"{formats.count(group.queues)} queues down"
+    why = "Nothing goes in and nothing comes out."
+    return _notice(facts, "down", problem, group, ("is down", "are down"), short=short, why=why, state="")
 
 
 def _losing(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
@@ -50,20 +54,10 @@ def _losing(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemN
         why += " No consumer is subscribed."
     elif group.state in TROUBLES:
         why += f" {evidence(_state(group), group.seen)}"
-    common = {"vhost": group.vhost, "state": "losing", "short": f"Losing {lost}"}
-    key = f"losing.{_place(facts, group)}"
-    if group.queues == 1:
-        sentence = f"in {group.vhost} on {facts.name} is full and is losing {lost}"
-        return need(facts, key, problem, group.largest, sentence, why=why, queue=group.largest, **common)
-    return need(
-        facts,
-        key,
-        problem,
-        f"{formats.count(group.queues)} queues in {group.vhost}",
-        f"on {facts.name} are full and are losing {lost}",
-        why=f"{formats.isolated(group.largest)} loses the most. {why}",
-        **common,
-    )
+    if group.queues != 1:
+        why = f"{formats.isolated(group.largest)} loses the most. {why}"
+    verbs = f"is full and is losing {lost}", f"are full and are losing {lost}"
+    return _notice(facts, "losing", problem, group, verbs, short=f"Losing {lost}", why=why, state="losing")
 
 
 def _unconsumed(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
@@ -71,69 +65,47 @@ def _unconsumed(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> Prob
     if group.hour_ago is not None and group.hour_ago != group.messages:
         ago = formats.duration(60 * round(group.hour_span_s / 60))
         waits += f"; {ago} ago there {'was' if group.hour_ago == 1 else 'were'} {formats.count(group.hour_ago)}"
-    common = {
-        "vhost": group.vhost,
-        "lasts": _lasting(group),
-        "short": f"{formats.count(group.queues)} without consumer",
-    }
     if group.queues == 1:
-        return need(
-            facts,
-            f"unconsumed.{_place(facts, group)}",
-            problem,
-            group.largest,
-            f"in {group.vhost} on {facts.name} has a backlog and no consumer",
-            why=f"{waits}. {full_text(group.full)}".strip(),
-            queue=group.largest,
-            **common,
-        )
-    return need(
-        facts,
-        f"unconsumed.{_place(facts, group)}",
-        problem,
-        f"{formats.count(group.queues)} queues in {group.vhost}",
-        f"on {facts.name} have a backlog and no consumer",
-        why=f"{waits}. The largest is {formats.isolated(group.largest)}, with {formats.count(group.largest_messages)}.",
-        **common,
-    )
+        why = f"{waits}. {full_text(group.full)}".strip()
+    else:
+        largest = f"{formats.isolated(group.largest)}, with {formats.count(group.largest_messages)}"
+        why = f"{waits}. The largest is {largest}."
+    verbs = "has a backlog and no consumer", "have a backlog and no consumer"
+    short = f"{formats.count(group.queues)} without consumer"
+    return _notice(facts, "unconsumed", problem, group, verbs, short=short, why=why, lasts=_lasting(group))
 
 
-# Of a problem: what one and several queues are said to do, its word in a cell, its name in the address, its icon.
+# For each problem: the verbs for one queue and for several, its word in a cell, its state in the address, its icon.
 _TROUBLES = {
-    Code.STALLED: ("is stalled", "are stalled", "Stalled", "stalled", "stalled"),
-    Code.FALLING_BEHIND: ("falls behind", "fall behind", "Falling behind", "behind", "behind"),
-    Code.STARVED: ("is starved by its prefetch", "are starved by prefetch", "Starved", "starved", "behind"),
+    Code.STALLED: (("is stalled", "are stalled"), "Stalled", "stalled", "stalled"),
+    Code.FALLING_BEHIND: (("falls behind", "fall behind"), "Falling behind", "behind", "behind"),
+    Code.STARVED: (("is starved by its prefetch", "are starved by prefetch"), "Starved", "starved", "behind"),
 }
 
 
 def _troubled(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
-    one, several, short, state, icon = _TROUBLES[problem.code]
-    said = evidence(_state(group), group.seen, stream=group.stream)
-    common = {
-        "vhost": group.vhost,
-        "lasts": _lasting(group),
-        "state": state,
-        "icon": icon,
-    }
-    key = f"{state}.{_place(facts, group)}"
-    if group.queues == 1:
-        sentence = f"in {group.vhost} on {facts.name} {one}"
-        return need(facts, key, problem, group.largest, sentence, why=said, queue=group.largest, short=short, **common)
-    return need(
-        facts,
-        key,
-        problem,
-        f"{formats.count(group.queues)} queues in {group.vhost}",
-        f"on {facts.name} {several}",
-        why=f"The largest is {formats.isolated(group.largest)}: {said[:1].lower()}{said[1:]}",
-        short=f"{formats.count(group.queues)} {short.lower()}",
-        **common,
-    )
+    verbs, short, state, icon = _TROUBLES[problem.code]
+    why = evidence(_state(group), group.seen, stream=group.stream)
+    if group.queues != 1:
+        why = f"The largest is {formats.isolated(group.largest)}: {why[:1].lower()}{why[1:]}"
+        short = f"{formats.count(group.queues)} {short.lower()}"
+    lasts = _lasting(group)
+    return _notice(facts, state, problem, group, verbs, short=short, why=why, lasts=lasts, state=state, icon=icon)
 
 
-def _place(facts: BrokerFacts, group: QueueGroup) -> str:
-    """Return what stands for the group's vhost in keys, which people limited to some vhosts can read."""
-    return vhost_key(facts.id, group.vhost_slot) if group.vhost_slot >= 0 else "v"
+def letters_need(facts: BrokerFacts, problem: Problem, group: DeadLetters) -> ProblemNotice:
+    """Say how fast the dead-letter queues of a vhost grow."""
+    span = formats.duration(60 * max(1, round(group.span_s / 60)))
+    new = f"{number_of(group.grown, 'new dead letter')} in the last {span}"
+    in_all = "" if math.isnan(group.letters) else f"; {formats.count(group.letters)} in all"
+    common = {"vhost": group.vhost, "short": "Dead letters growing", "icon": "dead", "letters": True}
+    key = f"letters.{group.vhost}"
+    if group.growing == 1:
+        sentence = f"in {group.vhost} on {facts.name} receives dead letters"
+        return need(facts, key, problem, group.fastest, sentence, why=f"{new}.", queue=group.fastest, **common)
+    subject = f"{formats.count(group.growing)} queues in {group.vhost}"
+    why = f"{new}, most of them in {formats.isolated(group.fastest)}{in_all}."
+    return need(facts, key, problem, subject, f"on {facts.name} receive dead letters", why=why, **common)
 
 
 def _lasting(group: QueueGroup) -> Lasting:

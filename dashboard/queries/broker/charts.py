@@ -24,23 +24,22 @@ def figures(facts: BrokerFacts) -> tuple[Figure, ...]:
 def subject(facts: BrokerFacts) -> Subject:
     """Return what the charts are of. A sum is unknown where any vhost in it is: half a sum would read as the whole."""
     slots = (0,) if facts.whole else tuple(facts.vhost_slots.tolist())
-    kind = facts.kind
-    return Subject(facts.id, kind, slots, metrics_of(figures(facts)))
+    return Subject(facts.id, facts.kind, slots, metrics_of(figures(facts)))
 
 
 def broker_charts(
-    facts: BrokerFacts, asked: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Mark, ...] = ()
+    facts: BrokerFacts, params: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Mark, ...] = ()
 ) -> Charts:
     """Return the charts of a broker's page, with notes in time."""
-    seen = len(facts.vhost_slots)
-    part = "" if facts.whole else f", {seen} vhost{'' if seen == 1 else 's'} of it"
+    vhosts = len(facts.vhost_slots)
+    part = "" if facts.whole else f", {vhosts} vhost{'' if vhosts == 1 else 's'} of it"
     page_url = reverse("pages:broker", args=[facts.id])
-    if asked.get("exchanges"):  # another time range keeps the order of the exchanges
-        page_url = with_query(page_url, {"exchanges": asked["exchanges"]})
+    if params.get("exchanges"):  # another time range keeps the order of the exchanges
+        page_url = with_query(page_url, {"exchanges": params["exchanges"]})
     return charts(
         subject(facts),
         figures(facts),
-        asked,
+        params,
         page_url=page_url,
         points_url=reverse("pages:broker_points", args=[facts.id]),
         of=f"{facts.name}{part}",
@@ -52,11 +51,11 @@ def broker_charts(
     )
 
 
-def broker_points(facts: BrokerFacts, asked: Mapping[str, str], now_ms: int) -> dict[str, object]:
+def broker_points(facts: BrokerFacts, params: Mapping[str, str], now_ms: int) -> dict[str, object]:
     """Return the points of a window, for the endpoint that charts ask."""
-    return asked_points(subject(facts), figures(facts), asked, now_ms, int(facts.cadence_s * 1000))
+    return asked_points(subject(facts), figures(facts), params, now_ms, int(facts.cadence_s * 1000))
 
 
-def broker_live(facts: BrokerFacts, asked: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
+def broker_live(facts: BrokerFacts, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
     """Return the points of a broker's charts for a subscription."""
-    return live_points(subject(facts), figures(facts), asked, now_ms)
+    return live_points(subject(facts), figures(facts), params, now_ms)

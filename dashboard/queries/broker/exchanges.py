@@ -84,39 +84,31 @@ def exchanges(facts: BrokerFacts, sort: str = "") -> tuple[Exchanges, Cells]:
     counted = [facts.shown.counted(Kind.EXCHANGE, name) for name in _COUNTED]
     used = np.flatnonzero(np.any([np.nan_to_num(values) > 0 for values in counted], axis=0))
     if not facts.whole:
-        seen = {vhost.name for vhost in facts.vhosts}
-        used = np.array([row for row in used.tolist() if table.objects[row].vhost in seen], dtype=np.intp)
+        vhosts = {vhost.name for vhost in facts.vhosts}
+        used = np.array([row for row in used.tolist() if table.objects[row].vhost in vhosts], dtype=np.intp)
     figures = {name: column(facts.shown, Kind.EXCHANGE, name)[used] for name, _, _ in COLUMNS}
     named = [(table.objects[row].name.casefold(), table.objects[row].vhost.casefold()) for row in used.tolist()]
     order = _order(figures, named, sort)
     rows, cells = [], Cells()
     for place in order[:EXCHANGES_SHOWN]:
-        known = table.objects[int(used[place])]
-        key = exchange_key(facts.id, known.slot)
-        rows.append(ExchangeRow(key, known.name, known.vhost, _chart(facts.id, known.vhost, known.name)))
+        exchange = table.objects[int(used[place])]
+        key = exchange_key(facts.id, exchange.slot)
+        rows.append(ExchangeRow(key, exchange.name, exchange.vhost, _chart(facts.id, exchange.vhost, exchange.name)))
         for name, values in figures.items():
             cells[f"{key}.{name}"] = _cell(facts, name, float(values[place]))
     unknown = len(table.slots) > 0 and all(np.isnan(values).all() for values in counted)
-    return (
-        Exchanges(
-            tuple(rows),
-            max(0, len(order) - EXCHANGES_SHOWN),
-            (why_measure(Kind.EXCHANGE, "publish_rate", facts.unknown) or cell_of.why_unknown(facts))
-            if unknown
-            else "",
-            page_url(ChartAddress(tops=(Top(10, "publish_rate", "mean", Kind.EXCHANGE, facts.id),))),
-        ),
-        cells,
-    )
+    why = _why(facts, "publish_rate") if unknown else ""
+    url = page_url(ChartAddress(tops=(Top(10, "publish_rate", "mean", Kind.EXCHANGE, facts.id),)))
+    return Exchanges(tuple(rows), max(0, len(order) - EXCHANGES_SHOWN), why, url), cells
 
 
 def heads(sort: str, address: Mapping[str, str]) -> tuple[Head, ...]:
     """Return the heads of the table's columns, the name first; `address` has the page's other parameters."""
-    found = [_head(_NAME, "Exchange", "", "", "", sort, address)]
+    row = [_head(_NAME, "Exchange", "", "", "", sort, address)]
     for name, label, css in COLUMNS:
-        known = measure(Kind.EXCHANGE, name)
-        found.append(_head(name, label, "/s", known.says if known else "", f"num {css}".strip(), sort, address))
-    return tuple(found)
+        spec = measure(Kind.EXCHANGE, name)
+        row.append(_head(name, label, "/s", spec.says if spec else "", f"num {css}".strip(), sort, address))
+    return tuple(row)
 
 
 def _head(name: str, label: str, unit: str, tip: str, css: str, sort: str, address: Mapping[str, str]) -> Head:
@@ -145,13 +137,18 @@ def _order(figures: Mapping[str, NDArray[np.float64]], named: list[tuple[str, st
     return [int(place) for place in ranked]
 
 
+def _why(facts: BrokerFacts, name: str) -> str:
+    return why_measure(Kind.EXCHANGE, name, facts.unknown) or cell_of.why_unknown(facts)
+
+
 def _cell(facts: BrokerFacts, name: str, value: float) -> Cell:
-    why = why_measure(Kind.EXCHANGE, name, facts.unknown) or cell_of.why_unknown(facts)
-    # A gap of rates that were read a moment apart is as often a little below zero as above.
+    why = _why(facts, name)
+    # The two rates are read a moment apart, so their difference can be slightly negative.
     value = math.nan if not facts.fresh else max(value, 0.0) if name == "confirm_gap" else value
-    made = cell_of.lost(value, why) if name in _LOST else cell_of.rate(value, why, unit=False)
-    return with_read_time(made, read_ms(facts.shown, Kind.EXCHANGE, name))
+    cell = cell_of.lost(value, why) if name in _LOST else cell_of.rate(value, why, unit=False)
+    return with_read_time(cell, read_ms(facts.shown, Kind.EXCHANGE, name))
 
 
 def _chart(broker_id: int, vhost: str, name: str) -> str:
-    return page_url(ChartAddress(tuple(ChartedMeasure(one, Kind.EXCHANGE, broker_id, vhost, name) for one in _CHARTED)))
+    sources = tuple(ChartedMeasure(rate, Kind.EXCHANGE, broker_id, vhost, name) for rate in _CHARTED)
+    return page_url(ChartAddress(sources))

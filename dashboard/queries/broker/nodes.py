@@ -30,15 +30,15 @@ def node_cells(facts: BrokerFacts) -> Cells:
         cells[f"{key}.state"] = _state(node) if facts.fresh else Cell(text="Unknown", state="stale")
         cells[f"{key}.memory"] = _of(node.memory_share, node.memory_used, node.memory_limit)
         cells[f"{key}.disk"] = _disk(node)
-        cells[f"{key}.fd"] = cell_of.share(node.fd_share, _NOT_TOLD, tone=_tone(node.fd_share))
-        cells[f"{key}.processes"] = cell_of.share(node.processes_share, _NOT_TOLD, tone=_tone(node.processes_share))
-        cells[f"{key}.connections"] = cell_of.count(node.connections, _NOT_TOLD)
-        cells[f"{key}.leaders"] = cell_of.count(node.leaders, _NOT_TOLD)
-        cells[f"{key}.uptime"] = cell_of.duration(node.uptime, _NOT_TOLD)
+        cells[f"{key}.fd"] = cell_of.share(node.fd_share, _NOT_REPORTED, tone=_tone(node.fd_share))
+        cells[f"{key}.processes"] = cell_of.share(node.processes_share, _NOT_REPORTED, tone=_tone(node.processes_share))
+        cells[f"{key}.connections"] = cell_of.count(node.connections, _NOT_REPORTED)
+        cells[f"{key}.leaders"] = cell_of.count(node.leaders, _NOT_REPORTED)
+        cells[f"{key}.uptime"] = cell_of.duration(node.uptime, _NOT_REPORTED)
     return cells
 
 
-_NOT_TOLD = "The node does not report it."
+_NOT_REPORTED = "The node does not report it."
 
 
 def _state(node: NodeFigures) -> Cell:
@@ -61,7 +61,7 @@ def _tone(share: float | None) -> str:
 
 def _of(share: float | None, used: float, limit: float) -> Cell:
     if share is None:
-        return cell_of.share(None, _NOT_TOLD)
+        return cell_of.share(None, _NOT_REPORTED)
     text = f"{formats.size(used)} of {formats.size(limit)}"
     return Cell(text=text, share=min(1.0, share), state=_tone(share), exact=formats.percent(share))
 
@@ -69,7 +69,7 @@ def _of(share: float | None, used: float, limit: float) -> Cell:
 def _disk(node: NodeFigures) -> Cell:
     share = node.disk_share
     if share is None:
-        return cell_of.share(None, _NOT_TOLD)
+        return cell_of.share(None, _NOT_REPORTED)
     tone = "critical" if share >= 1 else "warning" if node.disk_low else ""
     return Cell(
         text=f"{formats.size(node.disk_free)} free",
@@ -101,12 +101,11 @@ def _alarms(nodes: Sequence[NodeFigures]) -> HealthLine:
 
 def _running(nodes: Sequence[NodeFigures]) -> HealthLine:
     down = [node.short for node in nodes if node.running == 0]
+    running = sum(node.running == 1 for node in nodes)
     if down:
-        running = sum(node.running == 1 for node in nodes)
         return HealthLine("critical", f"{running} of {len(nodes)} nodes running", f"Down: {', '.join(down)}.")
     if len(nodes) == 1:
         return HealthLine("ok", "Node running", "The broker has one node: if it stops, nothing replaces it.")
-    running = sum(node.running == 1 for node in nodes)
     if running < len(nodes):
         return HealthLine("unknown", f"{running} of {len(nodes)} nodes known to run", "The others report no state.")
     return HealthLine("ok", f"All {len(nodes)} nodes running")
@@ -136,10 +135,5 @@ def _leaders(nodes: Sequence[NodeFigures]) -> list[HealthLine]:
     if not counts:
         return []
     figures = " · ".join(formats.count(number) for number in counts)
-    return [
-        HealthLine(
-            "notice",
-            f"Queue leaders per node are uneven: {figures}",
-            "To spread them evenly, run rabbitmq-queues rebalance all.",
-        )
-    ]
+    remedy = "To spread them evenly, run rabbitmq-queues rebalance all."
+    return [HealthLine("notice", f"Queue leaders per node are uneven: {figures}", remedy)]

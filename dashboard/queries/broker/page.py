@@ -22,7 +22,7 @@ from dashboard.queries.broker.nodes import HealthLine, health, node_cells
 from dashboard.queries.broker.publishing import Publishing, publishing
 from dashboard.queries.charts.alert_marks import ChartedObject, fired_marks
 from dashboard.queries.charts.marks import Mark, marks
-from dashboard.queries.collector.broker_polling import Polled, polled
+from dashboard.queries.collector.broker_polling import Polled, poll_state, polled
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
@@ -32,6 +32,7 @@ from dashboard.queries.fleet.page import churn, grows, state_cell
 from dashboard.queries.fleet.timeline import Day, happened
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.queues.states import saying_of
+from dashboard.queries.wording import number_of, redelivered
 
 VHOSTS_SHOWN = 60
 
@@ -123,11 +124,11 @@ def broker_page(
 
     `exchanges_by` orders its exchanges (dashboard.queries.broker.exchanges).
     """
-    found = facts_of(rights, now_ms, [broker_id])
-    if not found:
+    all_facts = facts_of(rights, now_ms, [broker_id])
+    if not all_facts:
         return None
-    [facts] = found
-    poll = _poll_state(facts)
+    [facts] = all_facts
+    poll = poll_state(facts)
     page = assemble(facts, happened(rights, [broker_id], zone, now_ms), poll, zone, now_ms, exchanges_by)
     fired = fired_marks(rights, [ChartedObject(broker_id, Kind.BROKER)], zone, now_ms)
     return replace(page, marks=(*marks(rights, [(broker_id, None)], zone, now_ms), *fired))
@@ -142,10 +143,10 @@ def assemble(
     exchanges_by: str = "",
 ) -> BrokerPage:
     """Make the page of facts."""
-    need = needs(facts)
+    notices = needs(facts)
     how = polled(poll, now_ms, facts.shown) if poll is not None else None
     rows = by_trouble(facts.vhosts)
-    cells: Cells = {**_head(facts, need), **_figures(facts), **node_cells(facts)}
+    cells: Cells = {**_head(facts, notices), **_figures(facts), **node_cells(facts)}
     for row in rows[:VHOSTS_SHOWN]:
         cells.update(_vhost_cells(facts, row))
     if how is not None:
@@ -154,13 +155,13 @@ def assemble(
     cells.update(own)
     routed, own = exchanges(facts, exchanges_by)
     cells.update(own)
-    listed = shown(with_begun(need[:SHOWN], now_ms), zone, now_ms)
+    listed = shown(with_begun(notices[:SHOWN], now_ms), zone, now_ms)
     cells.update(why_cells(listed))
     return BrokerPage(
         facts=facts,
         stale=facts.lags,
         needs=listed,
-        more_needs=max(0, len(need) - SHOWN),
+        more_needs=max(0, len(notices) - SHOWN),
         nodes=tuple(NodeRow(f"n.{facts.id}.{node.slot}", node.name, node.rabbitmq_version) for node in facts.nodes),
         vhosts=tuple(_vhost_row(facts, row) for row in rows[:VHOSTS_SHOWN]),
         more_vhosts=max(0, len(rows) - VHOSTS_SHOWN),
@@ -183,27 +184,20 @@ def by_trouble(vhosts: Sequence[VhostFigures]) -> list[VhostFigures]:
     """Order vhosts by what is wrong with them, then by their backlog, then by name."""
     return sorted(
         vhosts,
-        key=lambda one: (
-            -min(one.down, 1),
-            -min(one.losing, 1),
-            -min(one.unconsumed, 1),
-            one.readable is not False,
-            -(0.0 if math.isnan(one.ready) else one.ready),
-            one.name.casefold(),
+        key=lambda vhost: (
+            -min(vhost.down, 1),
+            -min(vhost.losing, 1),
+            -min(vhost.unconsumed, 1),
+            vhost.readable is not False,
+            -(0.0 if math.isnan(vhost.ready) else vhost.ready),
+            vhost.name.casefold(),
         ),
     )
 
 
-def _poll_state(facts: BrokerFacts) -> PollState | None:
-    """Return how the broker is polled: for whoever sees the whole of it."""
-    if not facts.whole:
-        return None
-    return PollState.objects.select_related("broker").filter(broker_id=facts.id).first()
-
-
-def _head(facts: BrokerFacts, need: Sequence[ProblemNotice]) -> Cells:
+def _head(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> Cells:
     return {
-        f"b.{facts.id}.state": state_cell(facts, need),
+        f"b.{facts.id}.state": state_cell(facts, notices),
         f"b.{facts.id}.age": cell_of.age(facts),
         "page.summary": Cell(text=summary(facts)),
         "page.balance": Cell(text=_flow_sentence(facts)),
@@ -217,11 +211,10 @@ def summary(facts: BrokerFacts) -> str:
     if facts.erlang:
         parts[0] += f" on Erlang {facts.erlang}"
     if not facts.whole:
-        number = len(facts.vhosts)
-        vhosts = "1 vhost" if number == 1 else f"{formats.count(number)} vhosts"
+        vhosts = number_of(len(facts.vhosts), "vhost")
         return f"{parts[0]}. You can see {vhosts}. All totals cover only what you can see."
     if facts.nodes:
-        parts.append(f"{len(facts.nodes)} node{'' if len(facts.nodes) == 1 else 's'}")
+        parts.append(number_of(len(facts.nodes), "node"))
         uptimes = [node.uptime for node in facts.nodes if not math.isnan(node.uptime)]
         if uptimes and facts.fresh:
             parts.append(f"up {formats.duration(min(uptimes))}")
@@ -247,15 +240,12 @@ def _figures(facts: BrokerFacts) -> Cells:
     why = cell_of.why_unknown(facts)
     at = f"at {formats.clock(facts.at_ms)}" if facts.at_ms and not facts.fresh else ""
 
-    def rate(name: str) -> Cell:
-        made = cell_of.rate(facts.total(name) if facts.fresh else math.nan, cell_of.why_total(facts, name))
-        return with_read_time(made, read_ms(facts.shown, facts.kind, name))
-
     def line(name: str, **more: object) -> Cell:
         times, values = facts.spark(name)
         return cell_of.spark(values, times, **more)  # type: ignore[arg-type]
 
     unacked = facts.total("unacked")
+    again = redelivered(facts.total("deliver_rate"), facts.total("redeliver_rate"))
     cells: Cells = {
         # A stock keeps its last figure in grey, with its time; a rate of a broker that is silent is unknown.
         f"{key}.ready": cell_of.count(facts.total("ready"), cell_of.why_total(facts, "ready")),
@@ -263,22 +253,19 @@ def _figures(facts: BrokerFacts) -> Cells:
         f"{key}.ready.detail": Cell(
             text=at or ("" if math.isnan(unacked) else f"{formats.count(unacked)} unacknowledged")
         ),
-        f"{key}.publish": rate("publish_rate"),
+        f"{key}.publish": cell_of.total_rate(facts, "publish_rate"),
         f"{key}.publish.spark": line("publish_rate", area=False),
         f"{key}.publish.detail": Cell(text=_unroutable(facts)),
-        f"{key}.ack": rate("ack_rate"),
+        f"{key}.ack": cell_of.total_rate(facts, "ack_rate"),
         f"{key}.ack.spark": line("ack_rate", area=False),
-        f"{key}.redeliver": rate("redeliver_rate"),
-        f"{key}.redeliver.detail": Cell(text=_redelivered(facts)),
+        f"{key}.redeliver": cell_of.total_rate(facts, "redeliver_rate"),
+        f"{key}.redeliver.detail": Cell(text=again if facts.fresh else ""),
     }
     letters = sum(group.letters for group in facts.dead_letters)
     queues = sum(group.queues for group in facts.dead_letters)
     cells[f"{key}.dead"] = cell_of.count(letters if facts.at_ms else math.nan, why)
-    cells[f"{key}.dead.detail"] = Cell(
-        text=at
-        or (f"in {formats.count(queues)} queue{'' if queues == 1 else 's'}" if queues else "")
-        or ("" if math.isnan(letters) else "none")
-    )
+    where = f"in {formats.queues(queues)}" if queues else "" if math.isnan(letters) else "none"
+    cells[f"{key}.dead.detail"] = Cell(text=at or where)
     if not facts.whole:
         return cells
     cells[f"{key}.gap"] = with_read_time(
@@ -292,9 +279,9 @@ def _figures(facts: BrokerFacts) -> Cells:
     cells[f"{key}.connections.detail"] = Cell(
         text=at or ("" if math.isnan(channels) else f"{formats.count(channels)} channels")
     )
-    opened = facts.total("connection_open_rate")
-    cells[f"{key}.churn"] = cell_of.rate(opened if facts.fresh else math.nan, why)
-    cells[f"{key}.churn.detail"] = Cell(text=churn(opened, facts.total("connection_close_rate")) if not at else "")
+    open_rate = facts.total("connection_open_rate")
+    cells[f"{key}.churn"] = cell_of.rate(open_rate if facts.fresh else math.nan, why)
+    cells[f"{key}.churn.detail"] = Cell(text=churn(open_rate, facts.total("connection_close_rate")) if not at else "")
     return cells
 
 
@@ -305,12 +292,12 @@ def confirm_gap(facts: BrokerFacts) -> float:
 
 
 def _confirmed(facts: BrokerFacts) -> str:
-    asked, confirmed = facts.total("received_confirm_rate"), facts.total("confirm_rate")
-    if not facts.fresh or math.isnan(asked) or math.isnan(confirmed):
+    expected, confirmed = facts.total("received_confirm_rate"), facts.total("confirm_rate")
+    if not facts.fresh or math.isnan(expected) or math.isnan(confirmed):
         return ""
-    if asked < 0.05:
+    if expected < 0.05:
         return "no publisher uses confirms"
-    return f"{formats.rate(confirmed)} of {formats.rate(asked)} /s confirmed"
+    return f"{formats.rate(confirmed)} of {formats.rate(expected)} /s confirmed"
 
 
 def _unroutable(facts: BrokerFacts) -> str:
@@ -318,13 +305,6 @@ def _unroutable(facts: BrokerFacts) -> str:
     if not facts.fresh or math.isnan(returned) or math.isnan(dropped):
         return ""
     return f"unroutable {formats.rate(returned + dropped)} /s"
-
-
-def _redelivered(facts: BrokerFacts) -> str:
-    delivered, again = facts.total("deliver_rate"), facts.total("redeliver_rate")
-    if not facts.fresh or math.isnan(delivered) or math.isnan(again):
-        return ""
-    return f"{formats.percent(again / delivered)} of deliveries" if delivered > 0 else "nothing is delivered"
 
 
 def _vhost_state(facts: BrokerFacts, vhost: VhostFigures) -> Cell:
@@ -352,17 +332,11 @@ def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
     key = vhost_key(facts.id, vhost.slot)
     why = "Warren has no access to this vhost." if vhost.readable is False else cell_of.why_unknown(facts)
 
-    def known(name: str, value: float) -> tuple[float, str]:
-        return value if facts.fresh else math.nan, why_measure(Kind.VHOST, name, facts.unknown) or why
-
-    def rate(name: str, value: float) -> Cell:
-        return as_read(name, cell_of.rate(*known(name, value), unit=False))
-
-    def lost(name: str, value: float) -> Cell:
-        return as_read(name, cell_of.lost(*known(name, value)))
-
-    def as_read(name: str, made: Cell) -> Cell:
-        return with_read_time(made, read_ms(facts.shown, Kind.VHOST, name))
+    def rate(name: str, value: float, *, lost: bool = False) -> Cell:
+        value = value if facts.fresh else math.nan
+        reason = why_measure(Kind.VHOST, name, facts.unknown) or why
+        cell = cell_of.lost(value, reason) if lost else cell_of.rate(value, reason, unit=False)
+        return with_read_time(cell, read_ms(facts.shown, Kind.VHOST, name))
 
     times, ready = facts.vhost_spark(vhost.slot, "ready")
     return {
@@ -372,10 +346,10 @@ def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
         f"{key}.ready.spark": cell_of.spark(ready, times, floor=50),
         f"{key}.in": rate("publish_rate", vhost.publish_rate),
         f"{key}.confirm": rate("confirm_rate", vhost.confirm_rate),
-        # Rates that were read a moment apart differ as often by a little less than nothing as by a little more.
+        # The two rates are read a moment apart, so their difference can be slightly negative.
         f"{key}.gap": rate("confirm_gap", max(vhost.confirm_gap, 0.0)),
-        f"{key}.returned": lost("return_rate", vhost.return_rate),
-        f"{key}.dropped": lost("drop_rate", vhost.drop_rate),
+        f"{key}.returned": rate("return_rate", vhost.return_rate, lost=True),
+        f"{key}.dropped": rate("drop_rate", vhost.drop_rate, lost=True),
         f"{key}.out": rate("ack_rate", vhost.ack_rate),
         f"{key}.state": _vhost_state(facts, vhost),
     }

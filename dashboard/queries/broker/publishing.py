@@ -93,54 +93,51 @@ def publishing(facts: BrokerFacts, poll: PollState | None, zone: dt.tzinfo) -> t
     kind = facts.kind
     cells: Cells = {}
     groups = [_group(facts, kind, lines, cells) for lines in (_FIGURES, _LETTERS, _CHURN)]
-    told = decode(poll.publishers) if poll is not None else Publishers()
-    return (
-        Publishing(
-            figures=groups[0],
-            letters=groups[1],
-            churn=groups[2],
-            waiting=tuple(_channel(one, _waits(one)) for one in told.waiting[:CHANNELS_SHOWN]),
-            bare=tuple(_channel(one, _paces(one)) for one in told.without_confirms[:CHANNELS_SHOWN]),
-            bare_more=max(0, (told.without_confirms_count or 0) - len(told.without_confirms[:CHANNELS_SHOWN])),
-            read_at=formats.moment(told.at_ms, zone),
-            why=told.why,
-        ),
-        cells,
+    publishers = decode(poll.publishers) if poll is not None else Publishers()
+    waiting, bare = publishers.waiting[:CHANNELS_SHOWN], publishers.without_confirms[:CHANNELS_SHOWN]
+    cards = Publishing(
+        figures=groups[0],
+        letters=groups[1],
+        churn=groups[2],
+        waiting=tuple(map(_waiting, waiting)),
+        bare=tuple(map(_bare, bare)),
+        bare_more=max(0, (publishers.without_confirms_count or 0) - len(bare)),
+        read_at=formats.moment(publishers.at_ms, zone),
+        why=publishers.why,
     )
+    return cards, cells
 
 
 def figure(facts: BrokerFacts, kind: Kind, name: str) -> float:
     """Return a measure of all that a person sees of a broker, NaN for *unknown*: derived ones of sums."""
-    found = measure(kind, name)
-    if found is None or found.compute is None:
+    spec = measure(kind, name)
+    if spec is None or spec.compute is None:
         return facts.total(name)
-    return float(found.compute({one: np.array([facts.total(one)]) for one in found.needs})[0])
+    return float(spec.compute({metric: np.array([facts.total(metric)]) for metric in spec.needs})[0])
 
 
 def _group(facts: BrokerFacts, kind: Kind, lines: Sequence[tuple[str, str]], cells: Cells) -> tuple[Figure, ...]:
-    found = []
+    figures = []
     for label, name in lines:
-        known = measure(kind, name)
-        if known is None:
+        spec = measure(kind, name)
+        if spec is None:
             continue
         key = f"b.{facts.id}.{name}"
         value = figure(facts, kind, name) if facts.fresh else math.nan
         why = why_measure(kind, name, facts.unknown) or cell_of.why_unknown(facts)
-        # A gap of rates that were read a moment apart is as often a little below zero as above.
+        # The two rates are read a moment apart, so their difference can be slightly negative.
         value = max(value, 0.0) if name == "confirm_gap" and not np.isnan(value) else value
-        made = cell_of.count(value, why) if name in _STOCKS else cell_of.rate(value, why)
-        cells[key] = with_read_time(made, read_ms(facts.shown, kind, name))
-        found.append(Figure(label, key, known.says))
-    return tuple(found)
+        cell = cell_of.count(value, why) if name in _STOCKS else cell_of.rate(value, why)
+        cells[key] = with_read_time(cell, read_ms(facts.shown, kind, name))
+        figures.append(Figure(label, key, spec.says))
+    return tuple(figures)
 
 
-def _channel(one: Publisher, figure_shown: str) -> ListedChannel:
-    return ListedChannel(one.channel, one.vhost, one.user or "", figure_shown)
+def _waiting(publisher: Publisher) -> ListedChannel:
+    unconfirmed = formats.UNKNOWN if publisher.unconfirmed is None else formats.count(publisher.unconfirmed)
+    return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", unconfirmed)
 
 
-def _waits(one: Publisher) -> str:
-    return formats.UNKNOWN if one.unconfirmed is None else formats.count(one.unconfirmed)
-
-
-def _paces(one: Publisher) -> str:
-    return formats.UNKNOWN if one.rate is None else f"{formats.rate(one.rate)} /s"
+def _bare(publisher: Publisher) -> ListedChannel:
+    rate = formats.UNKNOWN if publisher.rate is None else f"{formats.rate(publisher.rate)} /s"
+    return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", rate)

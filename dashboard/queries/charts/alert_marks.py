@@ -42,15 +42,15 @@ def fired_marks(
     rights: Rights, charted: Iterable[ChartedObject], zone: dt.tzinfo, now_ms: int, end_ms: int | None = None
 ) -> tuple[Mark, ...]:
     """Return the last alerts that fired on some objects, as far as the person sees them; `end_ms` as in `marks`."""
-    wanted = Q()
-    for one in set(charted):
-        if sees_place(rights, one.broker_id, one.vhost):
-            is_vhost = one.kind is Kind.VHOST
-            found = Q(broker_id=one.broker_id, kind=one.kind.value, vhost="" if is_vhost else one.vhost)
-            if one.kind is not Kind.BROKER:
-                found &= Q(object=one.vhost if is_vhost else one.name)
-            wanted |= found
-    rows = Alert.objects.filter(wanted, fired_ms__isnull=False) if wanted else Alert.objects.none()
+    of_any = Q()
+    for target in set(charted):
+        if sees_place(rights, target.broker_id, target.vhost):
+            is_vhost = target.kind is Kind.VHOST
+            of_target = Q(broker_id=target.broker_id, kind=target.kind.value, vhost="" if is_vhost else target.vhost)
+            if target.kind is not Kind.BROKER:
+                of_target &= Q(object=target.vhost if is_vhost else target.name)
+            of_any |= of_target
+    rows = Alert.objects.filter(of_any, fired_ms__isnull=False) if of_any else Alert.objects.none()
     fired = nearest(rows.select_related("rule"), "fired_ms", end_ms, _MOST)
     return tuple(_mark(alert, zone, now_ms) for alert in fired)
 

@@ -101,7 +101,7 @@ class Charts:
 def charts(
     subject: Subject,
     figures: tuple[Figure, ...],
-    asked: Mapping[str, str],
+    params: Mapping[str, str],
     *,
     page_url: str,
     points_url: str,
@@ -118,16 +118,16 @@ def charts(
     charts are of. `source` is what the page of charts is led to, of each measure; `marked` are the notes to show.
     Points that take long to read are left out: the browser asks for them when the page stands.
     """
-    window = window_of(asked, now_ms, history_starts_ms(subject.broker_id))
+    window = window_of(params, now_ms, history_starts_ms(subject.broker_id))
     series = drawn_series(subject, window) if at_once(subject, window) else None
-    found = by_figure(series, figures) if series else {}
+    points = by_figure(series, figures) if series else {}
     window = replace(window, step_ms=series.step_ms) if series else window
     says = resolution_words(window.step_ms, series.resolution_ms, cadence_ms) if series else ""
     cards = {
         figure.key: ChartCard(
             figure=figure,
             label=f"{figure.title} of {of}, {figure.says}",
-            points=found.get(figure.key),
+            points=points.get(figure.key),
             window=window,
             points_url=points_url,
             zone=zone,
@@ -156,31 +156,36 @@ def _explore_url(source: ChartedMeasure, figure: Figure, window: Window) -> str:
 
 
 def asked_points(
-    subject: Subject, figures: tuple[Figure, ...], asked: Mapping[str, str], now_ms: int, cadence_ms: int = 5_000
+    subject: Subject, figures: tuple[Figure, ...], params: Mapping[str, str], now_ms: int, cadence_ms: int = 5_000
 ) -> dict[str, object]:
     """Return the points of a window as the endpoints of points answer them."""
-    window = window_of(asked, now_ms, history_starts_ms(subject.broker_id))
+    window = window_of(params, now_ms, history_starts_ms(subject.broker_id))
     series = drawn_series(subject, window)
-    found = by_figure(series, figures)
+    says = resolution_words(window.step_ms, series.resolution_ms, cadence_ms)
+    return points_json(window, series.step_ms, says, by_figure(series, figures))
+
+
+def points_json(window: Window, step_ms: int, says: str, by_key: Mapping[str, ChartPoints]) -> dict[str, object]:
+    """Return the answer of an endpoint of points. `says` is the resolution in words."""
     return {
         "window": {
             "start": window.start_ms,
             "end": window.end_ms,
-            "step": series.step_ms,
+            "step": step_ms,
             "range": window.range,
-            "says": resolution_words(window.step_ms, series.resolution_ms, cadence_ms),
+            "says": says,
         },
-        "charts": {key: {"times": points.times, "values": points.values} for key, points in found.items()},
+        "charts": {key: {"times": points.times, "values": points.values} for key, points in by_key.items()},
     }
 
 
 def live_points(
-    subject: Subject, figures: tuple[Figure, ...], asked: Mapping[str, str], now_ms: int
+    subject: Subject, figures: tuple[Figure, ...], params: Mapping[str, str], now_ms: int
 ) -> dict[str, ChartPoints]:
     """Return the points of a subscription: of the whole window where it follows the present, none where it is fixed."""
-    if not asked.get("range"):
+    if not params.get("range"):
         return {}
-    window = window_of({"range": asked["range"]}, now_ms, history_starts_ms(subject.broker_id))
+    window = window_of({"range": params["range"]}, now_ms, history_starts_ms(subject.broker_id))
     return by_figure(drawn_series(subject, window), figures)
 
 

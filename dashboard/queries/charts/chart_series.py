@@ -36,21 +36,21 @@ class ReadableSeries:
 
 
 def find(
-    rights: Rights, facts: Mapping[int, BrokerFacts], wanted: Sequence[tuple[ChartedMeasure, Top | None]]
+    rights: Rights, facts: Mapping[int, BrokerFacts], sources: Sequence[tuple[ChartedMeasure, Top | None]]
 ) -> tuple[list[ReadableSeries], list[str]]:
     """Return what the person sees of some series, and a sentence for each that there is not, or not for them.
 
     The two are not told apart, neither by words nor by what is asked of the database.
     """
-    slots = _slots(source for source, _ in wanted)
-    found: list[ReadableSeries] = []
+    slots = _slots(source for source, _ in sources)
+    readable: list[ReadableSeries] = []
     problems: list[str] = []
-    for source, top in wanted:
+    for source, top in sources:
         broker = facts.get(source.broker_id)
         if broker is None:
             problems.append(f"There is no broker {source.broker_id}, or none that you may see.")
         elif source.kind is Kind.BROKER:
-            _add_broker(broker, source, found, problems)
+            _add_broker(broker, source, readable, problems)
         else:
             slot = slots.get(_place(source)) if _sees(rights, broker, source) else None
             if slot is None:
@@ -60,16 +60,19 @@ def find(
                 )
                 continue
             subject = Subject(broker.id, source.kind, (slot,), (source.measure,))
-            found.append(ReadableSeries(source, subject, broker.name, named(source, broker.name), top))
-    return _told_apart(found), list(dict.fromkeys(problems))
+            readable.append(ReadableSeries(source, subject, broker.name, named(source, broker.name), top))
+    return _with_kinds(readable), list(dict.fromkeys(problems))
 
 
-def _told_apart(found: Sequence[ReadableSeries]) -> list[ReadableSeries]:
-    """Return series of which those say their kind that are called like something of another kind."""
+def _with_kinds(readable: Sequence[ReadableSeries]) -> list[ReadableSeries]:
+    """Put the kind before a name that objects of different kinds share: `queue orders`, `exchange orders`."""
     kinds: dict[str, set[Kind]] = {}
-    for one in found:
-        kinds.setdefault(one.of, set()).add(one.source.kind)
-    return [replace(one, of=f"{one.source.kind.value} {one.of}") if len(kinds[one.of]) > 1 else one for one in found]
+    for series in readable:
+        kinds.setdefault(series.of, set()).add(series.source.kind)
+    return [
+        replace(series, of=f"{series.source.kind.value} {series.of}") if len(kinds[series.of]) > 1 else series
+        for series in readable
+    ]
 
 
 def named(source: ChartedMeasure, broker: str) -> str:
@@ -79,26 +82,28 @@ def named(source: ChartedMeasure, broker: str) -> str:
     return visible(source.vhost if source.kind is Kind.VHOST else source.name)
 
 
-def lines_of(found: Sequence[ReadableSeries]) -> list[ChartLine]:
+def lines_of(readable: Sequence[ReadableSeries]) -> list[ChartLine]:
     """Return the lines of a chart, named as briefly as tells them apart."""
-    brokers = len({one.source.broker_id for one in found}) > 1
-    vhosts = len({(one.source.broker_id, one.source.vhost) for one in found if one.source.vhost}) > 1
+    brokers = len({series.source.broker_id for series in readable}) > 1
+    vhosts = len({(series.source.broker_id, series.source.vhost) for series in readable if series.source.vhost}) > 1
     lines = []
-    for number, one in enumerate(found):
-        measure = measures_of(one.subject.kind)[one.source.measure]
-        parts = [measure.word, one.of]
-        if vhosts and one.source.kind in {Kind.QUEUE, Kind.EXCHANGE}:
-            parts.append(visible(one.source.vhost))
-        if brokers and one.source.kind is not Kind.BROKER:
-            parts.append(one.broker)
+    for number, series in enumerate(readable):
+        measure = measures_of(series.subject.kind)[series.source.measure]
+        parts = [measure.word, series.of]
+        if vhosts and series.source.kind in {Kind.QUEUE, Kind.EXCHANGE}:
+            parts.append(visible(series.source.vhost))
+        if brokers and series.source.kind is not Kind.BROKER:
+            parts.append(series.broker)
         lines.append(ChartLine(f"s{number}", " · ".join(parts), measure))
     return lines
 
 
-def _add_broker(broker: BrokerFacts, source: ChartedMeasure, found: list[ReadableSeries], problems: list[str]) -> None:
+def _add_broker(
+    broker: BrokerFacts, source: ChartedMeasure, readable: list[ReadableSeries], problems: list[str]
+) -> None:
     if broker.whole:
         subject = Subject(broker.id, Kind.BROKER, (0,), (source.measure,))
-        found.append(ReadableSeries(source, subject, broker.name, broker.name))
+        readable.append(ReadableSeries(source, subject, broker.name, broker.name))
         return
     if source.measure not in measures_of(Kind.VHOST):
         word = measures_of(Kind.BROKER)[source.measure].word
@@ -106,7 +111,7 @@ def _add_broker(broker: BrokerFacts, source: ChartedMeasure, found: list[Readabl
         return
     slots = tuple(broker.vhost_slots.tolist())
     of = f"{broker.name}, sum over {len(slots)} vhost{'' if len(slots) == 1 else 's'}"
-    found.append(ReadableSeries(source, Subject(broker.id, Kind.VHOST, slots, (source.measure,)), broker.name, of))
+    readable.append(ReadableSeries(source, Subject(broker.id, Kind.VHOST, slots, (source.measure,)), broker.name, of))
 
 
 def _sees(rights: Rights, broker: BrokerFacts, source: ChartedMeasure) -> bool:
@@ -124,10 +129,10 @@ def _place(source: ChartedMeasure) -> _Place:
 
 def _slots(sources: Iterable[ChartedMeasure]) -> dict[_Place, int]:
     places = {_place(source) for source in sources if source.kind is not Kind.BROKER}
-    found: dict[_Place, int] = {}
+    slots: dict[_Place, int] = {}
     for broker_id, kind in sorted({place[:2] for place in places}):
         names = {place[3] for place in places if place[:2] == (broker_id, kind)}
         rows = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, name__in=names)
         for vhost, name, slot in rows.values_list("vhost", "name", "slot"):
-            found[broker_id, kind, vhost, name] = slot
-    return found
+            slots[broker_id, kind, vhost, name] = slot
+    return slots

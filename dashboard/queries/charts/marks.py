@@ -66,11 +66,11 @@ def _restarts(
     rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms: int, end_ms: int | None
 ) -> list[Mark]:
     """Return when nodes restarted: figures break off and begin anew there. Not everybody may know a node's name."""
-    seen = [broker_id for broker_id in broker_ids if rights.sees_broker(broker_id)]
-    if not seen:
+    visible_ids = [broker_id for broker_id in broker_ids if rights.sees_broker(broker_id)]
+    if not visible_ids:
         return []
-    rows = BrokerEvent.objects.filter(broker_id__in=seen, kind=EventKind.NODE_RESTARTED.value)
-    told = rows.values_list("at_ms", "sentence", "broker_id", "broker__name")
+    rows = BrokerEvent.objects.filter(broker_id__in=visible_ids, kind=EventKind.NODE_RESTARTED.value)
+    restarts = rows.values_list("at_ms", "sentence", "broker_id", "broker__name")
     return [
         Mark(
             id=0,
@@ -84,7 +84,7 @@ def _restarts(
             who="",
             mine=False,
         )
-        for at_ms, sentence, broker_id, broker in nearest(told, "at_ms", end_ms, MOST)
+        for at_ms, sentence, broker_id, broker in nearest(restarts, "at_ms", end_ms, MOST)
     ]
 
 

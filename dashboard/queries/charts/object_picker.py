@@ -61,54 +61,54 @@ def measure_of(name: str) -> Charted:
 
 def grouped() -> list[tuple[str, list[Charted]]]:
     """Return the measures to choose from, by what has them: queues first, each where it is first had."""
-    found: list[tuple[str, list[Charted]]] = []
-    told: set[str] = set()
+    groups: list[tuple[str, list[Charted]]] = []
+    listed: set[str] = set()
     for kind in (Kind.QUEUE, Kind.VHOST, Kind.EXCHANGE, Kind.BROKER, Kind.NODE):
-        mine = [measure for name, measure in measures_of(kind).items() if name not in told]
-        told |= {measure.name for measure in mine}
+        unlisted = [measure for name, measure in measures_of(kind).items() if name not in listed]
+        listed |= {measure.name for measure in unlisted}
         by_kinds: dict[str, list[Charted]] = {}
-        for measure in mine:
-            by_kinds.setdefault(", ".join(f"{one.value}s" for one in kinds_with(measure.name)), []).append(measure)
-        found += [(f"of {words}", measures) for words, measures in by_kinds.items()]
-    return found
+        for measure in unlisted:
+            by_kinds.setdefault(", ".join(f"{owner.value}s" for owner in kinds_with(measure.name)), []).append(measure)
+        groups += [(f"of {words}", measures) for words, measures in by_kinds.items()]
+    return groups
 
 
 def ranked_measures() -> list[Charted]:
     """Return the measures that a top list can be of."""
-    return [one for one in all_measures().values() if any(kind in RANKED for kind in kinds_with(one.name))]
+    return [measure for measure in all_measures().values() if any(kind in RANKED for kind in kinds_with(measure.name))]
 
 
-def pick(rights: Rights, facts: Mapping[int, BrokerFacts], shown: ChartAddress, name: str, text: str) -> Picked:
+def pick(rights: Rights, facts: Mapping[int, BrokerFacts], address: ChartAddress, name: str, text: str) -> Picked:
     """Return what has a measure and answers `text`; everything does where it is empty, the largest kinds first."""
     measure = measure_of(name)
     text = text[:LONGEST].encode("utf-8", "replace").decode().strip()
     kinds = kinds_with(measure.name)
-    every = list(_candidates(rights, facts, kinds, measure.name, text))
-    best = nsmallest(SHOWN, every, key=_by_nearness if text else _by_size)
+    candidates = list(_candidates(rights, facts, kinds, measure.name, text))
+    best = nsmallest(SHOWN, candidates, key=_by_nearness if text else _by_size)
     picks = tuple(
         Pick(
             visible(word),
             source.kind.value,
             _ICONS[source.kind],
             where,
-            "" if source in shown.sources else page_url(shown.having(source)),
+            "" if source in address.sources else page_url(address.having(source)),
         )
         for _, source, word, where in best
     )
-    return Picked(text, measure, picks, len(every))
+    return Picked(text, measure, picks, len(candidates))
 
 
 _Candidate = tuple[Nearness, ChartedMeasure, str, str]
 _SIZES = (Kind.BROKER, Kind.VHOST, Kind.NODE, Kind.EXCHANGE, Kind.QUEUE)
 
 
-def _by_nearness(one: _Candidate) -> tuple[object, ...]:
-    near, _, word, where = one
+def _by_nearness(candidate: _Candidate) -> tuple[object, ...]:
+    near, _, word, where = candidate
     return near, len(word), word.casefold(), where
 
 
-def _by_size(one: _Candidate) -> tuple[object, ...]:
-    _, source, word, where = one
+def _by_size(candidate: _Candidate) -> tuple[object, ...]:
+    _, source, word, where = candidate
     return _SIZES.index(source.kind), word.casefold(), where
 
 
@@ -137,4 +137,4 @@ def _objects(rights: Rights, broker: BrokerFacts, kinds: tuple[Kind, ...]) -> It
     sees = cache(rights.vhost_test(broker.id))
     for kind in {Kind.QUEUE, Kind.EXCHANGE} & set(kinds) if broker.shown else ():
         objects = broker.shown.table(kind).objects if broker.shown else []
-        yield from ((kind, known.vhost, known.name) for known in objects if sees(known.vhost))
+        yield from ((kind, entry.vhost, entry.name) for entry in objects if sees(entry.vhost))

@@ -1,8 +1,8 @@
 """Series for charts, read once and then grown: a chart that follows the present reads only what is new.
 
-Reading an hour of a broker with 10,000 queues opens 720 snapshots and takes 0.3 s [measured]; growing what is held by
-one tick opens a dozen. What is held is keyed by what was asked, so that everybody who looks at the same chart
-shares it. Rights are not asked here: whoever calls has decided which slots a person may see.
+Reading an hour of a broker with 10,000 queues opens 720 snapshots and takes 0.3 s [measured]; growing a cached series
+by one tick opens a dozen. The cache is keyed by what was asked, so everybody who looks at the same chart shares it.
+Rights are not checked here: the caller has decided which slots a person may see.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Subject:
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _CachedSeries:
     """What was read from `start_ms` on."""
 
     start_ms: int
@@ -46,22 +46,18 @@ class _Held:
 
 # What is charted, the step, and how far back the window lies.
 _Key = tuple[Subject, int, int]
-_held: OrderedDict[_Key, _Held] = OrderedDict()
+_held: OrderedDict[_Key, _CachedSeries] = OrderedDict()
 _lock = threading.Lock()
 
 
 def series_of(subject: Subject, window: Window) -> Series:
     """Return the series of a window, from memory as far as it is there."""
-    if not window.follows:
-        return _read(subject, window, window.start_ms)
-    key = (subject, window.step_ms, window.shift_ms)
-    held = _get(key)
-    if held is not None and _reaches(held, window):
-        found = _grown(held.series, subject, window)
-    else:
-        found = _read(subject, window, window.start_ms)
-    _put(key, _Held(window.start_ms, found))
-    return found
+    start_ms, cached = _from(subject, window)
+    end_ms = window.end_ms + _CLOCKS_MS
+    series = read(
+        subject.broker_id, subject.kind, subject.slots, subject.metrics, start_ms, end_ms, step_ms=window.step_ms
+    )
+    return _grow(subject, window, cached, series)
 
 
 def drawn_series(subject: Subject, window: Window) -> Series:
@@ -81,12 +77,12 @@ def all_series(subjects: Sequence[Subject], window: Window) -> list[Series]:
     """Return the series of several subjects, in their order: those of one broker and kind are read together."""
     starts = {subject: _from(subject, window) for subject in subjects}
     groups: dict[tuple[int, Kind, int], list[Subject]] = {}
-    found: dict[Subject, Series] = {}
+    by_subject: dict[Subject, Series] = {}
     for subject, (start_ms, _) in starts.items():
         if len(subject.slots) == 1:
             groups.setdefault((subject.broker_id, subject.kind, start_ms), []).append(subject)
         else:
-            found[subject] = series_of(subject, window)
+            by_subject[subject] = series_of(subject, window)
     for (broker_id, kind, start_ms), group in groups.items():
         slots = sorted({subject.slots[0] for subject in group})
         names = list(dict.fromkeys(name for subject in group for name in subject.metrics))
@@ -94,22 +90,29 @@ def all_series(subjects: Sequence[Subject], window: Window) -> list[Series]:
         many = read_each(broker_id, kind, slots, names, start_ms, end_ms, step_ms=window.step_ms)
         for subject in group:
             series = _one_of(many, slots.index(subject.slots[0]), subject.metrics)
-            if window.follows:
-                held = starts[subject][1]
-                series = on_grid(series, window.step_ms)
-                series = joined(since(held, window.start_ms), series) if held else series
-                _put((subject, window.step_ms, window.shift_ms), _Held(window.start_ms, series))
-            found[subject] = series
-    return [found[subject] for subject in subjects]
+            by_subject[subject] = _grow(subject, window, starts[subject][1], series)
+    return [by_subject[subject] for subject in subjects]
 
 
 def _from(subject: Subject, window: Window) -> tuple[int, Series | None]:
-    """Return from when on a subject is to be read, and what of it is held before."""
-    held = _get((subject, window.step_ms, window.shift_ms)) if window.follows else None
-    if held is None or not _reaches(held, window):
+    """Return from when a subject must be read, and the cached series that goes before that."""
+    cached = _get((subject, window.step_ms, window.shift_ms)) if window.follows else None
+    if cached is None or not _reaches(cached, window):
         return window.start_ms, None
-    again = int(held.series.times_ms[-1]) // window.step_ms * window.step_ms
-    return max(again, window.start_ms), held.series
+    # The last step may have been read before it was over: it is read again.
+    again = int(cached.series.times_ms[-1]) // window.step_ms * window.step_ms
+    return max(again, window.start_ms), cached.series
+
+
+def _grow(subject: Subject, window: Window, cached: Series | None, new: Series) -> Series:
+    """Append what was just read to the cached series, and cache that. Fixed windows are not cached."""
+    if not window.follows:
+        return new
+    series = on_grid(new, window.step_ms)
+    if cached is not None:
+        series = joined(since(cached, window.start_ms), series)
+    _put((subject, window.step_ms, window.shift_ms), _CachedSeries(window.start_ms, series))
+    return series
 
 
 def _one_of(many: Many, row: int, names: Sequence[str]) -> Series:
@@ -127,8 +130,8 @@ def at_once(subject: Subject, window: Window) -> bool:
     """Tell whether the window is cheap enough to be read while a page waits."""
     if (window.end_ms - window.start_ms) <= AT_ONCE * max(window.step_ms, 5_000):
         return True
-    held = _get((subject, window.step_ms, window.shift_ms)) if window.follows else None
-    return held is not None and _reaches(held, window)
+    _, cached = _from(subject, window)
+    return cached is not None
 
 
 def since(series: Series, start_ms: int) -> Series:
@@ -155,34 +158,15 @@ def joined(older: Series, newer: Series) -> Series:
 
 
 def forget() -> None:
-    """Drop everything that is held."""
+    """Empty the cache."""
     with _lock:
         _held.clear()
 
 
-def _grown(held: Series, subject: Subject, window: Window) -> Series:
-    # The last step may have been read before it was over: it is read again.
-    again = int(held.times_ms[-1]) // window.step_ms * window.step_ms
-    return joined(since(held, window.start_ms), _read(subject, window, max(again, window.start_ms)))
-
-
-def _reaches(held: _Held, window: Window) -> bool:
-    """Tell whether what is held begins where the window does or before, and ends inside it."""
-    times = held.series.times_ms
-    return bool(held.start_ms <= window.start_ms and len(times) and times[-1] >= window.start_ms)
-
-
-def _read(subject: Subject, window: Window, start_ms: int) -> Series:
-    found = read(
-        subject.broker_id,
-        subject.kind,
-        subject.slots,
-        subject.metrics,
-        start_ms,
-        window.end_ms + _CLOCKS_MS,
-        step_ms=window.step_ms,
-    )
-    return on_grid(found, window.step_ms) if window.follows else found
+def _reaches(cached: _CachedSeries, window: Window) -> bool:
+    """Tell whether a cached series begins where the window does or before, and ends inside it."""
+    times = cached.series.times_ms
+    return bool(cached.start_ms <= window.start_ms and len(times) and times[-1] >= window.start_ms)
 
 
 def on_grid(series: Series, step_ms: int) -> Series:
@@ -193,16 +177,16 @@ def on_grid(series: Series, step_ms: int) -> Series:
     return replace(series, times_ms=series.times_ms // step_ms * step_ms)
 
 
-def _get(key: _Key) -> _Held | None:
+def _get(key: _Key) -> _CachedSeries | None:
     with _lock:
         if key in _held:
             _held.move_to_end(key)
         return _held.get(key)
 
 
-def _put(key: _Key, held: _Held) -> None:
+def _put(key: _Key, cached: _CachedSeries) -> None:
     with _lock:
-        _held[key] = held
+        _held[key] = cached
         _held.move_to_end(key)
         while len(_held) > _HELD:
             _held.popitem(last=False)

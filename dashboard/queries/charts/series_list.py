@@ -52,10 +52,10 @@ class Starter:
     url: str
 
 
-def series_rows(shown: Explored) -> list[SeriesRow]:
+def series_rows(chart: Explored) -> list[SeriesRow]:
     """Return the chart's series in their order."""
-    told = {facts.id: facts.unknown for facts in shown.brokers}
-    styles = {trace.metric: trace.style for trace in shown.figure.traces}
+    reasons = {facts.id: facts.unknown for facts in chart.brokers}
+    styles = {trace.metric: trace.style for trace in chart.figure.traces}
     return [
         SeriesRow(
             key=line.key,
@@ -63,20 +63,20 @@ def series_rows(shown: Explored) -> list[SeriesRow]:
             measure=line.measure.word,
             says=line.measure.says,
             unit=line.measure.unit,
-            of=one.of,
-            where=one.where if one.source.kind is not Kind.BROKER else "",
-            why=why_measure(one.subject.kind, one.source.measure, told.get(one.source.broker_id, {}))
+            of=series.of,
+            where=series.where if series.source.kind is not Kind.BROKER else "",
+            why=why_measure(series.subject.kind, series.source.measure, reasons.get(series.source.broker_id, {}))
             or (_NEVER if line.measure.missing == NEVER else _NOTHING),
-            url=object_url(one),
-            less_url="" if one.top else page_url(shown.asked.without(one.source)),
+            url=object_url(series),
+            less_url="" if series.top else page_url(chart.asked.without(series.source)),
         )
-        for line, one in zip(shown.lines, shown.found, strict=True)
+        for line, series in zip(chart.lines, chart.found, strict=True)
     ]
 
 
-def object_url(one: ReadableSeries) -> str:
+def object_url(series: ReadableSeries) -> str:
     """Return the page of what a series is of."""
-    source = one.source
+    source = series.source
     if source.kind is Kind.QUEUE:
         return queue_url(source.broker_id, source.vhost, source.name)
     if source.kind is Kind.VHOST:
@@ -84,14 +84,16 @@ def object_url(one: ReadableSeries) -> str:
     return reverse("pages:broker", args=[source.broker_id])
 
 
-def starters(brokers: Sequence[BrokerFacts], asked: ChartAddress) -> list[Starter]:
+def starters(brokers: Sequence[BrokerFacts], address: ChartAddress) -> list[Starter]:
     """Return charts of the brokers that a person sees, to begin with."""
-    found = []
+    links = []
     for broker in brokers[:_STARTERS]:
         flow = ("publish_rate", "deliver_rate", "ack_rate", "ready")
-        chart = ChartAddress(tuple(ChartedMeasure(name, Kind.BROKER, broker.id) for name in flow), window=asked.window)
-        found.append(Starter(f"Flow and backlog of {broker.name}", page_url(chart)))
-    return found
+        chart = ChartAddress(
+            tuple(ChartedMeasure(name, Kind.BROKER, broker.id) for name in flow), window=address.window
+        )
+        links.append(Starter(f"Flow and backlog of {broker.name}", page_url(chart)))
+    return links
 
 
 def top_places(brokers: Sequence[BrokerFacts]) -> list[tuple[str, list[tuple[str, str]]]]:

@@ -13,6 +13,7 @@ from brokers.series.metrics import RATES, Kind
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.collector.tiers import TierShown, tiers_shown
+from dashboard.queries.figures.facts import BrokerFacts
 
 # The part of one CPU that watching a broker may take before a page says so.
 DEAR = 0.02
@@ -50,53 +51,47 @@ class Polled:
     cells: Cells
 
 
-def polled(poll: PollState, now_ms: int, shown: LatestSnapshot | None) -> Polled:
-    """Return how a broker is polled; `poll.broker` is read, so select it along. `shown` is its present."""
+def poll_state(facts: BrokerFacts) -> PollState | None:
+    """Return a broker's state of polling, None for a person who sees only some of its vhosts."""
+    if not facts.whole:
+        return None
+    return PollState.objects.select_related("broker").filter(broker_id=facts.id).first()
+
+
+def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Polled:
+    """Return how a broker is polled; `poll.broker` is read, so select it along. `snapshot` is its newest."""
     health = health_of(poll, poll.broker.cadence_s)
     tick = health.tick
     often = f"every {formats.duration(health.cadence_ms / 1000)}"
     if poll.cadence_ms > poll.broker.cadence_s * 1000:
         often += f", not every {formats.duration(poll.broker.cadence_s)}, because the broker has many queues"
     key = f"b.{poll.broker_id}.poll"
-    body = sum(call.bytes for call in tick.calls)
-    polled_once = bool(tick.calls)
     none = "The last poll had no answer." if poll.last_ok_ms else "No poll has ended yet."
+
+    def of_last_poll(text: str) -> Cell:
+        return Cell(text=text) if tick.calls else Cell(text=formats.UNKNOWN, unknown=none)
+
+    last = [formats.seconds(tick.broker_s), _sizes(sum(call.bytes for call in tick.calls), tick.wire_bytes)]
+    if "queue" in tick.rows:
+        last.append(formats.queues(tick.rows["queue"]))
     cells: Cells = {
         f"{key}.often": Cell(text=often),
         f"{key}.cost": Cell(
-            text=f"about {formats.percent(health.share)} of one CPU" if polled_once else "—",
-            share=min(1.0, health.share / DEAR) if polled_once else None,
+            text=f"about {formats.percent(health.share)} of one CPU" if tick.calls else "—",
+            share=min(1.0, health.share / DEAR) if tick.calls else None,
             state="warning" if health.share > DEAR else "",
             exact=f"Estimated from the number of queues. A full bar is {formats.percent(DEAR)}.",
-            unknown="" if polled_once else none,
+            unknown="" if tick.calls else none,
         ),
-        f"{key}.share": Cell(text=formats.percent(health.share))
-        if polled_once
-        else Cell(text=formats.UNKNOWN, unknown=none),
-        f"{key}.last": Cell(
-            text=", ".join(
-                [
-                    formats.seconds(tick.broker_s),
-                    _sizes(body, tick.wire_bytes),
-                    *([_queues(tick.rows["queue"])] if "queue" in tick.rows else []),
-                ]
-            )
-            if polled_once
-            else "—",
-            unknown="" if polled_once else none,
-        ),
+        f"{key}.share": of_last_poll(formats.percent(health.share)),
+        f"{key}.last": of_last_poll(", ".join(last)),
         f"{key}.row": Cell(
             text="—" if tick.answer_to_row_ms is None else formats.seconds(tick.answer_to_row_ms / 1000),
             unknown="The last poll stored no data." if tick.answer_to_row_ms is None else "",
         ),
-        **{
-            f"{key}.{name}": Cell(text=text) if polled_once else Cell(text=formats.UNKNOWN, unknown=none)
-            for name, text in (
-                ("cpu", formats.seconds(tick.cpu_s)),
-                ("bytes", formats.size(tick.wire_bytes)),
-                ("time", formats.seconds(tick.broker_s)),
-            )
-        },
+        f"{key}.cpu": of_last_poll(formats.seconds(tick.cpu_s)),
+        f"{key}.bytes": of_last_poll(formats.size(tick.wire_bytes)),
+        f"{key}.time": of_last_poll(formats.seconds(tick.broker_s)),
         f"{key}.definitions": Cell(since_ms=poll.definitions_ms or None, text="" if poll.definitions_ms else "never"),
     }
     for at, call in enumerate(tick.calls):
@@ -112,20 +107,20 @@ def polled(poll: PollState, now_ms: int, shown: LatestSnapshot | None) -> Polled
             Call(f"{key}.call.{at}", call.what.replace("%2C", ","), call.node, call.error)
             for at, call in enumerate(tick.calls)
         ),
-        missing=missing({name: why for name, why in health.unknown.items() if not _is_known(shown, name)}),
+        missing=missing({name: why for name, why in health.unknown.items() if not _is_known(snapshot, name)}),
         definitions_error=health.definitions_error,
         cells=cells,
     )
 
 
-def _is_known(shown: LatestSnapshot | None, name: str) -> bool:
+def _is_known(snapshot: LatestSnapshot | None, name: str) -> bool:
     """Tell whether a figure (`kind.metric`) is known of any object now: just read, or held from a reading before."""
     kind, _, metric = name.partition(".")
-    if shown is None or kind not in set(Kind):
+    if snapshot is None or kind not in set(Kind):
         return False
     rate = next((rate for rate, counter in RATES.items() if counter == metric), "")
-    table = shown.table(Kind(kind))
-    return any(bool(np.isfinite(table.column(one)).any()) for one in (metric, rate))
+    table = snapshot.table(Kind(kind))
+    return any(bool(np.isfinite(table.column(column)).any()) for column in (metric, rate))
 
 
 def missing(unknown: dict[str, str]) -> tuple[Missing, ...]:
@@ -136,10 +131,6 @@ def missing(unknown: dict[str, str]) -> tuple[Missing, ...]:
     return tuple(Missing(", ".join(sorted(names)), reason) for reason, names in by_reason.items())
 
 
-def _queues(number: int) -> str:
-    return f"{formats.count(number)} queue{'' if number == 1 else 's'}"
-
-
 def _sizes(body: int, wire: int) -> str:
-    whole, sent = formats.size(body), formats.size(wire)
-    return whole if wire >= body or not wire or sent == whole else f"{whole} ({sent} on the wire)"
+    unpacked, sent = formats.size(body), formats.size(wire)
+    return unpacked if wire >= body or not wire or sent == unpacked else f"{unpacked} ({sent} on the wire)"

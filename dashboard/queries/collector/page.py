@@ -43,6 +43,12 @@ class CollectedBroker:
         """What the keys of the cells about its polling begin with."""
         return f"b.{self.id}.poll"
 
+    @property
+    def shape(self) -> object:
+        """What is drawn of it that no live cell changes."""
+        how = self.polled
+        return self.key, self.name, how and (how.plan, how.calls, how.missing, how.definitions_error, how.tiers)
+
 
 @dataclass(frozen=True, slots=True)
 class Collector:
@@ -57,19 +63,8 @@ class Collector:
 
     def view(self) -> View:
         """Return what a live subscription gets."""
-        shape = shape_of(
-            self.hidden,
-            [
-                (
-                    one.key,
-                    one.name,
-                    how and (how.plan, how.calls, how.missing, how.definitions_error, how.tiers),
-                )
-                for one in self.brokers
-                for how in [one.polled]
-            ],
-        )
-        return View(cells=self.cells, order=[one.key for one in self.brokers], at_ms=self.at_ms, shape=shape)
+        shape = shape_of(self.hidden, [broker.shape for broker in self.brokers])
+        return View(cells=self.cells, order=[broker.key for broker in self.brokers], at_ms=self.at_ms, shape=shape)
 
 
 def collector(rights: Rights, now_ms: int) -> Collector:
@@ -78,14 +73,14 @@ def collector(rights: Rights, now_ms: int) -> Collector:
     Queries: one, and per broker what `present` asks.
     """
     rows = list(Broker.objects.select_related("poll_state").order_by("name"))
-    seen = [row for row in rows if rights.sees_whole(row.id)]
-    states = {row.id: state_of(row, now_ms) for row in seen}
-    found = tuple(CollectedBroker(row.id, row.name, states[row.id], _polled(row, now_ms)) for row in seen)
-    polls = [row.poll_state for row in seen if hasattr(row, "poll_state")]
+    visible = [row for row in rows if rights.sees_whole(row.id)]
+    states = {row.id: state_of(row, now_ms) for row in visible}
+    brokers = tuple(CollectedBroker(row.id, row.name, states[row.id], _polled(row, now_ms)) for row in visible)
+    polls = [row.poll_state for row in visible if hasattr(row, "poll_state")]
     last_ms = max((poll.last_tick_ms or 0 for poll in polls), default=0)
-    hidden = sum(rights.sees_broker(row.id) for row in rows) - len(seen)
+    hidden = sum(rights.sees_broker(row.id) for row in rows) - len(visible)
     running, sentence = whether_it_runs(list(states.values()), last_ms)
-    if hidden and not seen:
+    if hidden and not visible:
         # There is something to poll; how that goes is not theirs to see.
         running, sentence = Cell(hidden=True), ""
     cells: Cells = {
@@ -94,35 +89,35 @@ def collector(rights: Rights, now_ms: int) -> Collector:
         "page.last": Cell(since_ms=last_ms or None, text="" if last_ms else "never"),
     }
     ok_ms = {poll.broker_id: poll.last_ok_ms for poll in polls}
-    for one in found:
-        cells.update(_cells(one, ok_ms.get(one.id)))
-    return Collector(found, hidden, running, sentence, cells, last_ms)
+    for broker in brokers:
+        cells.update(_cells(broker, ok_ms.get(broker.id)))
+    return Collector(brokers, hidden, running, sentence, cells, last_ms)
 
 
 def whether_it_runs(states: Sequence[BrokerState], last_ms: int) -> tuple[Cell, str]:
     """Tell whether the worker and beat do their work, by whether polls end. Pure."""
-    asked = [state for state in states if state.condition is not Condition.PAUSED]
+    active = [state for state in states if state.condition is not Condition.PAUSED]
     if not states:
         return Cell(text="Nothing to poll", state="idle"), "Add a broker to start polling."
-    if not asked:
+    if not active:
         return Cell(text="Paused", state="paused"), "Polling is paused for every broker."
-    stopped = sum(state.collector_stopped for state in asked)
-    full = next((state for state in asked if state.no_room), None)
+    stopped = sum(state.collector_stopped for state in active)
+    full = next((state for state in active if state.no_room), None)
     if full is not None:
         return Cell(text="Disk full", state="critical"), f"{full.reason} {full.remedy}"
-    if stopped == len(asked):
+    if stopped == len(active):
         return (
             Cell(text="Stopped", state="critical"),
             f"No broker is polled, because the worker or beat is not running. Start both with {COMMAND} up.",
         )
     if stopped:
-        waiting = f"{formats.count(stopped)} of {formats.count(len(asked))} brokers are polled too late"
+        waiting = f"{formats.count(stopped)} of {formats.count(len(active))} brokers are polled too late"
         return Cell(text="Behind", state="warning"), f"{waiting}. The worker is overloaded or has stopped."
     if not last_ms:
         return Cell(text="Starting", state="unknown"), "Waiting for the first poll."
-    late = sum(state.condition in {Condition.LATE, Condition.UNREACHABLE} for state in asked)
+    late = sum(state.condition in {Condition.LATE, Condition.UNREACHABLE} for state in active)
     if late:
-        brokers = f"{formats.count(late)} of {formats.count(len(asked))} brokers"
+        brokers = f"{formats.count(late)} of {formats.count(len(active))} brokers"
         return Cell(text="Late figures", state="warning"), f"Polling runs, but the figures of {brokers} are late."
     return Cell(text="Running", state="ok"), "All brokers are polled on time."
 
@@ -136,12 +131,10 @@ def _polled(row: Broker, now_ms: int) -> Polled | None:
     return polled(poll, now_ms, present(row.id))
 
 
-def _cells(one: CollectedBroker, last_ms: int | None) -> Cells:
-    word, icon = STATES[one.state.condition]
-    cells: Cells = {
-        f"{one.key}.collecting": Cell(text=word, state=icon),
-        f"{one.key}.age": Cell(text="—", unknown="The broker has not answered yet."),
-    }
+def _cells(broker: CollectedBroker, last_ms: int | None) -> Cells:
+    word, icon = STATES[broker.state.condition]
+    age = Cell(text="—", unknown="The broker has not answered yet.")
     if last_ms:
-        cells[f"{one.key}.age"] = Cell(since_ms=last_ms, state="" if one.state.condition is Condition.LIVE else "stale")
-    return cells | (one.polled.cells if one.polled else {})
+        age = Cell(since_ms=last_ms, state="" if broker.state.condition is Condition.LIVE else "stale")
+    cells = {f"{broker.key}.collecting": Cell(text=word, state=icon), f"{broker.key}.age": age}
+    return cells | (broker.polled.cells if broker.polled else {})

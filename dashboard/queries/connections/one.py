@@ -51,60 +51,59 @@ class ConnectionTold:
     problem: str = ""
 
 
-def ask(broker: Broker, one: ClientConnection, *, whole: bool) -> ConnectionTold:
-    """Ask a broker what a connection does. Who does not see the whole broker is told no hosts."""
+def ask(broker: Broker, connection: ClientConnection, *, whole: bool) -> ConnectionTold:
+    """Ask a broker what a connection does. People who see only some vhosts get no host names."""
     try:
         calls = Calls(management_of(broker).management)
-        told = calls.read("connections", one.name)
-        if told is None:
+        response = calls.read("connections", connection.name)
+        if response is None:
             return ConnectionTold(problem="This connection has ended.")
-        listed = calls.read("connections", one.name, "channels") or []
+        listed = calls.read("connections", connection.name, "channels") or []
         channels = [calls.read("channels", channel["name"]) for channel in listed[:_ASKED]]
     except SealedError as error:
         return ConnectionTold(problem=str(error))
     except BrokerError as error:
         return ConnectionTold(problem=error.sentence if whole else f"{broker.name} does not tell it at the moment.")
     rows = tuple(_channel(channel) for channel in channels if channel)
-    return ConnectionTold(rows, max(0, len(listed) - _ASKED), tuple(_facts(told, one, whole=whole)))
+    hosts = [("From, to", f"{connection.host}:{connection.port} to {connection.node}")] if whole else []
+    return ConnectionTold(rows, max(0, len(listed) - _ASKED), (*hosts, *_facts(response, connection)))
 
 
-def _channel(told: Mapping[str, Any]) -> ChannelRow:
-    consumers = told.get("consumer_details") or []
-    stats = told.get("message_stats") or {}
-    held = told.get("messages_unacknowledged") or 0
-    room = (told.get("prefetch_count") or 0) * len(consumers)
+def _channel(channel: Mapping[str, Any]) -> ChannelRow:
+    consumers = channel.get("consumer_details") or []
+    stats = channel.get("message_stats") or {}
+    unacked = channel.get("messages_unacknowledged") or 0
+    room = (channel.get("prefetch_count") or 0) * len(consumers)
     return ChannelRow(
-        number=told.get("number") or 0,
-        reads=tuple(sorted({one["queue"]["name"] for one in consumers if one.get("queue")})),
+        number=channel.get("number") or 0,
+        reads=tuple(sorted({consumer["queue"]["name"] for consumer in consumers if consumer.get("queue")})),
         publishes=tuple(
-            sorted({one["exchange"]["name"] for one in told.get("publishes") or [] if one.get("exchange")})
+            sorted({target["exchange"]["name"] for target in channel.get("publishes") or [] if target.get("exchange")})
         ),
         delivered=_rate(stats, "deliver_get"),
         published=_rate(stats, "publish"),
-        held=held,
+        held=unacked,
         room=room,
-        confirms=bool(told.get("confirm")),
+        confirms=bool(channel.get("confirm")),
     )
 
 
 def _rate(stats: Any, name: str) -> str:
-    told = stats.get(f"{name}_details") if isinstance(stats, dict) else None
-    return formats.rate(told.get("rate") or 0) if isinstance(told, dict) else ""
+    details = stats.get(f"{name}_details") if isinstance(stats, dict) else None
+    return formats.rate(details.get("rate") or 0) if isinstance(details, dict) else ""
 
 
-def _facts(told: Mapping[str, Any], one: ClientConnection, *, whole: bool) -> list[tuple[str, str]]:
-    client = told.get("client_properties") or {}
+def _facts(response: Mapping[str, Any], connection: ClientConnection) -> list[tuple[str, str]]:
+    client = response.get("client_properties") or {}
     client = client if isinstance(client, dict) else {}
     library = " ".join(str(client[name]) for name in ("product", "version") if client.get(name))
-    size = f"{formats.size(told.get('recv_oct') or 0)}, {formats.size(told.get('send_oct') or 0)}"
-    found = [
-        ("Protocol", f"{one.protocol}, {one.tls or 'no TLS'}"),
-        ("Open since", f"{formats.time_of_day(one.since_ms)}"),
-        ("Heartbeat", f"{told['timeout']} s" if told.get("timeout") else "none"),
+    size = f"{formats.size(response.get('recv_oct') or 0)}, {formats.size(response.get('send_oct') or 0)}"
+    facts = [
+        ("Protocol", f"{connection.protocol}, {connection.tls or 'no TLS'}"),
+        ("Open since", f"{formats.time_of_day(connection.since_ms)}"),
+        ("Heartbeat", f"{response['timeout']} s" if response.get("timeout") else "none"),
         ("Received, sent", size),
         ("Library", library),
         ("Platform", str(client.get("platform") or "")),
     ]
-    if whole:
-        found.insert(0, ("From, to", f"{one.host}:{one.port} to {one.node}"))
-    return [(label, value) for label, value in found if value]
+    return [(label, value) for label, value in facts if value]

@@ -27,7 +27,7 @@ class ConnectionReading(Reading):
     @cached_property
     def by_handle(self) -> dict[str, ClientConnection]:
         """The connections by what stands for them in addresses and forms, where no host may be."""
-        return {handle_of(one.name)[:20]: one for one in self.connections}
+        return {handle_of(connection.name)[:20]: connection for connection in self.connections}
 
 
 def _read(api: Management, broker: Broker) -> ConnectionReading:

@@ -54,8 +54,8 @@ def ask(broker: Broker, vhost: str, name: str, *, whole: bool) -> ExchangePage:
     place = ("exchanges", vhost, name or "amq.default")
     try:
         calls = Calls(management_of(broker).management)
-        told = calls.read(*place)
-        if told is None:
+        exchange = calls.read(*place)
+        if exchange is None:
             return ExchangePage(gone=True)
         source = calls.read(*place, "bindings", "source") or []
         destination = calls.read(*place, "bindings", "destination") or []
@@ -64,45 +64,45 @@ def ask(broker: Broker, vhost: str, name: str, *, whole: bool) -> ExchangePage:
     except BrokerError as error:
         return ExchangePage(problem=error.sentence if whole else f"{broker.name} does not tell it at the moment.")
     # Each queue is bound to the default exchange by its name.
-    source = [one for one in source if one["source"]]
+    source = [binding for binding in source if binding["source"]]
     return ExchangePage(
-        type=told.get("type", ""),
-        facts=tuple(_facts(told)),
-        leads_to=tuple(_line(broker.pk, one, "destination") for one in source[:_SHOWN]),
+        type=exchange.get("type", ""),
+        facts=tuple(_facts(exchange)),
+        leads_to=tuple(_line(broker.pk, binding, "destination") for binding in source[:_SHOWN]),
         leads_more=max(0, len(source) - _SHOWN),
-        fed_by=tuple(_line(broker.pk, one, "source") for one in destination[:_SHOWN]),
+        fed_by=tuple(_line(broker.pk, binding, "source") for binding in destination[:_SHOWN]),
         fed_more=max(0, len(destination) - _SHOWN),
     )
 
 
-def _line(broker_id: int, one: Mapping[str, Any], end: str) -> BindingLine:
-    name, vhost = one[end], one["vhost"]
-    kind = one["destination_type"] if end == "destination" else "exchange"
-    values = values_of(one)
-    asked = {**values, "arguments": json.dumps(values["arguments"]) if values["arguments"] else ""}
+def _line(broker_id: int, binding: Mapping[str, Any], end: str) -> BindingLine:
+    name, vhost = binding[end], binding["vhost"]
+    kind = binding["destination_type"] if end == "destination" else "exchange"
+    values = values_of(binding)
+    params = {**values, "arguments": json.dumps(values["arguments"]) if values["arguments"] else ""}
     return BindingLine(
         name=name,
         url=queue_url(broker_id, vhost, name) if kind == "queue" else exchange_url(broker_id, vhost, name),
         kind=kind,
-        key=one["routing_key"],
+        key=binding["routing_key"],
         arguments=arguments_text(values["arguments"]),
-        unbind_url=f"{reverse('pages:operation', args=[broker_id, 'binding.delete'])}?{urlencode(asked)}",
+        unbind_url=f"{reverse('pages:operation', args=[broker_id, 'binding.delete'])}?{urlencode(params)}",
     )
 
 
-def _facts(told: Mapping[str, Any]) -> list[tuple[str, str]]:
-    stats = told.get("message_stats") or {}
+def _facts(exchange: Mapping[str, Any]) -> list[tuple[str, str]]:
+    stats = exchange.get("message_stats") or {}
     rates = {
         label: (stats.get(f"{name}_details") or {}).get("rate")
         for label, name in (("Published in", "publish_in"), ("Published out", "publish_out"))
     }
-    features = [word for name, word in (("durable", "durable"), ("internal", "internal")) if told.get(name)]
-    features += ["auto-delete"] if told.get("auto_delete") is True else []
-    arguments = told.get("arguments") or {}
+    features = [name for name in ("durable", "internal") if exchange.get(name)]
+    features += ["auto-delete"] if exchange.get("auto_delete") is True else []
+    arguments = exchange.get("arguments") or {}
     return [
-        ("Type", str(told.get("type", ""))),
+        ("Type", str(exchange.get("type", ""))),
         ("Features", ", ".join(features) or "none"),
-        ("Policy", told.get("policy") or "none"),
+        ("Policy", exchange.get("policy") or "none"),
         *((str(name), value_text(value)) for name, value in sorted(arguments.items())),
         *((label, f"{formats.rate(rate)} /s") for label, rate in rates.items() if rate is not None),
     ]

@@ -14,6 +14,7 @@ from dashboard.cells import Cell
 from dashboard.charts.sparkline import over_an_hour, sparkline
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
+from dashboard.queries.figures.read_at import read_ms, with_read_time
 
 
 def count(value: float, why: str) -> Cell:
@@ -27,14 +28,13 @@ def rate(value: float, why: str, *, unit: bool = True) -> Cell:
     """A rate a second; its unit stands beside a large figure and in the head of a table's column."""
     if math.isnan(value):
         return Cell(text=formats.UNKNOWN, unknown=why)
-    shown = formats.rate(value)
-    return Cell(text=shown, exact=formats.exact_rate(value), unit="/s" if unit else "", zero=value == 0)
+    return Cell(text=formats.rate(value), exact=formats.exact_rate(value), unit="/s" if unit else "", zero=value == 0)
 
 
 def lost(value: float, why: str) -> Cell:
     """A rate of messages that led to no queue: any at all is a warning. The head of its column has the unit."""
-    shown = rate(value, why, unit=False)
-    return msgspec.structs.replace(shown, state="warning") if value > 0 else shown
+    cell = rate(value, why, unit=False)
+    return msgspec.structs.replace(cell, state="warning") if value > 0 else cell
 
 
 def share(value: float | None, why: str, *, tone: str = "") -> Cell:
@@ -42,6 +42,26 @@ def share(value: float | None, why: str, *, tone: str = "") -> Cell:
     if value is None:
         return Cell(text=formats.UNKNOWN, unknown=why)
     return Cell(text=formats.percent(value), share=min(1.0, value), state=tone)
+
+
+def percent(value: float, why: str) -> Cell:
+    """A share of 1, without a bar."""
+    if math.isnan(value):
+        return Cell(text=formats.UNKNOWN, unknown=why)
+    return Cell(text=formats.percent(value), zero=value == 0)
+
+
+def size(value: float, why: str) -> Cell:
+    """A number of bytes."""
+    if math.isnan(value):
+        return Cell(text=formats.UNKNOWN, unknown=why)
+    return Cell(text=formats.size(value), exact=formats.exact_size(value), zero=value == 0)
+
+
+def total_rate(facts: BrokerFacts, name: str, *, unit: bool = True) -> Cell:
+    """A rate of a broker, with the time of its reading. It is unknown while the broker gives no new figures."""
+    cell = rate(facts.total(name) if facts.fresh else math.nan, why_total(facts, name), unit=unit)
+    return with_read_time(cell, read_ms(facts.shown, facts.kind, name))
 
 
 def duration(seconds: float, why: str) -> Cell:
@@ -82,8 +102,8 @@ def _points(values: NDArray[np.float64]) -> list[float | None]:
 
 def why_total(facts: BrokerFacts, name: str) -> str:
     """Say why a total of a broker is unknown: what the last poll noted of it, such as a node that did not answer."""
-    told = facts.unknown if facts.fresh else {}
-    return why_measure(facts.kind, name, told) or why_unknown(facts)
+    reasons = facts.unknown if facts.fresh else {}
+    return why_measure(facts.kind, name, reasons) or why_unknown(facts)
 
 
 def why_unknown(facts: BrokerFacts) -> str:

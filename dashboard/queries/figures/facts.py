@@ -1,4 +1,4 @@
-"""What is true of a broker now, as far as one person sees it: what fleet, broker page and attention stand on.
+"""The current state of a broker, as far as one person sees it. The fleet, broker and list pages are built on it.
 
 A person limited to vhosts gets facts made of those vhosts alone: their sums where others get the broker's totals, no
 nodes, no word of connections, no sentence that could name a host.
@@ -25,10 +25,11 @@ from brokers.health.queues import QueueGroup
 from brokers.rabbitmq.identity import Identity
 from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import Away, away_of
-from brokers.series.latest_snapshot import LatestSnapshot, PresentTable, present
-from brokers.series.metrics import Kind
+from brokers.series.current import aligned
+from brokers.series.latest_snapshot import SPARK_STEP_MS, LatestSnapshot, PresentTable, present
+from brokers.series.metrics import RATES, SELDOM, Kind
+from brokers.series.rates import GAP_CADENCES, carried, held
 from dashboard.accounts.rights import Rights
-from dashboard.queries.figures.sparklines import spark
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,10 +100,10 @@ class BrokerFacts:
         """Return what is wrong with what the person sees of it, the worst first."""
         if self.outdated:
             return judge(self.condition, Analysed(), no_room=self.no_room)
-        found = Analysed(self.nodes, self.vhosts, self.queues, self.dead_letters, self.totals)
+        analysed = Analysed(self.nodes, self.vhosts, self.queues, self.dead_letters, self.totals)
         return judge(
             self.condition,
-            found,
+            analysed,
             failures=self.failures,
             no_room=self.no_room,
             away=self.away,
@@ -129,17 +130,13 @@ class BrokerFacts:
 
     def spark(self, metric: str) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
         """Return an hour of a total: times in Unix ms and values, NaN for *unknown*."""
-        if self.shown is None:
-            return np.empty(0, dtype=np.int64), np.empty(0)
         if self.whole:
-            return spark(self.shown, Kind.BROKER, np.zeros(1, dtype=np.uint32), metric)
-        return spark(self.shown, Kind.VHOST, self.vhost_slots, metric)
+            return _hour(self.shown, Kind.BROKER, np.zeros(1, dtype=np.uint32), metric)
+        return _hour(self.shown, Kind.VHOST, self.vhost_slots, metric)
 
     def vhost_spark(self, slot: int, metric: str) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
         """Return an hour of one vhost's gauge or rate, as `spark` does."""
-        if self.shown is None:
-            return np.empty(0, dtype=np.int64), np.empty(0)
-        return spark(self.shown, Kind.VHOST, np.array([slot], dtype=np.uint32), metric)
+        return _hour(self.shown, Kind.VHOST, np.array([slot], dtype=np.uint32), metric)
 
 
 _STOPPED = "Warren does not poll at the moment."
@@ -159,60 +156,61 @@ def facts_of(rights: Rights, now_ms: int, broker_ids: Iterable[int] | None = Non
 
 
 def _facts(rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int], now_ms: int) -> BrokerFacts:
-    whole = rights.sees_whole(broker.id)
+    sees_all_vhosts = rights.sees_whole(broker.id)
     state = state_of(broker, now_ms)
     poll = getattr(broker, "poll_state", None)
-    told = decode(poll.capabilities) if poll is not None else None
+    capabilities = decode(poll.capabilities) if poll is not None else None
     bare = BrokerFacts(
         id=broker.id,
         name=broker.name,
         condition=state.condition,
-        whole=whole,
-        username=broker.username if whole else "",
-        official_url=broker.management_url if whole else "",
+        whole=sees_all_vhosts,
+        username=broker.username if sees_all_vhosts else "",
+        official_url=broker.management_url if sees_all_vhosts else "",
         cadence_s=(max(poll.cadence_ms, broker.cadence_s * 1000) / 1000) if poll else broker.cadence_s,
         failing_since_ms=state.since_ms,
         failures=poll.failures if poll else 0,
         no_room=state.no_room,
-        reason_sentence=state.reason if whole else _STOPPED if state.collector_stopped else "",
-        remedy=state.remedy if whole else "",
+        reason_sentence=state.reason if sees_all_vhosts else _STOPPED if state.collector_stopped else "",
+        remedy=state.remedy if sees_all_vhosts else "",
         begun=begun,
-        unknown=dict(poll.unknown) if poll and whole else {},
-        away=away_of(broker) if whole else None,
-        prometheus_missing=without_prometheus(told) if told is not None and whole else "",
+        unknown=dict(poll.unknown) if poll and sees_all_vhosts else {},
+        away=away_of(broker) if sees_all_vhosts else None,
+        prometheus_missing=without_prometheus(capabilities) if capabilities is not None and sees_all_vhosts else "",
     )
-    shown = present(broker.id)
-    if shown is None:
+    snapshot = present(broker.id)
+    if snapshot is None:
         return bare
-    analysed = analyse(shown)
-    vhost_rows = shown.table(Kind.VHOST)
+    analysed = analyse(snapshot)
+    vhost_rows = snapshot.table(Kind.VHOST)
     sees = rights.vhost_test(broker.id)
-    kept = [index for index, known in enumerate(vhost_rows.objects) if sees(known.name)]
+    kept = [index for index, vhost in enumerate(vhost_rows.objects) if sees(vhost.name)]
     return replace(
         bare,
-        at_ms=shown.at_ms,
-        outdated=state.condition is Condition.LATE and is_past(broker, shown.at_ms, now_ms),
+        at_ms=snapshot.at_ms,
+        outdated=state.condition is Condition.LATE and is_past(broker, snapshot.at_ms, now_ms),
         # Who may not see the nodes is told the version of the one that answers.
-        version=_versions(node.rabbitmq_version for node in analysed.nodes) or (told.version if told else ""),
-        erlang=_versions(node.erlang_version for node in analysed.nodes) if whole else "",
-        nodes=analysed.nodes if whole else (),
+        version=_versions(node.rabbitmq_version for node in analysed.nodes)
+        or (capabilities.version if capabilities else ""),
+        erlang=_versions(node.erlang_version for node in analysed.nodes) if sees_all_vhosts else "",
+        nodes=analysed.nodes if sees_all_vhosts else (),
         vhosts=tuple(analysed.vhosts[index] for index in kept),
         queues=tuple(group for group in analysed.queues if sees(group.vhost)),
         dead_letters=tuple(group for group in analysed.dead_letters if sees(group.vhost)),
-        totals=analysed.totals if whole else _sums(vhost_rows, kept),
+        totals=analysed.totals if sees_all_vhosts else _sums(vhost_rows, kept),
         lost=analysed.lost,
-        blocked=not whole and any(1 in {node.memory_alarm, node.disk_alarm} for node in analysed.nodes),
-        cluster=_cluster(told, shown.at_ms, analysed.nodes),
-        shown=shown,
+        blocked=not sees_all_vhosts and any(1 in {node.memory_alarm, node.disk_alarm} for node in analysed.nodes),
+        cluster=_cluster(capabilities, snapshot.at_ms, analysed.nodes),
+        shown=snapshot,
         vhost_slots=vhost_rows.slots[kept],
     )
 
 
-def _cluster(known: KnownBroker | None, at_ms: int, nodes: Iterable[NodeFigures]) -> Cluster | None:
-    if known is None:
+def _cluster(capabilities: KnownBroker | None, at_ms: int, nodes: Iterable[NodeFigures]) -> Cluster | None:
+    if capabilities is None:
         return None
     started = {node.name: at_ms - node.uptime * 1000 for node in nodes}
-    return Cluster(Identity(known.home, known.cluster), started)
+    return Cluster(Identity(capabilities.home, capabilities.cluster), started)
 
 
 def _versions(versions: Iterable[str | None]) -> str:
@@ -221,21 +219,17 @@ def _versions(versions: Iterable[str | None]) -> str:
 
 def _sums(table: PresentTable, rows: list[int]) -> dict[str, float]:
     """Sum the vhosts that a person sees: gauges and rates that vhosts have."""
-    sums = {name: _strict_sum(values[rows]) for name, values in table.columns.items()}
+    # One NaN makes the sum unknown: half a sum would read as the whole.
+    sums = {name: float(values[rows].sum()) for name, values in table.columns.items()}
     sums["vhosts"] = float(len(rows))
     return sums
 
 
-def _strict_sum(values: NDArray[np.float64]) -> float:
-    """A sum is unknown where any part is: half a sum would read as the whole."""
-    return float(values.sum()) if len(values) else 0.0
-
-
 def _begun(broker_ids: list[int]) -> dict[int, dict[tuple[str, str], int]]:
     """Return when each kind of thing last began, from the newest events of each broker."""
-    found: dict[int, dict[tuple[str, str], int]] = {}
+    starts: dict[int, dict[tuple[str, str], int]] = {}
     if not broker_ids:
-        return found
+        return starts
     rows = (
         BrokerEvent.objects.filter(broker_id__in=broker_ids)
         .exclude(severity="ok")
@@ -243,6 +237,38 @@ def _begun(broker_ids: list[int]) -> dict[int, dict[tuple[str, str], int]]:
         .values_list("broker_id", "kind", "node", "at_ms")[:400]
     )
     for broker_id, kind, node, at_ms in rows:
-        found.setdefault(broker_id, {}).setdefault((kind, node), at_ms)
-        found[broker_id].setdefault((kind, ""), at_ms)
-    return found
+        starts.setdefault(broker_id, {}).setdefault((kind, node), at_ms)
+        starts[broker_id].setdefault((kind, ""), at_ms)
+    return starts
+
+
+def _hour(
+    snapshot: LatestSnapshot | None, kind: Kind, slots: NDArray[np.uint32], metric: str
+) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
+    """Return an hour of one gauge or rate, summed over objects: a point a minute, and now. NaN for *unknown*.
+
+    What not every poll reads holds until its next reading is due, as everywhere.
+    """
+    if snapshot is None:
+        return np.empty(0, dtype=np.int64), np.empty(0)
+    counter = RATES.get(metric)
+    name = counter or metric
+    values = [_sum(aligned(frame.table(kind), slots, name)) for frame in snapshot.spark_frames]
+    now = snapshot.table(kind)
+    rows = np.isin(now.slots, slots)
+    values.append(_sum(now.column(name)[rows]))
+    times = np.append(snapshot.spark_times_ms, snapshot.at_ms)
+    series = np.array(values, dtype=np.float64)
+    if len(times) > 1 and times[-1] == times[-2]:
+        times, series = times[:-1], series[:-1]
+    if len(series) and (counter or metric in SELDOM):
+        hold = held if counter else carried
+        gap_ms = GAP_CADENCES * max(SPARK_STEP_MS, snapshot.cadence_ms)
+        series = hold(times, series, gap_ms, np.ones(len(series), dtype=np.bool_))
+    return times, series
+
+
+def _sum(values: NDArray[np.float64]) -> float:
+    """Sum what is known; unknown where nothing is."""
+    numbers = values[~np.isnan(values)]
+    return float(numbers.sum()) if len(numbers) else float("nan")

@@ -58,7 +58,7 @@ class LateFigures:
     @property
     def cells(self) -> Cells:
         """The age of each broker's figures, and of those that are read less often."""
-        late = {one.key: Cell(since_ms=one.at_ms) for one in self.brokers if one.at_ms}
+        late = {broker.key: Cell(since_ms=broker.at_ms) for broker in self.brokers if broker.at_ms}
         return late | {key: Cell(since_ms=at_ms) for key, at_ms in self.read_ms.items()}
 
     @property
@@ -70,7 +70,9 @@ class LateFigures:
     def shape(self) -> str:
         """What is drawn but for the ages."""
         return shape_of(
-            self.others, list(self.read_ms), [(one.id, one.at_ms is None, one.cause, one.more) for one in self.brokers]
+            self.others,
+            list(self.read_ms),
+            [(broker.id, broker.at_ms is None, broker.cause, broker.more) for broker in self.brokers],
         )
 
     def view(self) -> View:
@@ -80,20 +82,11 @@ class LateFigures:
 
 def watched_brokers() -> Iterable[Broker]:
     """Read every broker with what its state is told from; what else is stored of it is large."""
-    poll = (
-        "last_tick_ms",
-        "last_ok_ms",
-        "failures",
-        "failing_since_ms",
-        "claimed_until_ms",
-        "cadence_ms",
-        "measures",
-        "pace",
-    )
-    told = ("error_kind", "error_sentence", "error_remedy")
+    polls = ("last_tick_ms", "last_ok_ms", "claimed_until_ms", "cadence_ms", "measures", "pace")
+    failures = ("failures", "failing_since_ms", "error_kind", "error_sentence", "error_remedy")
     return (
         Broker.objects.select_related("poll_state")
-        .only("name", "paused", "cadence_s", "created_at", *(f"poll_state__{name}" for name in poll + told))
+        .only("name", "paused", "cadence_s", "created_at", *(f"poll_state__{name}" for name in polls + failures))
         .order_by("name")
     )
 
@@ -103,16 +96,16 @@ def late_figures(rights: Rights, rows: Iterable[Broker], now_ms: int, broker_id:
 
     That a broker is paused is said on its own pages alone: somebody wanted it.
     """
-    wanted = {Condition.LATE, Condition.UNREACHABLE, *([Condition.PAUSED] if broker_id else [])}
-    found, read = [], {}
+    conditions = {Condition.LATE, Condition.UNREACHABLE, *([Condition.PAUSED] if broker_id else [])}
+    late, read = [], {}
     for row in rows:
         if rights.sees_broker(row.pk) and broker_id in {None, row.pk}:
             state = state_of(row, now_ms)
-            if state.condition in wanted:
-                found.append(_late(rights, row, state))
+            if state.condition in conditions:
+                late.append(_late(rights, row, state))
             elif broker_id:
                 read = _read_less_often(row)
-    return LateFigures(tuple(found[:_NAMED]), max(0, len(found) - _NAMED), broker_id, read)
+    return LateFigures(tuple(late[:_NAMED]), max(0, len(late) - _NAMED), broker_id, read)
 
 
 def _read_less_often(row: Broker) -> dict[str, int]:
@@ -120,7 +113,7 @@ def _read_less_often(row: Broker) -> dict[str, int]:
     last = last_readings.decode(row.poll_state.pace) if hasattr(row, "poll_state") else last_readings.LastReadings()
     lists = last.of(Tier.LISTS)
     read = {"rates": lists if lists.every_ms else last.of(Tier.COUNTERS), "consumers": last.of(Tier.CONSUMERS)}
-    return {f"late.{name}": one.asked_ms for name, one in read.items() if one.asked_ms and one.every_ms > _OFTEN_MS}
+    return {f"late.{name}": tier.asked_ms for name, tier in read.items() if tier.asked_ms and tier.every_ms > _OFTEN_MS}
 
 
 def _late(rights: Rights, row: Broker, state: BrokerState) -> LateBroker:

@@ -23,16 +23,16 @@ SOURCES = {
 _NEVER = "The backlog does not shrink, so the queue will not become empty at this pace."
 
 
-def why_measure(kind: Kind, name: str, told: Mapping[str, str]) -> str:
+def why_measure(kind: Kind, name: str, reasons: Mapping[str, str]) -> str:
     """Say why a measure is unknown, as the broker's plan says it of it or of what it is computed from; else nothing.
 
-    `told` has reasons by `kind.metric`.
+    `reasons` has reasons by `kind.metric`.
     """
-    found = measure(kind, name)
-    for one in (name, *(found.needs if found else ())):
-        said = told.get(f"{kind.value}.{RATES.get(one, one)}")
-        if said:
-            return said
+    spec = measure(kind, name)
+    for metric in (name, *(spec.needs if spec else ())):
+        reason = reasons.get(f"{kind.value}.{RATES.get(metric, metric)}")
+        if reason:
+            return reason
     return ""
 
 

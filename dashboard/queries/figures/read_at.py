@@ -10,17 +10,17 @@ from brokers.series.metrics import Kind
 from dashboard.cells import Cell
 
 
-def read_ms(shown: LatestSnapshot | None, kind: Kind, name: str) -> int | None:
+def read_ms(snapshot: LatestSnapshot | None, kind: Kind, name: str) -> int | None:
     """Return when a measure was read, in Unix milliseconds; None where it is of the newest snapshot, or not known.
 
     What is computed from several figures is as old as the oldest of them.
     """
-    if shown is None:
+    if snapshot is None:
         return None
-    table = shown.table(kind)
-    found = measure(kind, name)
-    names = (name, *(found.needs if found else ()))
-    return min((table.read_ms[one] for one in names if one in table.read_ms), default=None)
+    table = snapshot.table(kind)
+    spec = measure(kind, name)
+    names = (name, *(spec.needs if spec else ()))
+    return min((table.read_ms[metric] for metric in names if metric in table.read_ms), default=None)
 
 
 def with_read_time(cell: Cell, at_ms: int | None) -> Cell:

@@ -19,39 +19,39 @@ class Nearness(IntEnum):
     CONTAINS = 4
 
 
-def nearness(name: str, asked: str) -> Nearness | None:
+def nearness(name: str, search: str) -> Nearness | None:
     """Tell how well a name answers, None where it does not; a word begins behind what is no letter or digit."""
-    if name == asked:
+    if name == search:
         return Nearness.EXACT
-    folded, wanted = name.casefold(), asked.casefold()
-    at = folded.find(wanted)
+    folded, needle = name.casefold(), search.casefold()
+    at = folded.find(needle)
     if at < 0:
         return None
-    if folded == wanted:
+    if folded == needle:
         return Nearness.CASE
     if at == 0:
         return Nearness.BEGINS
     while at > 0:
         if not folded[at - 1].isalnum():
             return Nearness.WORD
-        at = folded.find(wanted, at + 1)
+        at = folded.find(needle, at + 1)
     return Nearness.CONTAINS
 
 
-def answers(name: str, where: Sequence[str], asked: str) -> Nearness | None:
+def answers(name: str, where: Sequence[str], search: str) -> Nearness | None:
     """Tell how well a thing answers a question, None where it does not.
 
     Several words are each to be found in its name or in `where` it is (`payments dlq`, `orders shop`), one at least in
     its name.
     """
-    whole = nearness(name, asked)
-    words = asked.split()
-    if whole is not None or len(words) < 2:
-        return whole
-    found = [nearness(name, word) for word in words]
-    for word, near in zip(words, found, strict=True):
+    of_phrase = nearness(name, search)
+    words = search.split()
+    if of_phrase is not None or len(words) < 2:
+        return of_phrase
+    of_words = [nearness(name, word) for word in words]
+    for word, near in zip(words, of_words, strict=True):
         if near is None and not any(word.casefold() in part.casefold() for part in where):
             return None
-    known = [near for near in found if near is not None]
+    in_name = [near for near in of_words if near is not None]
     # Only a whole name is exactly meant.
-    return max(*known, Nearness.CASE) if known else None
+    return max(*in_name, Nearness.CASE) if in_name else None

@@ -94,78 +94,70 @@ class FoundGroups:
     def best(self) -> list[tuple[HitGroup, Hit]]:
         """The few that are suggested while somebody types, with their groups."""
         hits = [(group, hit) for group in self.groups for hit in group.hits]
-        return sorted(hits, key=lambda one: one[1].nearness)[:SUGGESTED]
+        return sorted(hits, key=lambda pair: pair[1].nearness)[:SUGGESTED]
 
 
-def find(rights: Rights, asked: str, now_ms: int) -> FoundGroups:
+def find(rights: Rights, search: str, now_ms: int) -> FoundGroups:
     """Return what answers a question among what the person sees: two queries, and one a broker."""
-    asked = asked[:LONGEST].encode("utf-8", "replace").decode().strip()
-    if not asked:
+    search = search[:LONGEST].encode("utf-8", "replace").decode().strip()
+    if not search:
         return FoundGroups("", ())
     all_facts = facts_of(rights, now_ms)
-    several = len(all_facts) > 1
+    only_broker = all_facts[0].id if len(all_facts) == 1 else None
     # The list of queues looks for the text as a whole, and in names alone.
-    more = (
-        "" if len(asked.split()) > 1 else queues_url(None if several or not all_facts else all_facts[0].id, name=asked)
-    )
+    more = "" if len(search.split()) > 1 else queues_url(only_broker, name=search)
+    brokers = [(facts.name, (), facts.id) for facts in all_facts]
+    vhosts = [(vhost.name, (facts.name,), facts.id) for facts in all_facts for vhost in facts.vhosts]
+    # The facts of people who are limited to vhosts have no nodes.
+    nodes = [(node.name, (facts.name,), facts.id) for facts in all_facts for node in facts.nodes]
     groups = [
-        _group("Queues", "queue", _in_vhosts(rights, all_facts, Kind.QUEUE, asked), _queue, more),
-        _group("Brokers", "broker", _brokers(all_facts, asked), _broker),
-        _group("Vhosts", "fleet", _vhosts(all_facts, asked), _vhost),
-        _group("Exchanges", "exchange", _in_vhosts(rights, all_facts, Kind.EXCHANGE, asked), _exchange),
-        _group("Clients", "conn", _clients(rights, all_facts, asked), _client),
-        _group("Nodes", "pulse", _nodes(all_facts, asked), _node),
+        _group("Queues", "queue", _in_vhosts(rights, all_facts, Kind.QUEUE), search, _queue, more),
+        _group("Brokers", "broker", brokers, search, _broker),
+        _group("Vhosts", "fleet", vhosts, search, _vhost),
+        _group("Exchanges", "exchange", _in_vhosts(rights, all_facts, Kind.EXCHANGE), search, _exchange),
+        _group("Clients", "conn", _clients(rights, all_facts), search, _client),
+        _group("Nodes", "pulse", nodes, search, _node),
     ]
     exact = [hit for group in groups for hit in group.hits if hit.nearness is Nearness.EXACT]
     meant = exact[0].url if len(exact) == 1 and exact[0] in groups[0].hits else ""
-    found = [group for group in groups if group.total]
+    with_hits = [group for group in groups if group.total]
     # The kind with the best hit stands first.
-    found.sort(key=lambda group: group.hits[0].nearness)
-    return FoundGroups(asked, tuple(found), meant)
+    with_hits.sort(key=lambda group: group.hits[0].nearness)
+    return FoundGroups(search, tuple(with_hits), meant)
+
+
+# A name, where it is, and the id of its broker.
+_Candidate = tuple[str, tuple[str, ...], int]
 
 
 def _group(
-    title: str, icon: str, matches: Iterable[Match], address: Callable[[Match], str], more_url: str = ""
+    title: str, icon: str, among: Iterable[_Candidate], search: str, url: Callable[[Match], str], more_url: str = ""
 ) -> HitGroup:
-    every = list(matches)
-    best = nsmallest(SHOWN, every, key=lambda match: match.order)
-    hits = tuple(Hit(match.name, address(match), match.where, match.nearness) for match in best)
-    return HitGroup(title, icon, hits, len(every), more_url)
+    matches = [
+        Match(near, name, where, broker_id)
+        for name, where, broker_id in among
+        if (near := answers(name, where, search)) is not None
+    ]
+    best = nsmallest(SHOWN, matches, key=lambda match: match.order)
+    hits = tuple(Hit(match.name, url(match), match.where, match.nearness) for match in best)
+    return HitGroup(title, icon, hits, len(matches), more_url)
 
 
-def _in_vhosts(rights: Rights, all_facts: Iterable[BrokerFacts], kind: Kind, asked: str) -> Iterator[Match]:
+def _in_vhosts(rights: Rights, all_facts: Iterable[BrokerFacts], kind: Kind) -> Iterator[_Candidate]:
     for facts in all_facts:
-        if facts.shown is None:
-            continue
         sees = cache(rights.vhost_test(facts.id))
-        for known in facts.shown.table(kind).objects:
-            near = answers(known.name, (known.vhost, facts.name), asked)
-            if near is not None and sees(known.vhost):
-                yield Match(near, known.name, (known.vhost, facts.name), facts.id)
+        for entry in facts.shown.table(kind).objects if facts.shown else ():
+            if sees(entry.vhost):
+                yield entry.name, (entry.vhost, facts.name), facts.id
 
 
-def _brokers(all_facts: Iterable[BrokerFacts], asked: str) -> Iterator[Match]:
-    for facts in all_facts:
-        near = answers(facts.name, (), asked)
-        if near is not None:
-            yield Match(near, facts.name, (), facts.id)
-
-
-def _vhosts(all_facts: Iterable[BrokerFacts], asked: str) -> Iterator[Match]:
-    for facts in all_facts:
-        for vhost in facts.vhosts:
-            near = answers(vhost.name, (facts.name,), asked)
-            if near is not None:
-                yield Match(near, vhost.name, (facts.name,), facts.id)
-
-
-def _nodes(all_facts: Iterable[BrokerFacts], asked: str) -> Iterator[Match]:
-    """Find nodes; facts of people limited to vhosts have none."""
-    for facts in all_facts:
-        for node in facts.nodes:
-            near = answers(node.name, (facts.name,), asked)
-            if near is not None:
-                yield Match(near, node.name, (facts.name,), facts.id)
+def _clients(rights: Rights, all_facts: Iterable[BrokerFacts]) -> Iterator[_Candidate]:
+    """Yield the clients that are known already: a search as you type doesn't wait for a broker."""
+    fresh = {facts.id: facts for facts in all_facts if facts.fresh}
+    for broker_id, reading in CONNECTED.known(fresh).items():
+        sees = cache(rights.vhost_test(broker_id))
+        for name in {connection.client for connection in reading.connections if sees(connection.vhost)}:
+            yield name, (fresh[broker_id].name,), broker_id
 
 
 def _queue(match: Match) -> str:
@@ -174,17 +166,6 @@ def _queue(match: Match) -> str:
 
 def _exchange(match: Match) -> str:
     return exchange_url(match.broker_id, match.where[0], match.name)
-
-
-def _clients(rights: Rights, all_facts: Iterable[BrokerFacts], asked: str) -> Iterator[Match]:
-    """Find connected clients, as far as that is known already: while somebody types no broker is waited for."""
-    known = {facts.id: facts for facts in all_facts if facts.fresh}
-    for broker_id, reading in CONNECTED.known(known).items():
-        sees = cache(rights.vhost_test(broker_id))
-        for name in {one.client for one in reading.connections if sees(one.vhost)}:
-            near = answers(name, (known[broker_id].name,), asked)
-            if near is not None:
-                yield Match(near, name, (known[broker_id].name,), broker_id)
 
 
 def _client(match: Match) -> str:

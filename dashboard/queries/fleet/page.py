@@ -11,21 +11,22 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.collect.state import Condition
-from brokers.health.problem import Severity
+from brokers.health.dead_letters import DeadLetters
+from brokers.health.duplicate_clusters import twins
+from brokers.health.problem import Code, Problem, Severity
 from brokers.measures.current_values import column
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
 from dashboard.queries.attention.broker import counted, headline, needs, quiet, worst_first
 from dashboard.queries.attention.notice_rows import ShownNeed, shown, unchanging, why_cells
-from dashboard.queries.attention.problem_notice import SHOWN, ProblemNotice
+from dashboard.queries.attention.problem_notice import SHOWN, ProblemNotice, need
 from dashboard.queries.attention.state_since import with_begun
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
-from dashboard.queries.figures.read_at import read_ms, with_read_time
-from dashboard.queries.fleet.duplicate_brokers import added_twice
 from dashboard.queries.fleet.timeline import Day, happened
 from dashboard.queries.probe.fleet_cell import probe_cell
+from dashboard.queries.wording import number_of
 
 MINUTE_MS = 60_000
 
@@ -76,10 +77,10 @@ def assemble(all_facts: Sequence[BrokerFacts], rights: Rights, zone: dt.tzinfo, 
     by_broker = {facts.id: needs(facts) for facts in all_facts}
     # One cluster that was added twice counts once, and what it needs is said once.
     again = added_twice(all_facts)
-    by_broker |= {need.broker_id: [need, *by_broker[need.broker_id]] for need in again}
-    twice = {need.broker_id for need in again}
+    by_broker |= {notice.broker_id: [notice, *by_broker[notice.broker_id]] for notice in again}
+    twice = {notice.broker_id for notice in again}
     once = [facts for facts in all_facts if facts.id not in twice]
-    found = worst_first([*again, *(need for facts in once for need in by_broker[facts.id])])
+    notices = worst_first([*again, *(notice for facts in once for notice in by_broker[facts.id])])
     days = happened(rights, [facts.id for facts in all_facts], zone, now_ms)
     cells: Cells = {}
     rows = []
@@ -87,16 +88,16 @@ def assemble(all_facts: Sequence[BrokerFacts], rights: Rights, zone: dt.tzinfo, 
         rows.append(_row(facts, by_broker[facts.id]))
         cells.update(_row_cells(facts, by_broker[facts.id]))
     cells.update(figures(once, zone))
-    cells["page.headline"] = Cell(text=headline(found))
+    cells["page.headline"] = Cell(text=headline(notices))
     cells["page.quiet"] = Cell(text=quiet(all_facts))
     cells["page.summary"] = Cell(text=summary(all_facts, once))
     cells["page.answered"] = Cell(text=answered(all_facts))
-    listed = shown(with_begun(found[:SHOWN], now_ms), zone, now_ms)
+    listed = shown(with_begun(notices[:SHOWN], now_ms), zone, now_ms)
     cells.update(why_cells(listed))
     return Fleet(
         rows=tuple(rows),
         needs=listed,
-        more_needs=max(0, len(found) - SHOWN),
+        more_needs=max(0, len(notices) - SHOWN),
         days=days,
         timeline=any(facts.whole for facts in all_facts),
         connections=any(facts.whole for facts in all_facts),
@@ -105,32 +106,60 @@ def assemble(all_facts: Sequence[BrokerFacts], rights: Rights, zone: dt.tzinfo, 
     )
 
 
-def state_cell(facts: BrokerFacts, found: Sequence[ProblemNotice]) -> Cell:
+def added_twice(all_facts: Sequence[BrokerFacts]) -> list[ProblemNotice]:
+    """Return a notice for each broker that is a second entry of a cluster. The first is the one that gives figures.
+
+    Both entries count for a person who sees vhosts through the second that they don't see through the first.
+    """
+    by_id = {facts.id: facts for facts in all_facts}
+    ordered = sorted(all_facts, key=lambda facts: (not facts.fresh, facts.id))
+    duplicates = twins([(facts.id, facts.cluster) for facts in ordered if facts.cluster is not None])
+    pairs = [(by_id[first], by_id[second]) for second, first in duplicates.items()]
+    return [_added_twice(first, second) for first, second in pairs if _vhosts(second) <= _vhosts(first)]
+
+
+def _vhosts(facts: BrokerFacts) -> set[str]:
+    return {vhost.name for vhost in facts.vhosts}
+
+
+def _added_twice(first: BrokerFacts, second: BrokerFacts) -> ProblemNotice:
+    return need(
+        second,
+        "twice",
+        Problem(Code.ADDED_TWICE, Severity.WARNING, weight=30),
+        second.name,
+        f"is the same cluster as {first.name}",
+        short=f"Same as {first.name}",
+        why="It counts once in the totals. Remove one of the two under Brokers.",
+    )
+
+
+def state_cell(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> Cell:
     """Say in two or three words how a broker is."""
     if facts.condition is Condition.PAUSED:
         return Cell(text="Paused", state="paused")
-    if facts.condition is Condition.NEW and not found:
+    if facts.condition is Condition.NEW and not notices:
         return Cell(text="First poll", state="unknown")
     if facts.condition in {Condition.UNREACHABLE, Condition.NEW}:
-        return Cell(text=found[0].short if found else "No answer", state="stale")
-    if not found:
+        return Cell(text=notices[0].short if notices else "No answer", state="stale")
+    if not notices:
         return Cell(text="Quiet", state="ok")
-    if len(found) == 1:
-        return Cell(text=found[0].short, state=found[0].icon or found[0].severity)
-    return Cell(text=counted(found), state=found[0].severity)
+    if len(notices) == 1:
+        return Cell(text=notices[0].short, state=notices[0].icon or notices[0].severity)
+    return Cell(text=counted(notices), state=notices[0].severity)
 
 
 def summary(all_facts: Sequence[BrokerFacts], once: Sequence[BrokerFacts] | None = None) -> str:
     """Count brokers, nodes and queues; `once` are those without a cluster's second entry."""
     once = all_facts if once is None else once
-    parts = [_several(len(all_facts), "broker")]
+    parts = [number_of(len(all_facts), "broker")]
     nodes = sum(len(facts.nodes) for facts in once)
     if nodes:
-        parts.append(_several(nodes, "node"))
+        parts.append(number_of(nodes, "node"))
     queues = [facts.total("queues") for facts in once]
-    known = [number for number in queues if not math.isnan(number)]
-    if known:
-        parts.append(_several(sum(known), "queue"))
+    counts = [number for number in queues if not math.isnan(number)]
+    if counts:
+        parts.append(number_of(sum(counts), "queue"))
     return f"{', '.join(parts)}. {answered(all_facts)}"
 
 
@@ -141,40 +170,41 @@ def answered(all_facts: Sequence[BrokerFacts]) -> str:
     new = [facts for facts in all_facts if facts.condition is Condition.NEW and not facts.failures]
     late = [facts for facts in all_facts if facts.condition is Condition.LATE]
     others = {facts.id for facts in (*new, *late)}
-    asked = [facts for facts in all_facts if facts.condition is not Condition.PAUSED and facts.id not in others]
-    silent = [facts.name for facts in asked if facts.condition in {Condition.UNREACHABLE, Condition.NEW}]
-    if late and not asked:
+    polled = [facts for facts in all_facts if facts.condition is not Condition.PAUSED and facts.id not in others]
+    silent = [facts.name for facts in polled if facts.condition in {Condition.UNREACHABLE, Condition.NEW}]
+    if late and not polled:
         return "Figures are late."
-    if new and not asked:
+    if new and not polled:
         return "First poll under way."
-    if not asked:
+    if not polled:
         return "Polling is paused." if paused else ""
-    if len(asked) == 1:
-        said = "Broker unreachable" if silent else "Broker reachable"
+    if len(polled) == 1:
+        sentence = "Broker unreachable" if silent else "Broker reachable"
     elif not silent:
-        said = f"All {formats.count(len(asked))} brokers reachable"
+        sentence = f"All {formats.count(len(polled))} brokers reachable"
     else:
         which = f", {silent[0]} is not" if len(silent) == 1 else ""
-        said = f"{formats.count(len(asked) - len(silent))} of {formats.count(len(asked))} brokers reachable{which}"
+        reachable = formats.count(len(polled) - len(silent))
+        sentence = f"{reachable} of {formats.count(len(polled))} brokers reachable{which}"
     rest = [
         f"{formats.count(number)} {words}"
         for number, words in ((len(late), "with late figures"), (paused, "paused"))
         if number
     ]
-    return f"{said}; {', '.join(rest)}." if rest else f"{said}."
+    return f"{sentence}; {', '.join(rest)}." if rest else f"{sentence}."
 
 
 def figures(all_facts: Sequence[BrokerFacts], zone: dt.tzinfo) -> Cells:
     """Return the strip of figures over all brokers that answer; those that do not are left out, and that is said."""
     fresh = [facts for facts in all_facts if facts.fresh]
-    whole = [facts for facts in fresh if facts.whole]
+    seen_whole = [facts for facts in fresh if facts.whole]
     left_out = [facts.name for facts in all_facts if not facts.fresh]
     none = "No broker reports figures at the moment." if all_facts else "No broker has been added yet."
     cells: Cells = {}
     sums = {name: _total(fresh, name) for name in ("ready", "unacked", "publish_rate", "ack_rate")}
 
     def why(name: str) -> str:
-        counted = whole if name == "connections" else fresh
+        counted = seen_whole if name == "connections" else fresh
         missing = next((facts for facts in counted if math.isnan(facts.total(name))), None)
         return none if missing is None else cell_of.why_total(missing, name)
 
@@ -189,9 +219,9 @@ def figures(all_facts: Sequence[BrokerFacts], zone: dt.tzinfo) -> Cells:
     cells["page.unacked.detail"] = Cell(text=without or peak(unacked_times, unacked, sums["unacked"], zone))
     cells["page.publish"] = cell_of.rate(sums["publish_rate"], why("publish_rate"))
     cells["page.publish.spark"] = _line(summed_spark(fresh, "publish_rate"))
-    confirmed = _total(whole, "confirm_rate")
+    confirmed = _total(seen_whole, "confirm_rate")
     cells["page.publish.detail"] = Cell(
-        text=f"confirmed {formats.rate(confirmed)} /s" if whole and not math.isnan(confirmed) else without
+        text=f"confirmed {formats.rate(confirmed)} /s" if seen_whole and not math.isnan(confirmed) else without
     )
     cells["page.ack"] = cell_of.rate(sums["ack_rate"], why("ack_rate"))
     cells["page.ack.spark"] = _line(summed_spark(fresh, "ack_rate"))
@@ -202,11 +232,11 @@ def figures(all_facts: Sequence[BrokerFacts], zone: dt.tzinfo) -> Cells:
         sum(group.letters for group in letters) if fresh else math.nan, cell_of.why_unknown(untold) if untold else none
     )
     cells["page.dead.detail"] = Cell(text=_dead(letters) if fresh else "")
-    connections = _total(whole, "connections")
+    connections = _total(seen_whole, "connections")
     cells["page.connections"] = cell_of.count(connections, why("connections"))
-    cells["page.connections.spark"] = _line(summed_spark(whole, "connections"))
-    opened, closed = _total(whole, "connection_open_rate"), _total(whole, "connection_close_rate")
-    cells["page.connections.detail"] = Cell(text=churn(opened, closed))
+    cells["page.connections.spark"] = _line(summed_spark(seen_whole, "connections"))
+    open_rate, closed = _total(seen_whole, "connection_open_rate"), _total(seen_whole, "connection_close_rate")
+    cells["page.connections.detail"] = Cell(text=churn(open_rate, closed))
     return cells
 
 
@@ -259,11 +289,11 @@ def trend(a_minute: float) -> str:
     return "backlog steady" if abs(a_minute) < 0.5 else f"backlog {formats.change(round(a_minute))} per minute"
 
 
-def churn(opened: float, closed: float) -> str:
+def churn(open_rate: float, closed: float) -> str:
     """Say how many were opened and closed a minute; rates a second."""
-    if math.isnan(opened) or math.isnan(closed):
+    if math.isnan(open_rate) or math.isnan(closed):
         return ""
-    return f"{formats.count(round(opened * 60))} opened, {formats.count(round(closed * 60))} closed per minute"
+    return f"{formats.count(round(open_rate * 60))} opened, {formats.count(round(closed * 60))} closed per minute"
 
 
 def _letters(facts: BrokerFacts) -> float:
@@ -286,10 +316,10 @@ def peak(times: NDArray[np.int64], values: NDArray[np.float64], now: float, zone
     return f"peak {formats.count(values[at])} at {dt.datetime.fromtimestamp(times[at] / 1000, zone):%H:%M}"
 
 
-def _dead(letters: Sequence[object]) -> str:
-    queues = sum(getattr(group, "queues", 0) for group in letters)
-    known = not any(math.isnan(getattr(group, "letters", 0)) for group in letters)
-    return f"in {_several(queues, 'queue')}" if queues else "none" if known else ""
+def _dead(letters: Sequence[DeadLetters]) -> str:
+    queues = sum(group.queues for group in letters)
+    is_known = not any(math.isnan(group.letters) for group in letters)
+    return f"in {formats.queues(queues)}" if queues else "none" if is_known else ""
 
 
 def _line(hour: tuple[NDArray[np.int64], NDArray[np.float64]]) -> Cell:
@@ -297,12 +327,8 @@ def _line(hour: tuple[NDArray[np.int64], NDArray[np.float64]]) -> Cell:
     return cell_of.spark(values, times, area=False)
 
 
-def _several(number: float, noun: str) -> str:
-    return f"{formats.count(number)} {noun}{'' if number == 1 else 's'}"
-
-
-def _row(facts: BrokerFacts, found: Sequence[ProblemNotice]) -> BrokerRow:
-    worst = found[0].severity if found else ""
+def _row(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> BrokerRow:
+    worst = notices[0].severity if notices else ""
     return BrokerRow(
         id=facts.id,
         name=facts.name,
@@ -313,33 +339,30 @@ def _row(facts: BrokerFacts, found: Sequence[ProblemNotice]) -> BrokerRow:
     )
 
 
-def _row_cells(facts: BrokerFacts, found: Sequence[ProblemNotice]) -> Cells:
+def _row_cells(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> Cells:
     key = f"b.{facts.id}"
     why = cell_of.why_unknown(facts)
     times, ready = facts.spark("ready")
     flow_times, entered = facts.spark("publish_rate")
     _, left = facts.spark("ack_rate")
     cells: Cells = {
-        f"{key}.state": state_cell(facts, found),
+        f"{key}.state": state_cell(facts, notices),
         f"{key}.probe": probe_cell(facts),
         f"{key}.age": cell_of.age(facts),
         f"{key}.ready.spark": cell_of.spark(ready, times, floor=50),
         f"{key}.flow.spark": cell_of.spark(entered, flow_times, second=left, area=False),
     }
-    for name, metric in (("queues", "queues"), ("ready", "ready"), ("unacked", "unacked")):
-        cells[f"{key}.{name}"] = cell_of.count(
-            facts.total(metric) if facts.fresh or name == "queues" else math.nan, cell_of.why_total(facts, metric)
-        )
-    for name, metric in (("publish", "publish_rate"), ("ack", "ack_rate")):
-        value = facts.total(metric) if facts.fresh else math.nan
-        made = cell_of.rate(value, cell_of.why_total(facts, metric), unit=False)
-        cells[f"{key}.{name}"] = with_read_time(made, read_ms(facts.shown, facts.kind, metric))
+    for name in ("queues", "ready", "unacked"):
+        value = facts.total(name) if facts.fresh or name == "queues" else math.nan
+        cells[f"{key}.{name}"] = cell_of.count(value, cell_of.why_total(facts, name))
+    for name in ("publish", "ack"):
+        cells[f"{key}.{name}"] = cell_of.total_rate(facts, f"{name}_rate", unit=False)
     letters = _letters(facts) if facts.fresh else math.nan
     cells[f"{key}.dead"] = cell_of.count(letters, why)
     if facts.whole:
         running = formats.count(facts.nodes_running) if facts.fresh else "—"
-        known = f"{running} of {formats.count(len(facts.nodes))}"
-        cells[f"{key}.nodes"] = Cell(text=known) if facts.nodes else cell_of.count(math.nan, why)
+        nodes = f"{running} of {formats.count(len(facts.nodes))}"
+        cells[f"{key}.nodes"] = Cell(text=nodes) if facts.nodes else cell_of.count(math.nan, why)
         for name, share in (("memory", "memory_share"), ("disk", "disk_share")):
             shares = [value for node in facts.nodes if (value := getattr(node, share)) is not None]
             cells[f"{key}.{name}"] = cell_of.share(max(shares) if shares and facts.fresh else None, why)

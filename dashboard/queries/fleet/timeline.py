@@ -11,6 +11,7 @@ from brokers.collect.frame.events import EventKind
 from brokers.collect.models import BrokerEvent
 from dashboard import formats
 from dashboard.accounts.rights import Rights
+from dashboard.queries.wording import day_name
 
 SHOWN = 12
 # How the sentence goes on after the broker's name, by the kind of event.
@@ -53,19 +54,17 @@ class Day:
     happenings: tuple[Happening, ...]
 
 
-def happened(
-    rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms: int, *, shown: int = SHOWN
-) -> tuple[Day, ...]:
+def happened(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms: int) -> tuple[Day, ...]:
     """Return the newest events of those brokers whose whole the person sees, by day. One query, none for nobody."""
-    seen = [broker_id for broker_id in broker_ids if rights.sees_whole(broker_id)]
-    if not seen:
+    visible_ids = [broker_id for broker_id in broker_ids if rights.sees_whole(broker_id)]
+    if not visible_ids:
         return ()
     rows = (
-        BrokerEvent.objects.filter(broker_id__in=seen)
+        BrokerEvent.objects.filter(broker_id__in=visible_ids)
         .order_by("-at_ms", "-id")
-        .values_list("id", "at_ms", "severity", "broker_id", "broker__name", "kind", "sentence", "detail")[:shown]
+        .values_list("id", "at_ms", "severity", "broker_id", "broker__name", "kind", "sentence", "detail")[:SHOWN]
     )
-    found = [
+    happenings = [
         Happening(
             id=key,
             at=dt.datetime.fromtimestamp(at_ms / 1000, zone),
@@ -77,7 +76,7 @@ def happened(
         )
         for key, at_ms, severity, broker_id, broker, kind, sentence, detail in rows
     ]
-    return by_day(found, dt.datetime.fromtimestamp(now_ms / 1000, zone).date())
+    return by_day(happenings, dt.datetime.fromtimestamp(now_ms / 1000, zone).date())
 
 
 def renamed(kind: str, sentence: str, broker: str) -> str:
@@ -86,18 +85,9 @@ def renamed(kind: str, sentence: str, broker: str) -> str:
     return f"{broker}{after}{sentence.partition(after)[2]}" if after and after in sentence else sentence
 
 
-def by_day(found: Sequence[Happening], today: dt.date) -> tuple[Day, ...]:
+def by_day(happenings: Sequence[Happening], today: dt.date) -> tuple[Day, ...]:
     """Group by the viewer's days, keeping the order; a day of another year says its year."""
     return tuple(
         Day(day_name(day, today), tuple(part))
-        for day, part in groupby(found, key=lambda happening: happening.at.date())
+        for day, part in groupby(happenings, key=lambda happening: happening.at.date())
     )
-
-
-def day_name(day: dt.date, today: dt.date) -> str:
-    """Name a day as people do: `Today`, `Yesterday`, `Monday 23 November`, with the year where it is another one."""
-    if day == today:
-        return "Today"
-    if day == today - dt.timedelta(days=1):
-        return "Yesterday"
-    return f"{day:%A} {day.day} {day:%B}" + (f" {day.year}" if day.year != today.year else "")

@@ -77,7 +77,7 @@ class FoundLetters:
     @property
     def shown(self) -> tuple[tuple[ShownLetter, int | None], ...]:
         """The letters of this page, each with the number of the next."""
-        return tuple(zip(self.letters, (*(one.number for one in self.letters[1:]), None), strict=False))
+        return tuple(zip(self.letters, (*(letter.number for letter in self.letters[1:]), None), strict=False))
 
     @property
     def last(self) -> int:
@@ -96,10 +96,10 @@ def found_by_look(
     """Return what a look found in a queue. `before`: what was known of its groups."""
     letters = _with_own_texts(
         [
-            shown_letter(one.position, one.letter, one.digest, _end(one, at), inbox_id=one.inbox_id)
-            for one in scan.letters
+            shown_letter(entry.position, entry.letter, entry.digest, _end(entry, at), inbox_id=entry.inbox_id)
+            for entry in scan.letters
         ],
-        [one.letter.body for one in scan.letters],
+        [entry.letter.body for entry in scan.letters],
     )
     looked = scan.looked
     return FoundLetters(
@@ -121,22 +121,18 @@ def found_by_look(
 def found_in_inbox(letters: QuerySet[InboxLetter], at: dt.datetime, text: str = "") -> FoundLetters:
     """Return the groups of all these letters of the inbox, which were searched for a text, and the first letters."""
     tally, count = _inbox_groups(letters)
-    found = []
-    for number, row in enumerate(inbox_storage.batch(letters, SHOWN), 1):
-        times = "no delivery count" if row.delivery_count is None else f"delivery count {row.delivery_count}"
-        taken = moment(row.taken_ms // 1000)
-        end = Event(taken, "ok", "ok", "Taken into the inbox by", row.taken_by or "Warren", times)
-        which = bytes(row.digest).hex()
-        found.append((letter_of(row), number, which, end, row))
-    shown = _with_own_texts(
-        [
-            shown_letter(number, one, which, end, inbox_id=row.pk, note=row.note)
-            for one, number, which, end, row in found
-        ],
-        [one.body for one, *_ in found],
+    rows = inbox_storage.batch(letters, SHOWN)
+    drawn = _with_own_texts(
+        [_from_inbox(number, row) for number, row in enumerate(rows, 1)], [bytes(row.body) for row in rows]
     )
-    groups = _groups(tally.groups(), count, shown)
-    return FoundLetters(count, count, at, groups, shown, tally.ungrouped, of_inbox=True, read=count, text=text)
+    groups = _groups(tally.groups(), count, drawn)
+    return FoundLetters(count, count, at, groups, drawn, tally.ungrouped, of_inbox=True, read=count, text=text)
+
+
+def _from_inbox(number: int, row: InboxLetter) -> ShownLetter:
+    times = "no delivery count" if row.delivery_count is None else f"delivery count {row.delivery_count}"
+    end = Event(moment(row.taken_ms // 1000), "ok", "ok", "Taken into the inbox by", row.taken_by or "Warren", times)
+    return shown_letter(number, letter_of(row), bytes(row.digest).hex(), end, inbox_id=row.pk, note=row.note)
 
 
 def _inbox_groups(letters: QuerySet[InboxLetter]) -> tuple[GroupTally, int]:
@@ -155,7 +151,9 @@ def _inbox_groups(letters: QuerySet[InboxLetter]) -> tuple[GroupTally, int]:
 
 def _with_own_texts(letters: Sequence[ShownLetter], bodies: Sequence[bytes]) -> tuple[ShownLetter, ...]:
     """Let each letter begin with what tells it from the others."""
-    return tuple(replace(one, start=text or one.start) for one, text in zip(letters, own_texts(bodies), strict=True))
+    return tuple(
+        replace(letter, start=text or letter.start) for letter, text in zip(letters, own_texts(bodies), strict=True)
+    )
 
 
 def letter_of(row: InboxLetter) -> Letter:
@@ -165,40 +163,40 @@ def letter_of(row: InboxLetter) -> Letter:
 
 def _groups(groups: Sequence[LetterGroup], count: int, letters: Sequence[ShownLetter]) -> tuple[ShownGroup, ...]:
     first: dict[str, int] = {}
-    for one in letters:
-        first.setdefault(one.group, one.number)
+    for letter in letters:
+        first.setdefault(letter.group, letter.number)
     return tuple(
         ShownGroup(
-            key=one.key,
-            title=one.title,
-            detail=one.detail,
-            count=one.count,
-            share=f"{100 * one.count / max(1, count):.1f}%",
-            first=moment(one.first_s),
-            last=moment(one.last_s),
-            died=sparkline(one.died) if one.died else None,
-            sample=first.get(one.key),
+            key=failure.key,
+            title=failure.title,
+            detail=failure.detail,
+            count=failure.count,
+            share=f"{100 * failure.count / max(1, count):.1f}%",
+            first=moment(failure.first_s),
+            last=moment(failure.last_s),
+            died=sparkline(failure.died) if failure.died else None,
+            sample=first.get(failure.key),
         )
-        for one in groups
+        for failure in groups
     )
 
 
 def _with_past(groups: Sequence[ShownGroup], before: Mapping[str, FailureGroup]) -> tuple[ShownGroup, ...]:
     """Add how groups grew, and what people say of them; those that are silenced come last."""
-    since = moment(max((one.read_ms for one in before.values()), default=0) // 1000)
-    found = []
-    for one in groups:
-        known = before.get(one.key) or FailureGroup()
-        more = max(0, one.count - known.count) if since else 0
-        found.append(replace(one, more=more, since=since, note=known.note, silenced=known.silenced))
-    return tuple(sorted(found, key=lambda one: one.silenced))
+    since = moment(max((failure.read_ms for failure in before.values()), default=0) // 1000)
+    rows = []
+    for row in groups:
+        previous = before.get(row.key) or FailureGroup()
+        more = max(0, row.count - previous.count) if since else 0
+        rows.append(replace(row, more=more, since=since, note=previous.note, silenced=previous.silenced))
+    return tuple(sorted(rows, key=lambda row: row.silenced))
 
 
-def _end(found: FoundLetter, at: dt.datetime) -> Event:
-    times = found.delivery_count
+def _end(letter: FoundLetter, at: dt.datetime) -> Event:
+    times = letter.delivery_count
     count = f"delivery count {times}" if times is not None else "no delivery count"
-    if found.offset is not None:
-        return Event(at, "ok", "ok", "Read by", "Warren", f"at offset {found.offset:,} of the stream")
-    if found.inbox_id is not None:
+    if letter.offset is not None:
+        return Event(at, "ok", "ok", "Read by", "Warren", f"at offset {letter.offset:,} of the stream")
+    if letter.inbox_id is not None:
         return Event(at, "warning", "warning", "Taken into", "the inbox", f"at its delivery limit; {count}")
     return Event(at, "ok", "ok", "Read and returned by", "Warren", count)

@@ -111,46 +111,40 @@ class ShownLetter:
 
 
 def shown_letter(
-    number: int,
-    letter: Letter,
-    digest: str,
-    end: Event,
-    *,
-    inbox_id: int | None = None,
-    note: str = "",
+    number: int, letter: Letter, digest: str, end: Event, *, inbox_id: int | None = None, note: str = ""
 ) -> ShownLetter:
     """Return a letter ready to be drawn. `end` is the last step of its way: how it came to this page."""
     try:
-        told = decode(letter.properties)
+        properties = decode(letter.properties)
     except CodecError:
-        told, note = Properties(), note or "Its properties can't be read."
-    found = group(letter.properties, letter.body)
-    origin = came_from(with_deaths(told.headers))
+        properties, note = Properties(), note or "Its properties can't be read."
+    failure = group(letter.properties, letter.body)
+    origin = came_from(with_deaths(properties.headers))
     body = bodies.shown(
         letter.body,
-        content_type=told.content_type or b"",
-        content_encoding=told.content_encoding or b"",
-        message_type=told.type or b"",
+        content_type=properties.content_type or b"",
+        content_encoding=properties.content_encoding or b"",
+        message_type=properties.type or b"",
     )
     return ShownLetter(
         number=number,
         digest=digest,
-        group=found.key,
-        title=found.title,
-        why=found.title.split(": ", 1)[0],
+        group=failure.key,
+        title=failure.title,
+        why=failure.title.split(": ", 1)[0],
         routing_key=_text(origin.routing_key if origin else letter.routing_key),
         start=" ".join(body.text[:_MOST_START].split()) or _FORMS[body.form],
         size=formats.size(len(letter.body)),
         died=moment(last_death(letter.properties)),
-        published=moment(told.timestamp),
-        facts=", ".join(_facts(told, len(letter.body))),
+        published=moment(properties.timestamp),
+        facts=", ".join(_facts(properties, len(letter.body))),
         form=_FORMS[body.form] + (f", unpacked from {body.unpacked_from}" if body.unpacked_from else ""),
         body=marked(body.text[:MOST_SHOWN]) if body.form is bodies.BodyForm.JSON else escape(body.text[:MOST_SHOWN]),
         cut=body.cut or len(body.text) > MOST_SHOWN,
         remark=body.remark,
-        headers=tuple(_headers(told.headers)),
-        properties=tuple(_properties(told)),
-        way=(*_way(told), end),
+        headers=tuple(_headers(properties.headers)),
+        properties=tuple(_properties(properties)),
+        way=(*_way(properties), end),
         download=_download(letter),
         inbox_id=inbox_id,
         note=note,
@@ -169,23 +163,24 @@ def marked(text: str) -> SafeString:
     """Return JSON as HTML in which names, strings and numbers have their colours. Everything in it is escaped."""
     parts: list[str] = []
     at = 0
-    for found in _TOKEN.finditer(text):
-        parts.append(escape(text[at : found.start()]))
-        string, colon, number = found.groups()
+    for token in _TOKEN.finditer(text):
+        parts.append(escape(text[at : token.start()]))
+        string, colon, number = token.groups()
         css = "n" if number is not None else "k" if colon else "s"
         parts += [SafeString(f'<span class="{css}">'), escape(number or string), SafeString("</span>"), colon or ""]
-        at = found.end()
+        at = token.end()
     parts.append(escape(text[at:]))
     return SafeString("".join(parts))
 
 
-def _way(told: Properties) -> Iterator[Event]:
-    headers = with_deaths(told.headers)
+def _way(properties: Properties) -> Iterator[Event]:
+    headers = with_deaths(properties.headers)
     origin = came_from(headers)
     if origin is not None:
         sure = "the original target, from the oldest death" if origin.queue and origin.reason else "as its headers say"
         where = _text(origin.exchange) or "the default exchange"
-        yield Event(moment(told.timestamp), "notice", "notice", "Published to", where, sure, _text(origin.routing_key))
+        published = moment(properties.timestamp)
+        yield Event(published, "notice", "notice", "Published to", where, sure, _text(origin.routing_key))
     for death in deaths(headers):
         times = f"{death.count:,} times, first at this time" if death.count > 1 else "once"
         came = f"came there through {_text(death.exchange)}" if death.exchange else "came there directly"
@@ -194,24 +189,24 @@ def _way(told: Properties) -> Iterator[Event]:
         yield Event(moment(death.time), "dead", "dead", verb, death.queue, f"{times}; {came}{expiry}")
 
 
-def _facts(told: Properties, size: int) -> Iterator[str]:
-    if told.content_type:
-        yield _text(told.content_type)
+def _facts(properties: Properties, size: int) -> Iterator[str]:
+    if properties.content_type:
+        yield _text(properties.content_type)
     yield formats.size(size)
-    yield "persistent" if told.delivery_mode == 2 else "transient"
-    if told.message_id:
-        yield f"message-id {_text(told.message_id)}"
+    yield "persistent" if properties.delivery_mode == 2 else "transient"
+    if properties.message_id:
+        yield f"message-id {_text(properties.message_id)}"
 
 
 def _headers(table: Table | None) -> Iterator[Header]:
     for name, field in table or ():
-        one = field_to_json(field)
-        yield Header(_text(name), one["type"], _value(one["value"]))
+        typed = field_to_json(field)
+        yield Header(_text(name), typed["type"], _value(typed["value"]))
 
 
-def _properties(told: Properties) -> Iterator[tuple[str, str]]:
+def _properties(properties: Properties) -> Iterator[tuple[str, str]]:
     for name in Properties.__slots__:
-        value = getattr(told, name)
+        value = getattr(properties, name)
         if value is not None and name != "headers":
             yield name, _text(value) if isinstance(value, bytes) else str(value)
 
@@ -226,8 +221,8 @@ def _plain(value: Any) -> Any:
     if isinstance(value, dict):
         if value.keys() == {"type", "value"}:
             return _plain(value["value"])
-        return {name: _plain(one) for name, one in value.items()}
-    return [_plain(one) for one in value] if isinstance(value, list) else value
+        return {name: _plain(member) for name, member in value.items()}
+    return [_plain(member) for member in value] if isinstance(value, list) else value
 
 
 def _text(value: bytes) -> str:

@@ -23,7 +23,7 @@ def own_texts(bodies: Sequence[bytes]) -> list[str]:
     for fields in read:
         for name, value in fields.items():
             values.setdefault(name, set()).add(value)
-    telling = [name for name, found in values.items() if len(found) > 1]
+    telling = [name for name, distinct in values.items() if len(distinct) > 1]
     # What differs in every letter names it best: an order's number before its currency.
     telling.sort(key=lambda name: -len(values[name]))
     return [_line(fields, telling) for fields in read]
@@ -39,11 +39,11 @@ def _fields(body: bytes) -> dict[str, str]:
     if body[:1] != b"{" or len(body) > _LARGEST:
         return {}
     try:
-        found = msgspec.json.decode(body, type=dict[str, Any])
+        document = msgspec.json.decode(body, type=dict[str, Any])
     except (msgspec.MsgspecError, RecursionError):
         return {}
     return {
         name[:_LONGEST]: str(value)[:_LONGEST]
-        for name, value in found.items()
+        for name, value in document.items()
         if isinstance(value, str | int | float) and not isinstance(value, bool)
     }

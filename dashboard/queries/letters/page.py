@@ -63,7 +63,7 @@ class ShownPlan:
 
 
 def shown_plan(
-    broker: Broker, vhost: str, queue: str, wanted: int, missing: str, *, whole: bool, letters: bool = True
+    broker: Broker, vhost: str, queue: str, number: int, missing: str, *, whole: bool, letters: bool = True
 ) -> ShownPlan:
     """Ask the broker how letters can be read now. `missing`: why this person may not, empty where they may.
 
@@ -71,10 +71,10 @@ def shown_plan(
     queue's messages are called so.
     """
     try:
-        facts, plan = planned(broker, vhost, queue, wanted, raise_limit=True)
+        facts, plan = planned(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
         title, detail = (error.sentence, error.remedy) if whole else (f"{broker.name} can't be asked now.", "")
-        return ShownPlan("critical", title, detail, wanted, look_off=title, take_off=title, unasked=True)
+        return ShownPlan("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
     if plan.method not in {Method.REFUSE, Method.OFFSET}:
         ready = _ready(broker, vhost, queue)
         if ready is not None:
@@ -95,7 +95,7 @@ def _ready(broker: Broker, vhost: str, queue: str) -> int | None:
 
 def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *, letters: bool = True) -> ShownPlan:
     """Return a plan as the page says it. Pure."""
-    said = words(plan, facts, queue, letters=letters)
+    wording = words(plan, facts, queue, letters=letters)
     look_off = take_off = missing
     if not missing and facts.ready == 0:
         look_off = take_off = "The queue is empty."
@@ -103,8 +103,8 @@ def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *
         look_off, take_off = _off(plan, facts)
     return ShownPlan(
         tone=_tone(plan),
-        title=said.title,
-        detail=said.detail,
+        title=wording.title,
+        detail=wording.detail,
         wanted=facts.wanted,
         ready=facts.ready,
         look_off=look_off,
@@ -158,11 +158,11 @@ def _off(plan: WayToLook, facts: QueueFacts) -> tuple[str, str]:
 
 def _counts(facts: QueueFacts) -> tuple[tuple[int, str], ...]:
     ready = facts.ready
-    steps = [one for one in _STEPS if ready is None or one < ready]
+    steps = [step for step in _STEPS if ready is None or step < ready]
     if facts.wanted not in steps and (ready is None or facts.wanted < ready):
         steps = sorted((*steps, facts.wanted))
-    found = [(one, f"{one:,}") for one in steps]
+    choices = [(step, f"{step:,}") for step in steps]
     if ready:
         most = min(ready, MOST)
-        found.append((most, f"all {ready:,}" if most == ready else f"{most:,}"))
-    return tuple(found)
+        choices.append((most, f"all {ready:,}" if most == ready else f"{most:,}"))
+    return tuple(choices)

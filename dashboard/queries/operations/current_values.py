@@ -13,17 +13,17 @@ from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
 
 
-def current_values(broker: Broker, operation: Operation, given: Mapping[str, str]) -> dict[str, str]:
+def current_values(broker: Broker, operation: Operation, params: Mapping[str, str]) -> dict[str, str]:
     """Return them as a form has them; nothing where the address names no such thing, or sets fields itself."""
     names = {field.name for field in operation.named}
-    if operation.method != "PUT" or operation.find is not None or {*given} - {"back"} != names:
+    if operation.method != "PUT" or operation.find is not None or {*params} - {"back"} != names:
         return {}
     try:
-        record = Calls(acting_client(broker)).read(*operation.segments(given))
+        record = Calls(acting_client(broker)).read(*operation.segments(params))
     except BrokerError:
         return {}
-    found = operation.values_of(record, given) if isinstance(record, dict) else {}
-    return {name: _text(value) for name, value in found.items()}
+    values = operation.values_of(record, params) if isinstance(record, dict) else {}
+    return {name: _text(value) for name, value in values.items()}
 
 
 def _text(value: Any) -> str:

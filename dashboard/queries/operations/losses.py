@@ -1,4 +1,4 @@
-"""What hangs on a thing that somebody is about to delete or purge, asked of its broker."""
+"""What a delete or purge would destroy. The broker is asked for it."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from brokers.registry.models import Broker
 from dashboard.queries.operations.queue_contents import queue_contents
 
 
-def losses(broker: Broker, operation: Operation, given: Mapping[str, str]) -> tuple[str, ...]:
+def losses(broker: Broker, operation: Operation, params: Mapping[str, str]) -> tuple[str, ...]:
     """Return a sentence for each; what the broker answers where it has no such thing."""
     try:
-        values = operation.read({field.name: given[field.name] for field in operation.named if given.get(field.name)})
+        values = operation.read({field.name: params[field.name] for field in operation.named if params.get(field.name)})
         calls = Calls(acting_client(broker))
-        return tuple(_said(broker, calls, operation, values))
+        return tuple(_sentences(broker, calls, operation, values))
     except InvalidValuesError:
         return ()
     except BrokerError as error:
         return (error.sentence,)
 
 
-def _said(broker: Broker, calls: Calls, operation: Operation, values: Mapping[str, Any]) -> Iterator[str]:
+def _sentences(broker: Broker, calls: Calls, operation: Operation, values: Mapping[str, Any]) -> Iterator[str]:
     before = calls.before(operation, values)
     if operation.loses_messages and before.record:
         contents = queue_contents(broker, before.record)
@@ -47,20 +47,20 @@ def _said(broker: Broker, calls: Calls, operation: Operation, values: Mapping[st
         yield f"{_many(len(bindings), 'binding')}{_named(bindings, values)}."
     if operation.kind == "policy":
         queues = calls.read("queues", values["vhost"], columns="name,policy") or ()
-        mine = [one["name"] for one in queues if one.get("policy") == values["name"]]
-        yield f"{_many(len(mine), 'queue')} lose{'s' if len(mine) == 1 else ''} what it sets."
+        governed = [queue["name"] for queue in queues if queue.get("policy") == values["name"]]
+        yield f"{_many(len(governed), 'queue')} lose{'s' if len(governed) == 1 else ''} what it sets."
 
 
 def _named(bindings: list[Any], values: Mapping[str, Any]) -> str:
     """Name the first ends of bindings: `: from orders (paid.#), to mails`."""
     if not bindings:
         return ""
-    said = []
-    for one in (step.values for step in bindings[:4]):
-        there = one["source"] if one["destination"] == values["name"] else one["destination"]
-        said.append(f"{there} ({one['routing_key']})" if one["routing_key"] else str(there))
+    ends = []
+    for binding in (step.values for step in bindings[:4]):
+        other_end = binding["source"] if binding["destination"] == values["name"] else binding["destination"]
+        ends.append(f"{other_end} ({binding['routing_key']})" if binding["routing_key"] else str(other_end))
     more = f" and {len(bindings) - 4:,} more" if len(bindings) > 4 else ""
-    return f": {', '.join(said)}{more}"
+    return f": {', '.join(ends)}{more}"
 
 
 def _many(number: int, what: str) -> str:

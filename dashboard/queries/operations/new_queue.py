@@ -9,7 +9,7 @@ from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, effective, matching
+from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, Effective, effective, matching
 from brokers.registry.connections import management_of
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
@@ -49,7 +49,7 @@ def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any],
     try:
         pools = management_of(broker)
         api = Management(pools.endpoint, client=pools.management)
-        found = [
+        applying = [
             matching(some, vhost, name, kind, version=version)
             for some in (api.policies(vhost), api.operator_policies(vhost))
         ]
@@ -58,21 +58,18 @@ def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any],
         return NewQueue(definition, problem=str(error))
     except BrokerError as error:
         return NewQueue(definition, problem=error.sentence)
-    policy, operator = found
+    policy, operator = applying
+    settings = effective(own, policy, operator, kind, version)
     return NewQueue(
         definition,
         policy.name if policy else "",
         operator.name if operator else "",
-        tuple(
-            NewSetting(
-                one.name,
-                value_text(one.value),
-                "yours" if one.source == ARGUMENT else "the default" if one.source == DEFAULT else one.source,
-                value_text(one.hides[0].value) if one.hides else "",
-                one.remark,
-            )
-            for one in effective(own, policy, operator, kind, version)
-            if one.source != ARGUMENT or one.hides or one.remark
-        ),
+        tuple(_setting(value) for value in settings if value.source != ARGUMENT or value.hides or value.remark),
         taken=taken,
     )
+
+
+def _setting(setting: Effective) -> NewSetting:
+    source = {ARGUMENT: "yours", DEFAULT: "the default"}.get(setting.source, setting.source)
+    hidden = value_text(setting.hides[0].value) if setting.hides else ""
+    return NewSetting(setting.name, value_text(setting.value), source, hidden, setting.remark)

@@ -17,22 +17,22 @@ from dashboard.queries.queues.addresses import exchange_url, queue_url, queues_u
 
 def vhosts_of(rights: Rights, broker_id: int, operation: Operation) -> list[str]:
     """Return the vhosts in which a person may do an operation."""
-    there = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.VHOST, gone_ms=None)
-    names = there.order_by("name").values_list("name", flat=True)
+    vhosts = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.VHOST, gone_ms=None)
+    names = vhosts.order_by("name").values_list("name", flat=True)
     return [name for name in names if may(rights, operation, broker_id, name)]
 
 
 def page_of(broker_id: int, operation: Operation, values: Mapping[str, Any], *, done: bool) -> str:
     """Return the page of what an operation is about; once it is deleted, that of what is left."""
     vhost, name = values.get("vhost", ""), values.get("name", "")
-    there = name and not (done and operation.deletes and operation.undo)
+    exists = name and not (done and operation.deletes and operation.undo)
     match operation.kind:
         case "queue":
-            return queue_url(broker_id, vhost, name) if there else queues_url(broker_id, vhost=vhost)
+            return queue_url(broker_id, vhost, name) if exists else queues_url(broker_id, vhost=vhost)
+        case "exchange" if exists:
+            return exchange_url(broker_id, vhost, name)
         case "exchange":
-            return (
-                exchange_url(broker_id, vhost, name) if there else reverse("pages:broker_exchanges", args=[broker_id])
-            )
+            return reverse("pages:broker_exchanges", args=[broker_id])
         case "binding" if values.get("source"):
             return exchange_url(broker_id, vhost, values["source"])
         case "binding":

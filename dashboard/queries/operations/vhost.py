@@ -29,23 +29,23 @@ def vhost_settings(rights: Rights, broker: Broker, vhost: str) -> VhostSettings:
     if not may(rights, OPERATIONS["vhost.set"], broker.pk, vhost):
         return VhostSettings()
     try:
-        told = Calls(acting_client(broker)).read("vhosts", vhost)
+        record = Calls(acting_client(broker)).read("vhosts", vhost)
     except BrokerError:
         return VhostSettings()
-    if not isinstance(told, dict):
+    if not isinstance(record, dict):
         return VhostSettings()
     offers = ["vhost.set"]
     # Brokers before 4.1 have no protection, and tell nothing of it.
-    if "protected_from_deletion" in told:
-        offers.append("vhost.unprotect" if told["protected_from_deletion"] else "vhost.protect")
-    return VhostSettings(tuple(_words(told)), tuple(OPERATIONS[name] for name in offers))
+    if "protected_from_deletion" in record:
+        offers.append("vhost.unprotect" if record["protected_from_deletion"] else "vhost.protect")
+    return VhostSettings(tuple(_words(record)), tuple(OPERATIONS[name] for name in offers))
 
 
-def _words(told: Mapping[str, Any]) -> Iterator[str]:
-    kind = told.get("default_queue_type")
+def _words(record: Mapping[str, Any]) -> Iterator[str]:
+    kind = record.get("default_queue_type")
     if kind not in {None, "undefined"}:
         yield f"Queues are {kind} by default"
-    if told.get("tracing"):
+    if record.get("tracing"):
         yield "tracing is on"
-    if told.get("protected_from_deletion"):
+    if record.get("protected_from_deletion"):
         yield "protected from deletion"

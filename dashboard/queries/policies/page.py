@@ -76,48 +76,45 @@ class PoliciesPage:
 
     def found(self, name: str, *, operator: bool) -> Policy | None:
         """Return a policy by its name."""
-        return next((one.policy for one in self._of(operator=operator) if one.policy.name == name), None)
+        return next((entry.policy for entry in self._of(operator=operator) if entry.policy.name == name), None)
 
-    def changes(self, vhost: str, name: str, wanted: Policy | None, *, operator: bool) -> tuple[ShownTakeover, ...]:
+    def changes(self, vhost: str, name: str, changed: Policy | None, *, operator: bool) -> tuple[ShownTakeover, ...]:
         """Return what changes if a policy becomes another one."""
-        policies = [one.policy for one in self._of(operator=operator)]
-        return tuple(map(self._shown, takeovers(self.things, policies, name, wanted, vhost, self.version)))
+        policies = [entry.policy for entry in self._of(operator=operator)]
+        return tuple(map(self._takeover, takeovers(self.things, policies, name, changed, vhost, self.version)))
 
     def of_queue(self, vhost: str, name: str) -> str:
         """Say which policy a queue has, or would have."""
-        thing = next((one for one in self.things if one.name == name and one.kind == "queue"), Governed(name))
-        policies = [one.policy for one in self.policies]
-        mine = matching(policies, vhost, name, thing.type, version=self.version)
-        if mine is None:
+        thing = next((thing for thing in self.things if thing.name == name and thing.kind == "queue"), Governed(name))
+        policies = [entry.policy for entry in self.policies]
+        applying = matching(policies, vhost, name, thing.type, version=self.version)
+        if applying is None:
             return "No policy matches it."
-        others = [
-            one.name
-            for one in policies
-            if one is not mine and matching([one], vhost, name, thing.type, version=self.version)
-        ]
+        rivals = (policy for policy in policies if policy is not applying)
+        others = [rival.name for rival in rivals if matching([rival], vhost, name, thing.type, version=self.version)]
         too = f" Below it, or beside it: {', '.join(others)}." if others else ""
-        return f"{mine.name} applies.{too}"
+        return f"{applying.name} applies.{too}"
 
     def _of(self, *, operator: bool) -> tuple[InForce, ...]:
         return self.operators if operator else self.policies
 
-    def _shown(self, one: Takeover) -> ShownTakeover:
+    def _takeover(self, takeover: Takeover) -> ShownTakeover:
         return ShownTakeover(
-            one.before,
-            one.after,
-            sum(thing.kind == "queue" for thing in one.things),
-            sum(thing.kind == "exchange" for thing in one.things),
-            tuple(thing.name for thing in one.things[:_NAMED]),
-            tuple(ShownChange(each.key, _text(each.before), _text(each.after)) for each in one.changes),
-            tuple(self._at_once(one.things, one.changes)),
+            takeover.before,
+            takeover.after,
+            sum(thing.kind == "queue" for thing in takeover.things),
+            sum(thing.kind == "exchange" for thing in takeover.things),
+            tuple(thing.name for thing in takeover.things[:_NAMED]),
+            tuple(ShownChange(change.key, _text(change.before), _text(change.after)) for change in takeover.changes),
+            tuple(self._at_once(takeover.things, takeover.changes)),
         )
 
     def _at_once(self, things: Sequence[Governed], changes: Sequence[KeyChange]) -> list[str]:
         """Say which queues hold more than a new limit lets them."""
-        limit = next((one.after for one in changes if one.key == "max-length"), None)
+        limit = next((change.after for change in changes if change.key == "max-length"), None)
         if not isinstance(limit, int):
             return []
-        over = [(self.depths.get(one.name, 0) - limit, one.name) for one in things if one.kind == "queue"]
+        over = [(self.depths.get(thing.name, 0) - limit, thing.name) for thing in things if thing.kind == "queue"]
         return [
             f"{name} holds {number:,.0f} messages more than that. With drop-head RabbitMQ drops them at once."
             for number, name in sorted(over, reverse=True)[:_NAMED]
@@ -144,19 +141,19 @@ def policies_page(broker: Broker, facts: BrokerFacts, vhost: str) -> PoliciesPag
 
 def _things(facts: BrokerFacts, vhost: str) -> tuple[tuple[Governed, ...], dict[str, float]]:
     """Return the queues and exchanges of a vhost as the last poll had them, and how much each queue holds."""
-    found: list[Governed] = []
+    things: list[Governed] = []
     depths: dict[str, float] = {}
     if facts.shown is None:
         return (), depths
     table = facts.shown.table(Kind.QUEUE)
     ready = table.column("ready")
-    for row, known in enumerate(table.objects):
-        if known.vhost == vhost:
-            found.append(Governed(known.name, "queue", msgspec.json.decode(known.detail, type=QueueDetail).type))
-            depths[known.name] = float(ready[row])
-    exchanges = facts.shown.table(Kind.EXCHANGE).objects
-    found += [Governed(one.name, "exchange") for one in exchanges if one.vhost == vhost and one.name]
-    return tuple(found), depths
+    for row, queue in enumerate(table.objects):
+        if queue.vhost == vhost:
+            things.append(Governed(queue.name, "queue", msgspec.json.decode(queue.detail, type=QueueDetail).type))
+            depths[queue.name] = float(ready[row])
+    exchanges = [exchange.name for exchange in facts.shown.table(Kind.EXCHANGE).objects if exchange.vhost == vhost]
+    things += [Governed(name, "exchange") for name in exchanges if name]
+    return tuple(things), depths
 
 
 def _text(value: Any) -> str:

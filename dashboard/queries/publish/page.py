@@ -14,9 +14,9 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import recent_topology
 from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.queries.queue.visible_queue import SeenQueue, find_queue
+from dashboard.queries.queue.visible_queue import find_queue
 
-_SAID: Final = {
+_TITLES: Final = {
     Fate.ROUTED: ("ok", "Confirmed, and in at least one queue."),
     Fate.UNROUTABLE: ("warning", "Not delivered."),
     Fate.REFUSED: ("critical", "The broker refused the message."),
@@ -37,10 +37,10 @@ class Outcome:
 
 def receivers(rights: Rights, broker_id: int, vhost: str, queue: str, now_ms: int) -> str:
     """Say who gets a message that is published to a queue, as far as Warren knows."""
-    found = find_queue(rights, broker_id, vhost, queue, now_ms)
-    if found is None or found.gone_ms is not None:
+    target = find_queue(rights, broker_id, vhost, queue, now_ms)
+    if target is None or target.gone_ms is not None:
         return "Warren knows no queue of this name here."
-    return of_consumers(found.detail.type or "", _consumers(found))
+    return of_consumers(target.detail.type or "", math.nan if target.stale else target.figure("consumers"))
 
 
 def queues_reached(broker: Broker, vhost: str, exchange: str, key: str, headers: Table) -> tuple[str, ...] | None:
@@ -66,11 +66,7 @@ def of_consumers(queue_type: str, count: float) -> str:
     return f"{which} queue's {formats.count(count)} consumers will get it."
 
 
-def outcome(one: Published, to: str, now: dt.datetime) -> Outcome:
+def outcome(published: Published, to: str, now: dt.datetime) -> Outcome:
     """Return what the page says of a message that was sent."""
-    tone, title = _SAID[one.fate]
-    return Outcome(tone, title, one.reason, to, now)
-
-
-def _consumers(queue: SeenQueue) -> float:
-    return math.nan if queue.stale else queue.figure("consumers")
+    tone, title = _TITLES[published.fate]
+    return Outcome(tone, title, published.reason, to, now)

@@ -18,32 +18,32 @@ from dashboard.queries.queue.visible_queue import SeenQueue
 from dashboard.queries.queues.addresses import queue_url
 
 
-def subject_of(known: SeenQueue) -> Subject:
+def subject_of(queue: SeenQueue) -> Subject:
     """Return what a queue's charts are read of."""
-    return Subject(known.facts.id, Kind.QUEUE, (known.slot,), metrics_of(queue_figures()))
+    return Subject(queue.facts.id, Kind.QUEUE, (queue.slot,), metrics_of(queue_figures()))
 
 
 def queue_charts(
-    known: SeenQueue, asked: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Mark, ...] = ()
+    queue: SeenQueue, params: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Mark, ...] = ()
 ) -> Charts:
     """Return the charts of a queue's page, with notes in time."""
-    address = {"vhost": known.vhost, "name": known.name}
-    points = f"{reverse('pages:queue_points', args=[known.facts.id])}?{urlencode(address)}"
+    address = {"vhost": queue.vhost, "name": queue.name}
+    points = f"{reverse('pages:queue_points', args=[queue.facts.id])}?{urlencode(address)}"
     return charts(
-        subject_of(known),
+        subject_of(queue),
         queue_figures(),
-        asked,
-        page_url=queue_url(known.facts.id, known.vhost, known.name),
+        params,
+        page_url=queue_url(queue.facts.id, queue.vhost, queue.name),
         points_url=points,
-        of=known.name,
+        of=queue.name,
         now_ms=now_ms,
         zone=zone,
-        cadence_ms=int(known.facts.cadence_s * 1000),
-        source=ChartedMeasure("", Kind.QUEUE, known.facts.id, known.vhost, known.name),
+        cadence_ms=int(queue.facts.cadence_s * 1000),
+        source=ChartedMeasure("", Kind.QUEUE, queue.facts.id, queue.vhost, queue.name),
         marked=marked,
     )
 
 
-def queue_live(known: SeenQueue, asked: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
+def queue_live(queue: SeenQueue, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
     """Return the points of a queue's charts for a subscription."""
-    return live_points(subject_of(known), queue_figures(), asked, now_ms)
+    return live_points(subject_of(queue), queue_figures(), params, now_ms)

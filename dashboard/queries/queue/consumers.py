@@ -60,20 +60,15 @@ class ConsumerRow:
 
 def at_fault(consumers: Sequence[ConsumerRow] | None) -> tuple[ConsumerRow, ...]:
     """Return the consumers that hold all that they may and acknowledge nothing."""
-    return tuple(one for one in consumers or () if one.stuck)
+    return tuple(consumer for consumer in consumers or () if consumer.stuck)
 
 
 def consumer_row(consumer: Consumer) -> ConsumerRow:
     """Return a consumer as the table shows it."""
     channel = consumer.channel
     icon, word = _activity(consumer)
-    prefetch = (
-        ""
-        if consumer.prefetch_count is None
-        else "no limit"
-        if consumer.prefetch_count == 0
-        else f"{consumer.prefetch_count:,}"
-    )
+    limit = consumer.prefetch_count
+    prefetch = "" if limit is None else "no limit" if limit == 0 else f"{limit:,}"
     arguments = consumer.arguments if isinstance(consumer.arguments, dict) else {}
     return ConsumerRow(
         tag=consumer.consumer_tag,
@@ -91,20 +86,20 @@ def consumer_row(consumer: Consumer) -> ConsumerRow:
 
 def with_channel(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo, *, stalled: bool) -> ConsumerRow:
     """Return a consumer with what its channel tells; `stalled`: its queue is."""
-    held, stats = channel.messages_unacknowledged, channel.stats
+    unacked, stats = channel.messages_unacknowledged, channel.stats
     manual = row.acks != "automatic"
     pace = stats.ack_rate if manual else stats.deliver_rate
     many = channel.consumer_count or 0
-    kept = HeldMessages(held, consumer.prefetch_count, stats.ack_rate, stats.ack_rate_lately)
-    found = replace(
+    kept = HeldMessages(unacked, consumer.prefetch_count, stats.ack_rate, stats.ack_rate_lately)
+    filled = replace(
         row,
-        held="" if held is None else formats.count(held),
+        held="" if unacked is None else formats.count(unacked),
         pace="" if pace is None else formats.rate(pace),
         shared=many if many > 1 else 0,
     )
     if not manual or not stuck(kept, stalled=stalled):
-        return found
-    return replace(found, stuck=True, icon="warning", word="Acknowledges nothing")
+        return filled
+    return replace(filled, stuck=True, icon="warning", word="Acknowledges nothing")
 
 
 def without_hosts(row: ConsumerRow) -> ConsumerRow:
@@ -114,12 +109,12 @@ def without_hosts(row: ConsumerRow) -> ConsumerRow:
 
 def _activity(consumer: Consumer) -> tuple[str, str]:
     """Return a consumer's state: of a single active consumer's queue the others wait."""
-    told = consumer.activity_status
-    if told == "suspected_down":
+    status = consumer.activity_status
+    if status == "suspected_down":
         return "warning", "Suspected down"
     # Before 4.3 consumers of streams are `up` and yet not `active` [measured on 3.10 and 4.0].
-    if told in {"waiting", "single_active_waiting"} or (told is None and consumer.active is False):
+    if status in {"waiting", "single_active_waiting"} or (status is None and consumer.active is False):
         return "idle", "Waiting its turn"
-    if told in {"up", "single_active"} or consumer.active:
-        return "ok", "Active" if told != "single_active" else "The active one"
+    if status in {"up", "single_active"} or consumer.active:
+        return "ok", "Active" if status != "single_active" else "The active one"
     return "unknown", "Unknown"

@@ -35,24 +35,24 @@ class FiguresNow:
         return with_read_time(cell, self.read_ms[metric])
 
 
-def figures_of(known: SeenQueue, metrics: tuple[str, ...]) -> FiguresNow:
+def figures_of(queue: SeenQueue, metrics: tuple[str, ...]) -> FiguresNow:
     """Read a queue's figures."""
-    now = {name: known.figure(name) for name in metrics}
-    read = {name: read_ms(known.facts.shown, Kind.QUEUE, name) for name in metrics}
-    if known.gone_ms is not None:
+    now = {name: queue.figure(name) for name in metrics}
+    read = {name: read_ms(queue.facts.shown, Kind.QUEUE, name) for name in metrics}
+    if queue.gone_ms is not None:
         return FiguresNow(now, dict.fromkeys(metrics, _GONE), read)
-    facts = known.facts
-    usual = CLOSED if known.closed else why_unknown(facts)
-    told = facts.unknown if facts.fresh else {}
-    of_queue = _why_queue(known, now)
-    why = {name: of_queue[name] or why_measure(Kind.QUEUE, name, told) or usual for name in metrics}
+    facts = queue.facts
+    usual = CLOSED if queue.closed else why_unknown(facts)
+    reasons = facts.unknown if facts.fresh else {}
+    of_queue = _why_queue(queue, now)
+    why = {name: of_queue[name] or why_measure(Kind.QUEUE, name, reasons) or usual for name in metrics}
     return FiguresNow(now, why, read, of_queue["ready"])
 
 
-def _why_queue(known: SeenQueue, now: Mapping[str, float]) -> dict[str, str]:
+def _why_queue(queue: SeenQueue, now: Mapping[str, float]) -> dict[str, str]:
     """Say why metrics are unknown where the queue is the reason, and no node of its broker is silent."""
-    facts = known.facts
-    if known.closed or not facts.fresh or facts.shown is None or not facts.shown.complete:
+    facts = queue.facts
+    if queue.closed or not facts.fresh or facts.shown is None or not facts.shown.complete:
         return dict.fromkeys(now, "")
     release = release_of(facts.version)
-    return {name: why_queue(known.detail, name, now.__getitem__, release) for name in now}
+    return {name: why_queue(queue.detail, name, now.__getitem__, release) for name in now}

@@ -12,6 +12,7 @@ from brokers.rabbitmq.policy import DEFAULT, Effective, effective
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail
 from dashboard import formats
+from dashboard.queries.wording import and_more
 
 _LONGEST = 400
 _MEMBERS_NAMED = 7
@@ -56,17 +57,19 @@ def rows(detail: QueueDetail, *, whole: bool, why: str, nodes: Iterable[str] = (
     short = short_names([*nodes, *detail.members, *([detail.node] if detail.node else [])])
     if detail.type is None and detail.durable is None:
         return (DefinitionRow("Type", unknown=why),)
-    found = [DefinitionRow("Type", _type(detail, why), _type_note(detail))]
-    found += [*_leader(detail, whole, why, short), *_members(detail, whole, short)]
-    found.append(DefinitionRow("Policy", detail.policy or "none"))
+    lines = [DefinitionRow("Type", _type(detail, why), _type_note(detail))]
+    if whole:
+        label = "Leader" if detail.type in {"quorum", "stream"} else "Node"
+        lines.append(DefinitionRow(label, short(detail.node)) if detail.node else DefinitionRow(label, unknown=why))
+    lines += _members(detail, whole, short)
+    lines.append(DefinitionRow("Policy", detail.policy or "none"))
     if detail.operator_policy:
-        found.append(DefinitionRow("Operator policy", detail.operator_policy))
+        lines.append(DefinitionRow("Operator policy", detail.operator_policy))
     if detail.dead_letters_of:
-        number = detail.dead_letter_sources
-        found.append(DefinitionRow("Dead letters of", f"{formats.count(number)} queue{'' if number == 1 else 's'}"))
+        lines.append(DefinitionRow("Dead letters of", formats.queues(detail.dead_letter_sources)))
     elif detail.named_like_dlq:
-        found.append(DefinitionRow("Dead letters of", "none seen", "only named like a dead-letter queue"))
-    return tuple(found)
+        lines.append(DefinitionRow("Dead letters of", "none seen", "only named like a dead-letter queue"))
+    return tuple(lines)
 
 
 def settings(
@@ -74,32 +77,27 @@ def settings(
 ) -> tuple[Setting, ...]:
     """Return each setting of the queue as it holds.
 
-    Without the policies themselves their names are known and what they define together; which of two defines a key
-    is then not.
+    Without the policies themselves, only their names and their merged definition are known, and not which of the two
+    sets a key.
     """
-    mine = policy or _known_policy(detail.policy)
-    theirs = operator_policy or _known_policy(detail.operator_policy)
-    told = detail.effective_policy or None
+    regular = policy or (Policy(name=detail.policy) if detail.policy else None)
+    operator = operator_policy or (Policy(name=detail.operator_policy) if detail.operator_policy else None)
+    merged = detail.effective_policy or None
     # The type is told in the definition already.
     own = {name: value for name, value in detail.arguments.items() if name != "x-queue-type"}
-    found = effective(own, mine, theirs, detail.type, version, told=told)
-    return tuple(_setting(one) for one in found)
+    in_effect = effective(own, regular, operator, detail.type, version, told=merged)
+    return tuple(_setting(setting) for setting in in_effect)
 
 
-def _known_policy(name: str | None) -> Policy | None:
-    """Return a policy of which the name alone is known, None where a queue has none."""
-    return Policy(name=name) if name else None
-
-
-def _setting(one: Effective) -> Setting:
+def _setting(setting: Effective) -> Setting:
     return Setting(
-        name=one.name,
-        text=value_text(one.value),
-        note=_meaning(one.name, one.value),
-        source="the broker’s default" if one.source == DEFAULT else one.source,
-        is_default=one.source == DEFAULT,
-        hides=tuple(HiddenSetting(value_text(hidden.value), hidden.source) for hidden in one.hides),
-        remark=one.remark,
+        name=setting.name,
+        text=value_text(setting.value),
+        note=_meaning(setting.name, setting.value),
+        source="the broker’s default" if setting.source == DEFAULT else setting.source,
+        is_default=setting.source == DEFAULT,
+        hides=tuple(HiddenSetting(value_text(hidden.value), hidden.source) for hidden in setting.hides),
+        remark=setting.remark,
     )
 
 
@@ -146,23 +144,15 @@ def _type_note(detail: QueueDetail) -> str:
     return "; ".join(notes)
 
 
-def _leader(detail: QueueDetail, whole: bool, why: str, short: Callable[[str], str]) -> tuple[DefinitionRow, ...]:
-    if not whole:
-        return ()
-    label = "Leader" if detail.type in {"quorum", "stream"} else "Node"
-    return (DefinitionRow(label, short(detail.node)) if detail.node else DefinitionRow(label, unknown=why),)
-
-
-def _members(detail: QueueDetail, whole: bool, short: Callable[[str], str]) -> Iterable[DefinitionRow]:
+def _members(detail: QueueDetail, sees_all_vhosts: bool, short: Callable[[str], str]) -> Iterable[DefinitionRow]:
     if not detail.members:
         return ()
     total, online = len(detail.members), len(set(detail.online) & set(detail.members))
     number = "1 member" if total == 1 else f"{total} members"
     state = "all online" if online == total else f"{online} online"
-    if not whole:
+    if not sees_all_vhosts:
         return (DefinitionRow("Members", f"{number}, {state}"),)
     away = [short(node) for node in detail.members if node not in detail.online]
-    named = ", ".join(short(node) for node in detail.members[:_MEMBERS_NAMED])
-    more = f" and {total - _MEMBERS_NAMED} more" if total > _MEMBERS_NAMED else ""
+    named = and_more([short(node) for node in detail.members[:_MEMBERS_NAMED]], total)
     note = f"away: {', '.join(away[:_MEMBERS_NAMED])}" if away else ""
-    return (DefinitionRow("Members", f"{named}{more}, {state}", note),)
+    return (DefinitionRow("Members", f"{named}, {state}", note),)

@@ -9,8 +9,6 @@ from django.utils.crypto import constant_time_compare
 from dashboard.queries.connections.handles import handle_of
 from dashboard.queries.queue.consumers import ConsumerRow
 
-__all__ = ["connection_of", "handle_of"]
-
 
 def connection_of(handle: str, consumers: Iterable[ConsumerRow]) -> str:
     """Return the connection that a handle stands for, empty where none of these consumers has it."""

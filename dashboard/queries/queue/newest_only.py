@@ -20,10 +20,10 @@ class Purpose:
     marked_at: dt.datetime | None = None
 
 
-def purpose(known: SeenQueue, zone: dt.tzinfo) -> Purpose | None:
+def purpose(queue: SeenQueue, zone: dt.tzinfo) -> Purpose | None:
     """Return whether a queue is marked, None for a queue that loses no message when it is full."""
-    limit = limit_of(known.detail)
-    if limit is None or limit.refuses or limit.dead_letters or known.gone_ms is not None:
+    limit = limit_of(queue.detail)
+    if limit is None or limit.refuses or limit.dead_letters or queue.gone_ms is not None:
         return None
-    row = NewestOnly.objects.filter(broker_id=known.facts.id, vhost=known.vhost, name=known.name).first()
+    row = NewestOnly.objects.filter(broker_id=queue.facts.id, vhost=queue.vhost, name=queue.name).first()
     return Purpose(marked=False) if row is None else Purpose(True, row.who, formats.moment(row.at_ms, zone))

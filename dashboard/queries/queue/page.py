@@ -69,61 +69,61 @@ class QueuePage:
     @property
     def shape(self) -> str:
         """What stands for all that is drawn and is no cell."""
-        known = self.queue
-        return shape_of(known.stale, known.gone_ms, known.closed, known.detail, self.marks)
+        queue = self.queue
+        return shape_of(queue.stale, queue.gone_ms, queue.closed, queue.detail, self.marks)
 
 
-def queue_page(known: SeenQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
+def queue_page(queue: SeenQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
     """Make the page of a queue, with the notes on its charts."""
-    facts = known.facts
-    gone = known.gone_ms is not None
+    facts = queue.facts
+    gone = queue.gone_ms is not None
     anchor = facts.at_ms if facts.at_ms and not facts.fresh else now_ms
     hour = series_of(
-        Subject(facts.id, Kind.QUEUE, (known.slot,), strip.STRIP_METRICS),
+        Subject(facts.id, Kind.QUEUE, (queue.slot,), strip.STRIP_METRICS),
         _window(anchor, strip.STRIP_MS, strip.STRIP_STEP_MS),
     )
     lately = series_of(
-        Subject(facts.id, Kind.QUEUE, (known.slot,), queue_state.EVIDENCE_METRICS),
+        Subject(facts.id, Kind.QUEUE, (queue.slot,), queue_state.EVIDENCE_METRICS),
         _window(anchor, queue_state.EVIDENCE_MS, 1_000),
     )
-    figures = figures_of(known, strip.METRICS)
+    figures = figures_of(queue, strip.METRICS)
     around = Around(
         broker=facts.name,
-        stale=known.stale,
+        stale=queue.stale,
         stale_since=formats.clock(facts.failing_since_ms, zone) if facts.failing_since_ms else "",
         figures_of=formats.clock(facts.at_ms, zone) if facts.at_ms else "",
-        gone_at=formats.clock(known.gone_ms, zone) if known.gone_ms else "",
-        closed=known.closed,
-        full=_full(known, figures),
+        gone_at=formats.clock(queue.gone_ms, zone) if queue.gone_ms else "",
+        closed=queue.closed,
+        full=_full(queue, figures),
         untold=figures.untold,
-        lasts=_lasts(known, figures, zone, now_ms),
+        lasts=_lasts(queue, figures, zone, now_ms),
     )
     times = lately.times_ms[~np.isnan(lately.values["ready"])]
     begun = formats.clock(int(times[0]), zone) if len(times) else ""
-    standing = queue_state.standing(known.detail, around, _judged(known, figures), queue_state.polls(lately, begun))
-    at = f"at {formats.clock(facts.at_ms, zone)}" if known.stale and facts.at_ms else ""
+    standing = queue_state.standing(queue.detail, around, _judged(queue, figures), queue_state.polls(lately, begun))
+    at = f"at {formats.clock(facts.at_ms, zone)}" if queue.stale and facts.at_ms else ""
     cells: Cells = {
         **strip.cells_of(
-            known.key,
+            queue.key,
             figures,
             hour,
             at="" if gone else at,
-            past=known.stale or gone,
-            stream=known.detail.type == "stream",
+            past=queue.stale or gone,
+            stream=queue.detail.type == "stream",
             zone=zone,
         ),
-        f"{known.key}.state": Cell(text=standing.word, state=standing.icon),
+        f"{queue.key}.state": Cell(text=standing.word, state=standing.icon),
         "page.says": Cell(text=standing.sentence),
         "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
         "page.age": age(facts),
     }
-    undefined = CLOSED if known.closed else "The broker has not told the queue’s definition yet."
+    undefined = CLOSED if queue.closed else "The broker has not told the queue’s definition yet."
     return QueuePage(
-        queue=known,
+        queue=queue,
         standing=standing,
-        command=grant_command(known.vhost, facts.username) if known.closed and facts.whole else "",
-        definition=rows(known.detail, whole=facts.whole, why=undefined, nodes=[node.name for node in facts.nodes]),
-        settings=settings(known.detail, facts.version.split(" ")[0]),
+        command=grant_command(queue.vhost, facts.username) if queue.closed and facts.whole else "",
+        definition=rows(queue.detail, whole=facts.whole, why=undefined, nodes=[node.name for node in facts.nodes]),
+        settings=settings(queue.detail, facts.version.split(" ")[0]),
         cells=cells,
         marks=marked,
     )
@@ -134,22 +134,22 @@ def _window(end_ms: int, span_ms: int, step_ms: int) -> Window:
     return Window((end_ms - span_ms) // step_ms * step_ms, end_ms, step_ms, "strip")
 
 
-def _full(known: SeenQueue, figures: FiguresNow) -> str:
-    lost = known.facts.lost.get(known.slot, 0.0)
+def _full(queue: SeenQueue, figures: FiguresNow) -> str:
+    lost = queue.facts.lost.get(queue.slot, 0.0)
     now = figures.now
-    return full_text(full(known.detail, now["ready"], now["message_bytes"], loses=lost > 0), lost)
+    return full_text(full(queue.detail, now["ready"], now["message_bytes"], loses=lost > 0), lost)
 
 
-def _lasts(known: SeenQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) -> str:
-    if known.stale:
+def _lasts(queue: SeenQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) -> str:
+    if queue.stale:
         return ""
-    found = begun_of(known.facts.id, {known.slot: figures.now["consumer_state"]}, now_ms).get(known.slot)
-    if found is None:
+    start = begun_of(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(queue.slot)
+    if start is None:
         return ""
-    return f"since {'before ' if found.before else ''}{formats.time_of_day(found.at_ms, zone)}"
+    return f"since {'before ' if start.before else ''}{formats.time_of_day(start.at_ms, zone)}"
 
 
-def _judged(known: SeenQueue, figures: FiguresNow) -> Judged:
+def _judged(queue: SeenQueue, figures: FiguresNow) -> Judged:
     now = figures.now
-    seen = QueueSigns(**{name: now[name] for name in QueueSigns.__dataclass_fields__})
-    return Judged(of_one(known.detail, now, losing=known.slot in known.facts.lost), now["consumer_state"], seen)
+    signs = QueueSigns(**{name: now[name] for name in QueueSigns.__dataclass_fields__})
+    return Judged(of_one(queue.detail, now, losing=queue.slot in queue.facts.lost), now["consumer_state"], signs)

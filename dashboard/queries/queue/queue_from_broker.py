@@ -27,9 +27,9 @@ from brokers.registry.connections import management_of as clients_of
 from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from dashboard.queries.connections.handles import handle_of
 from dashboard.queries.queue.consumers import ConsumerRow, consumer_row, with_channel, without_hosts
 from dashboard.queries.queue.definition import Setting, arguments_text, settings
-from dashboard.queries.queue.handles import handle_of
 from dashboard.queries.queue.visible_queue import SeenQueue
 
 T = TypeVar("T")
@@ -91,28 +91,28 @@ _asking: dict[_Key, threading.Lock] = {}
 _lock = threading.Lock()
 
 
-def ask(known: SeenQueue) -> QueueAnswer:
+def ask(queue: SeenQueue) -> QueueAnswer:
     """Ask the queue's broker; never raises for what the broker does."""
-    broker = Broker.objects.filter(pk=known.facts.id).first()
+    broker = Broker.objects.filter(pk=queue.facts.id).first()
     if broker is None or broker.paused:
         return QueueAnswer(
-            problem=f"Polling of {known.facts.name} is paused: nothing is asked of it." if broker else ""
+            problem=f"Polling of {queue.facts.name} is paused: nothing is asked of it." if broker else ""
         )
-    key = (broker.pk, broker.revision, known.vhost, known.name)
+    key = (broker.pk, broker.revision, queue.vhost, queue.name)
     with _lock:
-        mine = _asking.setdefault(key, threading.Lock())
+        queue_lock = _asking.setdefault(key, threading.Lock())
     # Whoever comes while the broker is being asked waits for that answer instead of asking again.
-    with mine:
-        held = _answers.get(key)
-        if held is not None and time.monotonic() - held[0] < _KEPT_S:
-            return held[1]
-        found = _ask(broker, known)
+    with queue_lock:
+        cached = _answers.get(key)
+        if cached is not None and time.monotonic() - cached[0] < _KEPT_S:
+            return cached[1]
+        answer = _ask(broker, queue)
         with _lock:
-            _answers[key] = (time.monotonic(), found)
+            _answers[key] = (time.monotonic(), answer)
             while len(_answers) > _KEPT:
                 old, _ = _answers.popitem(last=False)
                 _asking.pop(old, None)
-        return found
+        return answer
 
 
 def forget() -> None:
@@ -122,20 +122,17 @@ def forget() -> None:
         _asking.clear()
 
 
-def for_person(asked: QueueAnswer, known: SeenQueue) -> QueueAnswer:
+def for_person(answer: QueueAnswer, queue: SeenQueue) -> QueueAnswer:
     """Return what a person may know of an answer: sentences that name hosts and users are for the broker's own."""
-    asked = replace(asked, consumers=asked.consumers and tuple(map(_with_handle, asked.consumers)))
-    if known.facts.whole:
-        return asked
-    asked = replace(asked, consumers=asked.consumers and tuple(map(without_hosts, asked.consumers)))
-    if not asked.problem:
-        return asked
-    said = (
-        "Warren may not look into this vhost."
-        if asked.closed
-        else f"{known.facts.name} does not tell it at the moment."
-    )
-    return replace(asked, problem=said, remedy="")
+    answer = replace(answer, consumers=answer.consumers and tuple(map(_with_handle, answer.consumers)))
+    if queue.facts.whole:
+        return answer
+    answer = replace(answer, consumers=answer.consumers and tuple(map(without_hosts, answer.consumers)))
+    if not answer.problem:
+        return answer
+    if answer.closed:
+        return replace(answer, problem="Warren may not look into this vhost.", remedy="")
+    return replace(answer, problem=f"{queue.facts.name} does not tell it at the moment.", remedy="")
 
 
 def _with_handle(row: ConsumerRow) -> ConsumerRow:
@@ -163,17 +160,17 @@ def detail_with(detail: QueueDetail, queue: Queue | None) -> QueueDetail:
     )
 
 
-def settings_of(asked: QueueAnswer, detail: QueueDetail, version: str) -> tuple[Setting, ...]:
+def settings_of(answer: QueueAnswer, detail: QueueDetail, version: str) -> tuple[Setting, ...]:
     """Return the queue's settings with where each comes from, as far as policies could be read."""
-    return settings(detail, version, asked.policy, asked.operator_policy)
+    return settings(detail, version, answer.policy, answer.operator_policy)
 
 
-def _ask(broker: Broker, known: SeenQueue) -> QueueAnswer:
+def _ask(broker: Broker, visible: SeenQueue) -> QueueAnswer:
     began = time.monotonic()
     try:
         pool = clients_of(broker)
         management = Management(pool.endpoint, client=pool.management)
-        queue = management.queue(known.vhost, known.name)
+        queue = management.queue(visible.vhost, visible.name)
     except NoPermissionRowError as error:
         return QueueAnswer(problem=error.sentence, remedy=error.remedy, closed=True)
     except NotFoundError:
@@ -182,8 +179,8 @@ def _ask(broker: Broker, known: SeenQueue) -> QueueAnswer:
         return QueueAnswer(problem=error.sentence, remedy=error.remedy)
     except SealedError as error:
         return QueueAnswer(problem=str(error))
-    asked = _with_consumers(queue)
-    stalled = known.figure("consumer_state") == ConsumerState.STALLED
+    answer = _with_consumers(queue)
+    stalled = visible.figure("consumer_state") == ConsumerState.STALLED
     reads = (
         partial(_with_channels, stalled=stalled),
         _with_bindings,
@@ -193,91 +190,92 @@ def _ask(broker: Broker, known: SeenQueue) -> QueueAnswer:
     )
     for read in reads:
         if time.monotonic() - began > _PATIENCE_S:
-            return replace(asked, problem=f"{broker.name} didn't return this queue's details within {_PATIENCE_S:g} s.")
+            problem = f"{broker.name} didn't return this queue's details within {_PATIENCE_S:g} s."
+            return replace(answer, problem=problem)
         try:
-            asked = read(asked, management, queue)
+            answer = read(answer, management, queue)
         except BrokerError as error:
-            asked = replace(asked, problem=error.sentence, remedy=error.remedy)
-    return asked
+            answer = replace(answer, problem=error.sentence, remedy=error.remedy)
+    return answer
 
 
 def _with_consumers(queue: Queue) -> QueueAnswer:
-    found = queue.consumer_details
-    if found is None:
+    consumers = queue.consumer_details
+    if consumers is None:
         return QueueAnswer(queue=queue)
-    shown = tuple(map(consumer_row, _ordered(found)))
-    return QueueAnswer(queue=queue, consumers=shown, consumers_more=len(found) - len(shown))
+    rows = tuple(map(consumer_row, _ordered(consumers)))
+    return QueueAnswer(queue=queue, consumers=rows, consumers_more=len(consumers) - len(rows))
 
 
-def _ordered(found: list[Consumer]) -> list[Consumer]:
+def _ordered(consumers: list[Consumer]) -> list[Consumer]:
     """Return the consumers that are shown: first those that 4.3 says can be given no more messages."""
-    return sorted(found, key=lambda one: (one.activity_status != "blocked", *_by_channel(one)))[:CONSUMERS_SHOWN]
+    return sorted(consumers, key=_consumer_order)[:CONSUMERS_SHOWN]
 
 
-def _with_publishers(asked: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
+def _with_publishers(answer: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
     if queue.type != "stream":
-        return asked
+        return answer
     try:
-        return replace(asked, publishers=tuple(management.stream_publishers(queue.vhost, queue.name)))
+        return replace(answer, publishers=tuple(management.stream_publishers(queue.vhost, queue.name)))
     except AnswerError:
         # The broker has no plugin that lists them.
-        return asked
+        return answer
 
 
-def _with_bindings(asked: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
+def _with_bindings(answer: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
     ordered = sorted(management.queue_bindings(queue.vhost, queue.name), key=_binding_order)
-    shown = tuple(map(binding_row, ordered[:BINDINGS_SHOWN]))
-    return replace(asked, bindings=shown, bindings_more=len(ordered) - len(shown))
+    rows = tuple(map(binding_row, ordered[:BINDINGS_SHOWN]))
+    return replace(answer, bindings=rows, bindings_more=len(ordered) - len(rows))
 
 
-def _with_policy(asked: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
+def _with_policy(answer: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
     if not queue.policy:
-        return asked
-    return replace(asked, policy=_named(management.policies(queue.vhost), queue.policy))
+        return answer
+    return replace(answer, policy=_named(management.policies(queue.vhost), queue.policy))
 
 
-def _with_operator_policy(asked: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
+def _with_operator_policy(answer: QueueAnswer, management: Management, queue: Queue) -> QueueAnswer:
     if not queue.operator_policy:
-        return asked
-    return replace(asked, operator_policy=_named(management.operator_policies(queue.vhost), queue.operator_policy))
+        return answer
+    return replace(answer, operator_policy=_named(management.operator_policies(queue.vhost), queue.operator_policy))
 
 
-def _with_channels(asked: QueueAnswer, management: Management, queue: Queue, *, stalled: bool) -> QueueAnswer:
+def _with_channels(answer: QueueAnswer, management: Management, queue: Queue, *, stalled: bool) -> QueueAnswer:
     """Ask the channels of the consumers what they hold and acknowledge, and their connections for their names."""
-    rows = asked.consumers or ()
+    rows = answer.consumers or ()
     names = list(dict.fromkeys(row.channel for row in rows if row.channel))
     channels = _each(management.channel, names[:CHANNELS_ASKED])
     connections = _each(management.connection, {row.connection for row in rows if row.channel in channels})
     few = f"Only the first {CHANNELS_ASKED} channels are asked."
     left_out = set(names[CHANNELS_ASKED:])
 
-    def told(row: ConsumerRow, consumer: Consumer) -> ConsumerRow:
+    def complete(row: ConsumerRow, consumer: Consumer) -> ConsumerRow:
         channel, connection = channels.get(row.channel), connections.get(row.connection)
         if channel is None:
             return replace(row, unknown=few) if row.channel in left_out else row
         name = connection.given_name if connection is not None else ""
         return with_channel(replace(row, client=name), consumer, channel, stalled=stalled)
 
-    found = map(told, rows, _ordered(queue.consumer_details or []))
+    completed = map(complete, rows, _ordered(queue.consumer_details or []))
     # Whoever is at fault comes first.
-    return replace(asked, consumers=tuple(sorted(found, key=lambda row: not row.stuck)))
+    return replace(answer, consumers=tuple(sorted(completed, key=lambda row: not row.stuck)))
 
 
 def _each(ask_for: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
-    found = {}
+    answers = {}
     for name in names:
         # One that is closed meanwhile has nothing to tell.
         with contextlib.suppress(NotFoundError):
-            found[name] = ask_for(name)
-    return found
+            answers[name] = ask_for(name)
+    return answers
 
 
 def _named(policies: list[Policy], name: str) -> Policy | None:
-    return next((one for one in policies if one.name == name), None)
+    return next((policy for policy in policies if policy.name == name), None)
 
 
-def _by_channel(consumer: Consumer) -> tuple[str, str]:
-    return consumer.channel.name or "", consumer.consumer_tag
+def _consumer_order(consumer: Consumer) -> tuple[bool, str, str]:
+    return consumer.activity_status != "blocked", consumer.channel.name or "", consumer.consumer_tag
 
 
 def _binding_order(binding: Binding) -> tuple[bool, str, str]:

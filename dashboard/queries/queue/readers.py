@@ -52,56 +52,56 @@ class ReaderTable:
 def readers_of(broker_id: int, vhost: str, stream: str) -> tuple[Readers, tuple[StreamReader, ...]]:
     """Return what the last reading told of all streams, and of one."""
     stored = PollState.objects.filter(broker_id=broker_id).values_list("stream_readers", flat=True).first()
-    told = decode(stored or b"")
-    return told, told.of(vhost, stream)
+    stream_readers = decode(stored or b"")
+    return stream_readers, stream_readers.of(vhost, stream)
 
 
 def reading(broker_id: int, vhost: str, stream: str, zone: dt.tzinfo, *, whole: bool) -> ReaderTable:
     """Return the consumers of a stream as a page shows them; who sees the `whole` broker sees their addresses."""
-    told, found = readers_of(broker_id, vhost, stream)
-    if told.at_ms is None:
-        return ReaderTable(why=told.why or "The broker has not told its definitions since streams are asked for.")
-    shown = [one if whole else without_address(one) for one in found[:READERS_SHOWN]]
+    of_all, readers = readers_of(broker_id, vhost, stream)
+    if of_all.at_ms is None:
+        return ReaderTable(why=of_all.why or "The broker has not told its definitions since streams are asked for.")
+    listed = [reader if whole else without_address(reader) for reader in readers[:READERS_SHOWN]]
     return ReaderTable(
-        groups=tuple(_group(name, list(ones)) for name, ones in groupby(shown, key=lambda one: one.group)),
-        many=len(found),
-        more=len(found) - len(shown),
-        read_at=formats.moment(told.at_ms, zone),
+        groups=tuple(_group(name, list(members)) for name, members in groupby(listed, key=lambda reader: reader.group)),
+        many=len(readers),
+        more=len(readers) - len(listed),
+        read_at=formats.moment(of_all.at_ms, zone),
     )
 
 
-def without_address(one: StreamReader) -> StreamReader:
+def without_address(reader: StreamReader) -> StreamReader:
     """Return a consumer without the name of its connection, which tells the client's address."""
-    return msgspec.structs.replace(one, connection="")
+    return msgspec.structs.replace(reader, connection="")
 
 
 def furthest(readers: Sequence[StreamReader]) -> StreamReader:
     """Return the one furthest behind of those that are not waiting for their turn, or of all."""
-    reading_now = [one for one in readers if one.active is not False] or list(readers)
-    return max(reading_now, key=lambda one: -1 if one.behind is None else one.behind)
+    reading_now = [reader for reader in readers if reader.active is not False] or list(readers)
+    return max(reading_now, key=lambda reader: -1 if reader.behind is None else reader.behind)
 
 
-def _group(name: str, ones: Sequence[StreamReader]) -> GroupRow:
-    last = furthest(ones)
-    return GroupRow(name, _behind(last), _age(last), tuple(map(_row, ones)))
+def _group(name: str, members: Sequence[StreamReader]) -> GroupRow:
+    last = furthest(members)
+    return GroupRow(name, _behind(last), _age(last), tuple(map(_row, members)))
 
 
-def _row(one: StreamReader) -> ReaderRow:
+def _row(reader: StreamReader) -> ReaderRow:
     return ReaderRow(
-        one.connection,
-        "" if one.subscription is None else str(one.subscription),
-        one.active is False,
-        formats.UNKNOWN if one.offset is None else f"{one.offset:,}",
-        _behind(one),
-        _age(one),
+        reader.connection,
+        "" if reader.subscription is None else str(reader.subscription),
+        reader.active is False,
+        formats.UNKNOWN if reader.offset is None else f"{reader.offset:,}",
+        _behind(reader),
+        _age(reader),
     )
 
 
-def _behind(one: StreamReader) -> str:
-    return formats.UNKNOWN if one.behind is None else formats.count(one.behind)
+def _behind(reader: StreamReader) -> str:
+    return formats.UNKNOWN if reader.behind is None else formats.count(reader.behind)
 
 
-def _age(one: StreamReader) -> str:
-    if one.behind_s is None:
+def _age(reader: StreamReader) -> str:
+    if reader.behind_s is None:
         return formats.UNKNOWN
-    return f"{'> ' if one.at_least else ''}{formats.lag(one.behind_s)}"
+    return f"{'> ' if reader.at_least else ''}{formats.lag(reader.behind_s)}"

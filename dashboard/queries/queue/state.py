@@ -19,6 +19,7 @@ from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.read import Series
 from dashboard import formats
 from dashboard.queries.queues.states import SAYINGS, State, seen_from
+from dashboard.queries.wording import number_of
 
 # What the evidence is taken from.
 EVIDENCE_MS = 300_000
@@ -79,17 +80,17 @@ def polls(series: Series, since: str = "") -> Polls:
 
     It may not have been there before: what nobody could tell is no gap.
     """
-    known = ~np.isnan(series.values["ready"])
-    known = known[int(np.argmax(known)) :] if known.any() else known[:0]
-    return Polls(int(known.sum()), int((~known).sum()), since)
+    reported = ~np.isnan(series.values["ready"])
+    reported = reported[int(np.argmax(reported)) :] if reported.any() else reported[:0]
+    return Polls(int(reported.sum()), int((~reported).sum()), since)
 
 
-def standing(detail: QueueDetail, around: Around, judged: Judged, seen_in: Polls) -> Standing:
+def standing(detail: QueueDetail, around: Around, judged: Judged, counts: Polls) -> Standing:
     """Say how the queue stands."""
     outside = _outside(around)
     if outside is not None:
         return outside
-    evidence = _evidence(seen_in)
+    evidence = _evidence(counts)
     broken = _broken(detail, around.broker)
     if broken is not None:
         return Standing(*broken, evidence)
@@ -101,11 +102,8 @@ def standing(detail: QueueDetail, around: Around, judged: Judged, seen_in: Polls
 
 def _outside(around: Around) -> Standing | None:
     if around.gone_at:
-        return Standing(
-            "unknown",
-            "Gone",
-            f"Deleted or expired, last seen at {around.gone_at}. Its history is kept below.",
-        )
+        sentence = f"Deleted or expired, last seen at {around.gone_at}. Its history is kept below."
+        return Standing("unknown", "Gone", sentence)
     if around.stale:
         of = f" The last figures are of {around.figures_of}." if around.figures_of else ""
         since = f" since {around.stale_since}" if around.stale_since else ""
@@ -119,47 +117,44 @@ def _broken(detail: QueueDetail, broker: str) -> tuple[str, str, str] | None:
         return "critical", "Down", f"{broker} says that it is {detail.state}. It can't receive or deliver messages."
     if detail.state == "minority":
         members = len(detail.members)
-        there = f"{len(detail.online)} of {members} members are online. " if members else ""
-        return "critical", "No majority", f"{there}Until most of them are, it can't receive or deliver messages."
+        online = f"{len(detail.online)} of {members} members are online. " if members else ""
+        return "critical", "No majority", f"{online}Until most of them are, it can't receive or deliver messages."
     return None
 
 
 def _moving(detail: QueueDetail, around: Around, judged: Judged) -> tuple[str, str, str]:
-    seen = judged.seen
-    if math.isnan(seen.ready):
+    signs = judged.seen
+    if math.isnan(signs.ready):
         if around.closed:
-            return (
-                "unknown",
-                "Closed to Warren",
-                "Warren's user has no access to its vhost, so its figures are unknown.",
-            )
+            sentence = "Warren's user has no access to its vhost, so its figures are unknown."
+            return "unknown", "Closed to Warren", sentence
         return "unknown", "Unknown", around.untold or f"{around.broker} has not told its figures in the last 5 min."
     if detail.holds_letters and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
-        icon, word, sentence = _dead(detail, seen)
+        icon, word, sentence = _dead(detail, signs)
         return icon, word, f"{sentence} {around.full}".strip()
-    said = SAYINGS[judged.state]
+    saying = SAYINGS[judged.state]
     if judged.state is State.PAUSED:
-        return said.icon, said.word, f"{_messages(seen.ready)} ready. {said.says}"
+        return saying.icon, saying.word, f"{number_of(signs.ready, 'message')} ready. {saying.says}"
     if judged.state is State.WAITING:
-        return said.icon, said.word, f"{_waiting(detail, seen)} {around.full}".strip()
+        return saying.icon, saying.word, f"{_waiting(detail, signs)} {around.full}".strip()
     named = judged.named
     if math.isnan(named) and judged.state is State.STOPPED:
         named = float(ConsumerState.STOPPED)
     if math.isnan(named) and judged.state is State.IDLE:
         named = float(ConsumerState.IDLE)
     if judged.state is State.LOSING:
-        return said.icon, said.word, f"{around.full} {seen_from(named, seen, detail, '')}"
-    sentence = seen_from(named, seen, detail, around.full)
+        return saying.icon, saying.word, f"{around.full} {seen_from(named, signs, detail, '')}"
+    sentence = seen_from(named, signs, detail, around.full)
     if judged.state is State.FLOW:
         sentence = f"The broker slows its publishers down. {sentence}"
-    return said.icon, said.word, sentence
+    return saying.icon, saying.word, sentence
 
 
-def _waiting(detail: QueueDetail, seen: QueueSigns) -> str:
+def _waiting(detail: QueueDetail, signs: QueueSigns) -> str:
     """Say what messages wait for that nobody can consume now, or is to."""
-    number = seen.ready or seen.held_back
-    waits = f"{_messages(number)} {'waits' if number == 1 else 'wait'}"
-    if seen.ready > 0:
+    number = signs.ready or signs.held_back
+    waits = f"{number_of(number, 'message')} {'waits' if number == 1 else 'wait'}"
+    if signs.ready > 0:
         return f"{waits} here until the time is up, to go on by the dead-letter exchange. This queue needs no consumer."
     retries, letters = (
         in_effect(name, detail.arguments, detail.effective_policy, detail.type)
@@ -172,30 +167,18 @@ def _waiting(detail: QueueDetail, seen: QueueSigns) -> str:
     return f"{waits} for the next try, or for the dead-letter exchange."
 
 
-def _dead(detail: QueueDetail, found: QueueSigns) -> tuple[str, str, str]:
+def _dead(detail: QueueDetail, signs: QueueSigns) -> tuple[str, str, str]:
     number = detail.dead_letter_sources
-    whose = (
-        f" of {formats.count(number)} queue{'' if number == 1 else 's'}"
-        if number
-        else " by name only: no queue sends its dead letters here"
-    )
-    if found.ready > 0:
-        return (
-            "dead",
-            "Has dead letters",
-            f"{formats.count(found.ready)} letters wait here. It is a dead-letter queue{whose}.",
-        )
+    whose = f" of {formats.queues(number)}" if number else " by name only: no queue sends its dead letters here"
+    if signs.ready > 0:
+        sentence = f"{formats.count(signs.ready)} letters wait here. It is a dead-letter queue{whose}."
+        return "dead", "Has dead letters", sentence
     return "ok", "Empty", f"No letter waits. It is a dead-letter queue{whose}."
 
 
-def _evidence(found: Polls) -> str:
-    if not found.told:
+def _evidence(counts: Polls) -> str:
+    if not counts.told:
         return ""
-    told = "1 poll" if found.told == 1 else f"{formats.count(found.told)} polls"
-    missing = "" if not found.gaps else ", with a gap" if found.gaps == 1 else f", with {found.gaps} gaps"
-    begun = f" since {found.since}" if found.since else ""
-    return f"Based on {told}{begun}{missing}."
-
-
-def _messages(number: float) -> str:
-    return "1 message" if number == 1 else f"{formats.count(number)} messages"
+    missing = "" if not counts.gaps else ", with a gap" if counts.gaps == 1 else f", with {counts.gaps} gaps"
+    begun = f" since {counts.since}" if counts.since else ""
+    return f"Based on {number_of(counts.told, 'poll')}{begun}{missing}."

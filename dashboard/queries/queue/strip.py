@@ -14,6 +14,7 @@ from dashboard.cells import Cell, Cells
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queue.current_figures import FiguresNow
+from dashboard.queries.wording import redelivered
 
 # What the strip shows: the end of the key, the metric.
 STOCKS = {"ready": "ready", "unacked": "unacked", "consumers": "consumers"}
@@ -66,7 +67,7 @@ def _strip(key: str, figures: FiguresNow, hour: Series, *, at: str, stream: bool
         "publish": "",
         "deliver": "",
         "ack": "reading removes nothing" if stream else acknowledged,
-        "redeliver": "" if at else _again(now["deliver_rate"], now["redeliver_rate"]),
+        "redeliver": "" if at else redelivered(now["deliver_rate"], now["redeliver_rate"]),
     }
     return {**cells, **{f"{key}.{word}.detail": Cell(text=text) for word, text in details.items()}}
 
@@ -78,7 +79,7 @@ def _derived(key: str, figures: FiguresNow, *, past: bool, stream: bool) -> Cell
     def pace(name: str) -> float:
         return math.nan if past else now[name]
 
-    used = _share(now["prefetch_used"], _no_prefetch(now) or why["prefetch_used"])
+    used = cell_of.percent(now["prefetch_used"], _no_prefetch(now) or why["prefetch_used"])
     cells = {
         f"{key}.lag": dated("time_lag", lag_cell(now["time_lag"], now["lag_source"], why["time_lag"])),
         f"{key}.lag.detail": Cell(text=_from(now["lag_source"])),
@@ -87,10 +88,10 @@ def _derived(key: str, figures: FiguresNow, *, past: bool, stream: bool) -> Cell
         f"{key}.drain": dated("drain_time", drain_cell(pace("drain_time"), why["drain_time"])),
         f"{key}.drain.detail": Cell(text=_recently(pace("drain_time_recent")) if now["ready"] else ""),
         f"{key}.prefetch": dated("prefetch_used", used),
-        f"{key}.prefetch.detail": Cell(text=_held(now)),
-        f"{key}.bytes": dated("message_bytes", _size(now["message_bytes"], why["message_bytes"])),
+        f"{key}.prefetch.detail": Cell(text=_prefetch_held(now)),
+        f"{key}.bytes": dated("message_bytes", cell_of.size(now["message_bytes"], why["message_bytes"])),
         f"{key}.bytes.detail": Cell(text=_memory(now["memory"])),
-        f"{key}.capacity": dated("capacity", _share(now["capacity"], why["capacity"])),
+        f"{key}.capacity": dated("capacity", cell_of.percent(now["capacity"], why["capacity"])),
         f"{key}.capacity.detail": Cell(text="of the time, consumers had room"),
     }
     if stream:
@@ -116,7 +117,7 @@ def _recently(seconds: float) -> str:
     return "" if np.isnan(seconds) else f"10-minute trend: {formats.drain(seconds)}"
 
 
-def _held(now: Mapping[str, float]) -> str:
+def _prefetch_held(now: Mapping[str, float]) -> str:
     if np.isnan(now["prefetch"]) or np.isnan(now["unacked"]):
         return ""
     return f"{formats.count(now['unacked'])} of {formats.count(now['prefetch'])} held"
@@ -130,20 +131,6 @@ def _no_prefetch(now: Mapping[str, float]) -> str:
 
 def _memory(number: float) -> str:
     return "" if np.isnan(number) else f"{formats.size(number)} of memory"
-
-
-def _share(value: float, why: str) -> Cell:
-    return (
-        Cell(text=formats.UNKNOWN, unknown=why)
-        if np.isnan(value)
-        else Cell(text=formats.percent(value), zero=value == 0)
-    )
-
-
-def _size(number: float, why: str) -> Cell:
-    if np.isnan(number):
-        return Cell(text=formats.UNKNOWN, unknown=why)
-    return Cell(text=formats.size(number), exact=formats.exact_size(number), zero=number == 0)
 
 
 def peak(hour: Series, now: float, zone: dt.tzinfo) -> str:
@@ -170,9 +157,3 @@ def balance(entered: float, left: float) -> str:
     if abs(difference) < max(0.5, 0.02 * max(entered, left)):
         return "as much as published"
     return f"{formats.rate(abs(difference))} /s {'more' if difference > 0 else 'less'} than published"
-
-
-def _again(delivered: float, again: float) -> str:
-    if np.isnan(delivered) or np.isnan(again):
-        return ""
-    return f"{formats.percent(again / delivered)} of deliveries" if delivered > 0 else "nothing is delivered"

@@ -43,8 +43,9 @@ class SeenQueue:
 
     def figure(self, metric: str) -> float:
         """Return one of its figures now, NaN for *unknown*."""
-        shown = self.facts.shown
-        return math.nan if shown is None or self.gone_ms is not None else value(shown, Kind.QUEUE, self.slot, metric)
+        if self.facts.shown is None or self.gone_ms is not None:
+            return math.nan
+        return value(self.facts.shown, Kind.QUEUE, self.slot, metric)
 
 
 def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: int) -> SeenQueue | None:
@@ -52,16 +53,16 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
 
     The same is asked of the database whether it is hidden or not there, so that neither answer nor time tells.
     """
-    found = facts_of(rights, now_ms, [broker_id])
+    all_facts = facts_of(rights, now_ms, [broker_id])
     # NUL is in no name, and PostgreSQL takes none in a question.
-    asked = {"vhost": vhost.replace("\x00", ""), "name": name.replace("\x00", "")}
-    row = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, **asked).first()
-    if asked != {"vhost": vhost, "name": name}:
+    lookup = {"vhost": vhost.replace("\x00", ""), "name": name.replace("\x00", "")}
+    row = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, **lookup).first()
+    if lookup != {"vhost": vhost, "name": name}:
         return None
-    if not found or row is None or not rights.sees_vhost(broker_id, vhost):
+    if not all_facts or row is None or not rights.sees_vhost(broker_id, vhost):
         return None
-    [facts] = found
-    closed = any(one.name == vhost and one.readable is False for one in facts.vhosts)
+    [facts] = all_facts
+    closed = any(other.name == vhost and other.readable is False for other in facts.vhosts)
     return SeenQueue(
         facts, vhost, name, row.slot, detail_of(bytes(row.detail)), row.first_seen_ms, _gone_ms(facts, row), closed
     )
@@ -70,9 +71,9 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
 def _gone_ms(facts: BrokerFacts, row: BrokerObject) -> int | None:
     if row.gone_ms is not None or bytes(row.detail) != UNDEFINED:
         return row.gone_ms
-    shown = facts.shown
-    if shown is None or not shown.complete or shown.table(Kind.QUEUE).row(row.slot) is not None:
+    snapshot = facts.shown
+    if snapshot is None or not snapshot.complete or snapshot.table(Kind.QUEUE).row(row.slot) is not None:
         return None
     # It went before the definitions told of it.
-    last = [frame.at_ms for frame in shown.spark_frames if row.slot in frame.table(Kind.QUEUE).slots]
+    last = [frame.at_ms for frame in snapshot.spark_frames if row.slot in frame.table(Kind.QUEUE).slots]
     return max(last, default=row.first_seen_ms)

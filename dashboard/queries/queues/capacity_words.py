@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from brokers.health.queue_capacity import Limit
 from dashboard import formats
+from dashboard.queries.wording import number_of
 
 
 def full_text(limit: Limit | None, lost: float = 0.0) -> str:
@@ -18,7 +19,8 @@ def full_text(limit: Limit | None, lost: float = 0.0) -> str:
     else:
         does = "drops its oldest message for each new one"
     loses = f" It is losing {lost_text(lost)}." if lost > 0 else ""
-    return f"The queue is full at {_most(limit)} and {does}.{loses}"
+    most = formats.size(limit.size or 0) if limit.messages is None else number_of(limit.messages, "message")
+    return f"The queue is full at {most} and {does}.{loses}"
 
 
 def lost_text(rate: float) -> str:
@@ -28,9 +30,3 @@ def lost_text(rate: float) -> str:
         return f"{number} message{'' if number == '1' else 's'}/s"
     a_minute = max(1, round(rate * 60))
     return f"{a_minute} message{'' if a_minute == 1 else 's'} a minute"
-
-
-def _most(limit: Limit) -> str:
-    if limit.messages is None:
-        return formats.size(limit.size or 0)
-    return f"{formats.count(limit.messages)} message{'' if limit.messages == 1 else 's'}"

@@ -12,93 +12,93 @@ _MINUTE_S, _HOUR_S = 60, 3600
 _NOT_COUNTED = "RabbitMQ does not count AMQP 1.0 and MQTT traffic by queue, so it is unknown how the consumers keep up."
 
 
-def evidence(state: float, seen: QueueSigns, *, stream: bool = False) -> str:
+def evidence(state: float, signs: QueueSigns, *, stream: bool = False) -> str:
     """Say what speaks for a state (a ConsumerState, NaN: unknown); what is not known is left out, never guessed."""
     if math.isnan(state):
-        there = "" if math.isnan(seen.ready) else f"{_waiting(seen.ready)}. "
-        if seen.uncounted >= Uncounted.LEAVING:
-            return f"{there}{_NOT_COUNTED}"
-        return f"{there}No figure shows yet whether consumers keep up."
-    found = ConsumerState(int(state))
-    if found is ConsumerState.STOPPED:
-        enters = f", and {_rate(seen.publish_rate)} enter" if seen.publish_rate > 0 else ""
-        return f"{_waiting(seen.ready)} and nobody is subscribed: nothing leaves{enters}."
-    if found is ConsumerState.STALLED:
-        return _stalled(seen)
-    if found is ConsumerState.STARVED:
-        return _starved(seen)
-    if found is ConsumerState.FALLING_BEHIND:
-        return _behind(seen, stream=stream)
-    if found is ConsumerState.IDLE and stream and seen.ready > 0:
-        return f"Nothing is appended. {_held(seen)}"
-    if found is ConsumerState.IDLE:
+        backlog = "" if math.isnan(signs.ready) else f"{_waiting(signs.ready)}. "
+        if signs.uncounted >= Uncounted.LEAVING:
+            return f"{backlog}{_NOT_COUNTED}"
+        return f"{backlog}No figure shows yet whether consumers keep up."
+    named = ConsumerState(int(state))
+    if named is ConsumerState.STOPPED:
+        enters = f", and {_rate(signs.publish_rate)} enter" if signs.publish_rate > 0 else ""
+        return f"{_waiting(signs.ready)} and nobody is subscribed: nothing leaves{enters}."
+    if named is ConsumerState.STALLED:
+        return _stalled(signs)
+    if named is ConsumerState.STARVED:
+        return _starved(signs)
+    if named is ConsumerState.FALLING_BEHIND:
+        return _behind(signs, stream=stream)
+    if named is ConsumerState.IDLE and stream and signs.ready > 0:
+        return f"Nothing is appended. {_stream_holds(signs)}"
+    if named is ConsumerState.IDLE:
         return "Nothing enters and nothing is there."
-    return _well(seen, stream=stream)
+    return _well(signs, stream=stream)
 
 
-def _stalled(seen: QueueSigns) -> str:
+def _stalled(signs: QueueSigns) -> str:
     again = ""
-    if seen.redeliver_rate > 0:
-        again = f"; what is delivered, {_rate(seen.deliver_rate)}, is returned and redelivered"
-    if seen.ready > 0:
-        return f"{_waiting(seen.ready)} and {_holds(seen)}, yet nothing is acknowledged{again}."
-    return f"{_sentence(_holds(seen))}, and nothing is acknowledged{again}."
+    if signs.redeliver_rate > 0:
+        again = f"; what is delivered, {_rate(signs.deliver_rate)}, is returned and redelivered"
+    if signs.ready > 0:
+        return f"{_waiting(signs.ready)} and {_holds(signs)}, yet nothing is acknowledged{again}."
+    return f"{_sentence(_holds(signs))}, and nothing is acknowledged{again}."
 
 
-def _starved(seen: QueueSigns) -> str:
+def _starved(signs: QueueSigns) -> str:
     after = ""
-    if seen.ack_rate > 0 and seen.unacked > 0:
-        after = f"; each is acknowledged after {_span(seen.unacked / seen.ack_rate)}"
-    return f"{_waiting(seen.ready)} and {_holds(seen)}{after}: a larger prefetch would let them work on."
+    if signs.ack_rate > 0 and signs.unacked > 0:
+        after = f"; each is acknowledged after {_span(signs.unacked / signs.ack_rate)}"
+    return f"{_waiting(signs.ready)} and {_holds(signs)}{after}: a larger prefetch would let them work on."
 
 
-def _behind(seen: QueueSigns, *, stream: bool) -> str:
+def _behind(signs: QueueSigns, *, stream: bool) -> str:
     if stream:
-        behind = "" if math.isnan(seen.stream_lag) else f"{_count(seen.stream_lag)} messages "
+        behind = "" if math.isnan(signs.stream_lag) else f"{_count(signs.stream_lag)} messages "
         return f"The slowest reader is {behind}behind the end, and the distance grows."
-    grows = f", {_count(seen.growth)} more a minute" if seen.growth >= 1 else ", and more with each poll"
+    grows = f", {_count(signs.growth)} more a minute" if signs.growth >= 1 else ", and more with each poll"
     pace = ""
-    if not math.isnan(seen.publish_rate) and not math.isnan(seen.ack_rate):
-        leaves = max(seen.ack_rate, _automatic(seen))
-        pace = f": {_rate(seen.publish_rate)} enter and {_rate(leaves)} leave"
-    return f"{_waiting(seen.ready + seen.unacked, 'are there', 'is there')}{grows}{pace}."
+    if not math.isnan(signs.publish_rate) and not math.isnan(signs.ack_rate):
+        leaves = max(signs.ack_rate, _automatic(signs))
+        pace = f": {_rate(signs.publish_rate)} enter and {_rate(leaves)} leave"
+    return f"{_waiting(signs.ready + signs.unacked, 'are there', 'is there')}{grows}{pace}."
 
 
-def _held(seen: QueueSigns) -> str:
-    if math.isnan(seen.ready):
+def _stream_holds(signs: QueueSigns) -> str:
+    if math.isnan(signs.ready):
         return "Streams keep messages after they are read."
-    held = "1 message" if seen.ready == 1 else f"{_count(seen.ready)} messages"
-    return f"It holds {held}. Streams keep messages after they are read."
+    messages = "1 message" if signs.ready == 1 else f"{_count(signs.ready)} messages"
+    return f"It holds {messages}. Streams keep messages after they are read."
 
 
-def _well(seen: QueueSigns, *, stream: bool) -> str:
+def _well(signs: QueueSigns, *, stream: bool) -> str:
     if stream:
-        entered = "" if math.isnan(seen.publish_rate) else f"{_rate(seen.publish_rate)} are appended. "
-        return f"{entered}{_held(seen)}"
-    if math.isnan(seen.publish_rate) or math.isnan(seen.ack_rate):
-        if seen.ready > 0 and seen.growth <= -1:
-            return f"{_waiting(seen.ready)}, {_count(-seen.growth)} fewer a minute."
-        return f"{_waiting(seen.ready)}. Rates unknown." if seen.ready > 0 else "Nothing waits."
-    leaves = max(seen.ack_rate, _automatic(seen))
-    moves = f"{_rate(seen.publish_rate)} enter and {_rate(leaves)} leave"
-    if leaves == 0 and seen.unacked > 0:
-        return f"{_sentence(_holds(seen))} and {'work' if seen.consumers != 1 else 'works'} on; nothing else waits."
-    if seen.ready > 0 and seen.growth <= -1:
-        return f"{moves}; {_waiting(seen.ready)}, {_count(-seen.growth)} fewer a minute."
-    return f"{moves}; {_waiting(seen.ready) if seen.ready > 0 else 'nothing waits'}."
+        entered = "" if math.isnan(signs.publish_rate) else f"{_rate(signs.publish_rate)} are appended. "
+        return f"{entered}{_stream_holds(signs)}"
+    if math.isnan(signs.publish_rate) or math.isnan(signs.ack_rate):
+        if signs.ready > 0 and signs.growth <= -1:
+            return f"{_waiting(signs.ready)}, {_count(-signs.growth)} fewer a minute."
+        return f"{_waiting(signs.ready)}. Rates unknown." if signs.ready > 0 else "Nothing waits."
+    leaves = max(signs.ack_rate, _automatic(signs))
+    moves = f"{_rate(signs.publish_rate)} enter and {_rate(leaves)} leave"
+    if leaves == 0 and signs.unacked > 0:
+        return f"{_sentence(_holds(signs))} and {'work' if signs.consumers != 1 else 'works'} on; nothing else waits."
+    if signs.ready > 0 and signs.growth <= -1:
+        return f"{moves}; {_waiting(signs.ready)}, {_count(-signs.growth)} fewer a minute."
+    return f"{moves}; {_waiting(signs.ready) if signs.ready > 0 else 'nothing waits'}."
 
 
-def _automatic(seen: QueueSigns) -> float:
+def _automatic(signs: QueueSigns) -> float:
     """Return what leaves at delivery: with automatic acknowledgement nobody acknowledges."""
-    again = 0.0 if math.isnan(seen.redeliver_rate) else seen.redeliver_rate
-    return 0.0 if seen.unacked > 0 or math.isnan(seen.deliver_rate) else seen.deliver_rate - again
+    again = 0.0 if math.isnan(signs.redeliver_rate) else signs.redeliver_rate
+    return 0.0 if signs.unacked > 0 or math.isnan(signs.deliver_rate) else signs.deliver_rate - again
 
 
-def _holds(seen: QueueSigns) -> str:
-    who = "1 consumer holds" if seen.consumers == 1 else f"{_count(seen.consumers)} consumers hold"
-    if math.isnan(seen.prefetch) or seen.prefetch < seen.unacked:
-        return f"{who} {_count(seen.unacked)}"
-    return f"{who} {_count(seen.unacked)} of {_count(seen.prefetch)}"
+def _holds(signs: QueueSigns) -> str:
+    who = "1 consumer holds" if signs.consumers == 1 else f"{_count(signs.consumers)} consumers hold"
+    if math.isnan(signs.prefetch) or signs.prefetch < signs.unacked:
+        return f"{who} {_count(signs.unacked)}"
+    return f"{who} {_count(signs.unacked)} of {_count(signs.prefetch)}"
 
 
 def _waiting(number: float, plural: str = "wait", single: str = "waits") -> str:

@@ -20,19 +20,19 @@ def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
         if facts.shown is None:
             continue
         table = facts.shown.table(Kind.QUEUE)
-        known = traits_of(facts.id, table)
-        seen = (
+        traits = traits_of(facts.id, table)
+        visible = (
             np.arange(len(table.slots))
             if facts.whole
-            else np.flatnonzero(known.texts["vhost"].where(rights.vhost_test(facts.id)))
+            else np.flatnonzero(traits.texts["vhost"].where(rights.vhost_test(facts.id)))
         )
         parts.append(
             BrokerPart(
                 broker_id=facts.id,
                 broker=facts.name,
                 table=table,
-                traits=known,
-                seen=seen,
+                traits=traits,
+                seen=visible,
                 fresh=facts.fresh,
                 whole=facts.whole,
                 why=why_unknown(facts),

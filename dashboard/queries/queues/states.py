@@ -81,19 +81,19 @@ JUDGED = frozenset(
 _RANKS = {state: len(SAYINGS) - number for number, state in enumerate(SAYINGS)}
 _BY_RANK = {rank: state for state, rank in _RANKS.items()}
 
-_TOLD = {
+_CONSUMER_STATES = {
     State.BEHIND: ConsumerState.FALLING_BEHIND,
     State.STARVED: ConsumerState.STARVED,
     State.STALLED: ConsumerState.STALLED,
     State.STOPPED: ConsumerState.STOPPED,
 }
-_SHOWN_AS = {told: state for state, told in _TOLD.items()}
+_SHOWN_AS = {named: state for state, named in _CONSUMER_STATES.items()}
 _FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
 
 
-def saying_of(told: ConsumerState) -> Saying:
+def saying_of(named: ConsumerState) -> Saying:
     """Return how a state of consumers that needs somebody is shown."""
-    return SAYINGS[_SHOWN_AS[told]]
+    return SAYINGS[_SHOWN_AS[named]]
 
 
 def ranks(rows: Rows) -> Floats:
@@ -101,15 +101,15 @@ def ranks(rows: Rows) -> Floats:
     return rows.kept("state", _ranks)
 
 
-def in_state(rows: Rows, wanted: str) -> Flags:
+def in_state(rows: Rows, state: str) -> Flags:
     """Tell which rows are in a state. Of full queues that lose messages the state of their consumers counts too."""
-    found: Flags = ranks(rows) == (rank_of(wanted) or 0)
-    told = _TOLD.get(State(wanted)) if wanted in set(State) else None
-    if told is not None:
-        named = rows.figure("consumer_state") == told
-        alone = (rows.figure("consumers") == 0) & (told == ConsumerState.STOPPED)
-        found |= (ranks(rows) == _RANKS[State.LOSING]) & (named | alone)
-    return found
+    matches: Flags = ranks(rows) == (rank_of(state) or 0)
+    consumer_state = _CONSUMER_STATES.get(State(state)) if state in set(State) else None
+    if consumer_state is not None:
+        named = rows.figure("consumer_state") == consumer_state
+        alone = (rows.figure("consumers") == 0) & (consumer_state == ConsumerState.STOPPED)
+        matches |= (ranks(rows) == _RANKS[State.LOSING]) & (named | alone)
+    return matches
 
 
 def _ranks(rows: Rows) -> Floats:
@@ -166,37 +166,36 @@ def decide(facts: Facts) -> Floats:
     """Return the rank of each queue's state: the broker's word first, then how its consumers keep up."""
     ready, named = facts.ready, facts.named
     unnamed = np.isnan(named)
-    with np.errstate(invalid="ignore"):
-        waiting = ready > 0
-        empty = (ready == 0) & (facts.unacked == 0)
-        alone = waiting & (facts.consumers == 0) & ~facts.letters & ~facts.stream
+    waiting = ready > 0
+    empty = (ready == 0) & (facts.unacked == 0)
+    alone = waiting & (facts.consumers == 0) & ~facts.letters & ~facts.stream
     # The later a line stands, the more it counts.
-    found = np.full(len(ready), _RANKS[State.OK], dtype=np.float64)
-    found[np.where(unnamed, empty & facts.still, named == ConsumerState.IDLE)] = _RANKS[State.IDLE]
-    found[unnamed & ~(empty & facts.still)] = _RANKS[State.NEW]
-    found[np.isnan(ready) | (unnamed & (facts.uncounted | (alone & ~facts.defined)))] = _RANKS[State.UNKNOWN]
+    rank = np.full(len(ready), _RANKS[State.OK], dtype=np.float64)
+    rank[np.where(unnamed, empty & facts.still, named == ConsumerState.IDLE)] = _RANKS[State.IDLE]
+    rank[unnamed & ~(empty & facts.still)] = _RANKS[State.NEW]
+    rank[np.isnan(ready) | (unnamed & (facts.uncounted | (alone & ~facts.defined)))] = _RANKS[State.UNKNOWN]
     # Neither ready nor unacknowledged: nobody can consume them now.
-    found[empty & (facts.held_back > 0)] = _RANKS[State.WAITING]
-    found[facts.letters & waiting] = _RANKS[State.HOLDING]
-    found[facts.flow] = _RANKS[State.FLOW]
-    for state, told in _TOLD.items():
-        found[named == told] = _RANKS[state]
+    rank[empty & (facts.held_back > 0)] = _RANKS[State.WAITING]
+    rank[facts.letters & waiting] = _RANKS[State.HOLDING]
+    rank[facts.flow] = _RANKS[State.FLOW]
+    for state, consumer_state in _CONSUMER_STATES.items():
+        rank[named == consumer_state] = _RANKS[state]
     # Of a queue that has only just been seen nothing else is known than that nobody is there.
-    found[alone & unnamed & facts.defined] = _RANKS[State.STOPPED]
-    found[alone & facts.waits] = _RANKS[State.WAITING]
+    rank[alone & unnamed & facts.defined] = _RANKS[State.STOPPED]
+    rank[alone & facts.waits] = _RANKS[State.WAITING]
     # LavinMQ's word: whoever is subscribed gets nothing, on purpose.
-    found[facts.paused] = _RANKS[State.PAUSED]
-    found[facts.losing] = _RANKS[State.LOSING]
-    found[facts.minority] = _RANKS[State.MINORITY]
-    found[facts.down] = _RANKS[State.DOWN]
-    found[~facts.fresh] = _RANKS[State.STALE]
-    return found
+    rank[facts.paused] = _RANKS[State.PAUSED]
+    rank[facts.losing] = _RANKS[State.LOSING]
+    rank[facts.minority] = _RANKS[State.MINORITY]
+    rank[facts.down] = _RANKS[State.DOWN]
+    rank[~facts.fresh] = _RANKS[State.STALE]
+    return rank
 
 
-def of_one(detail: QueueDetail, figures: Mapping[str, float], *, fresh: bool = True, losing: bool = False) -> State:
+def of_one(detail: QueueDetail, figures: Mapping[str, float], *, losing: bool = False) -> State:
     """Return the state of one queue by its figures, the same as the list of queues shows."""
 
-    def told(name: str) -> Floats:
+    def figure(name: str) -> Floats:
         return np.array([figures.get(name, np.nan)])
 
     def flag(value: bool) -> Flags:
@@ -205,13 +204,13 @@ def of_one(detail: QueueDetail, figures: Mapping[str, float], *, fresh: bool = T
     flows = [figures.get(name, np.nan) for name in _FLOWS]
     [rank] = decide(
         Facts(
-            ready=told("ready"),
-            unacked=told("unacked"),
-            held_back=told("held_back"),
-            consumers=told("consumers"),
-            named=told("consumer_state"),
+            ready=figure("ready"),
+            unacked=figure("unacked"),
+            held_back=figure("held_back"),
+            consumers=figure("consumers"),
+            named=figure("consumer_state"),
             still=flag(any(flow == 0 for flow in flows) and not any(flow > 0 for flow in flows)),
-            uncounted=told("uncounted") >= Uncounted.LEAVING,
+            uncounted=figure("uncounted") >= Uncounted.LEAVING,
             defined=flag(detail.type is not None),
             letters=flag(detail.holds_letters),
             waits=flag(detail.waits),
@@ -221,20 +220,20 @@ def of_one(detail: QueueDetail, figures: Mapping[str, float], *, fresh: bool = T
             losing=flag(losing),
             minority=flag(detail.state == "minority"),
             down=flag(detail.state in DOWN),
-            fresh=flag(fresh),
+            fresh=flag(True),
         )
     )
     return state_at(int(rank))
 
 
-def seen_from(named: float, seen: QueueSigns, detail: QueueDetail, full: str) -> str:
+def seen_from(named: float, signs: QueueSigns, detail: QueueDetail, full: str) -> str:
     """Say what a ConsumerState was seen from, and what becomes of messages where the queue is `full`."""
     if full and named == ConsumerState.STOPPED:
         # What is dropped leaves, too.
         return f"{full} No consumer is subscribed."
-    if np.isnan(named) and detail.type is None and seen.consumers == 0 and seen.ready > 0:
+    if np.isnan(named) and detail.type is None and signs.consumers == 0 and signs.ready > 0:
         return "Nobody is subscribed. Its definition is unknown, and so is whether it needs a consumer."
-    return f"{evidence(named, seen, stream=detail.type == 'stream')} {full}".strip()
+    return f"{evidence(named, signs, stream=detail.type == 'stream')} {full}".strip()
 
 
 def state_at(rank: int) -> State:
@@ -248,17 +247,16 @@ def rank_of(name: str) -> int | None:
 
 
 def _losing(rows: Rows) -> Flags:
-    found = [np.isin(part.table.slots[part.seen], list(part.lost)) for part in rows.parts]
-    return np.concatenate(found) if found else np.empty(0, dtype=np.bool_)
+    flags = [np.isin(part.table.slots[part.seen], list(part.lost)) for part in rows.parts]
+    return np.concatenate(flags) if flags else np.empty(0, dtype=np.bool_)
 
 
 def _still(rows: Rows) -> Flags:
     """Tell where nothing is known to move, and something is known."""
-    known = np.zeros(len(rows), dtype=np.bool_)
+    has_rate = np.zeros(len(rows), dtype=np.bool_)
     moves = np.zeros(len(rows), dtype=np.bool_)
     for name in _FLOWS:
         figure = rows.figure(name)
-        known |= ~np.isnan(figure)
-        with np.errstate(invalid="ignore"):
-            moves |= figure > 0
-    return known & ~moves
+        has_rate |= ~np.isnan(figure)
+        moves |= figure > 0
+    return has_rate & ~moves

@@ -143,24 +143,24 @@ def traits(objects: list[KnownObject], before: Traits | None = None) -> Traits:
     if before is not None and _same_names(before.objects, objects):
         names = {key: before.texts[key] for key in ("name", "vhost")}
     else:
-        names = {"name": coded([one.name for one in objects]), "vhost": coded([one.vhost for one in objects])}
-    found = [_trait(known.detail) for known in objects]
+        names = {"name": coded([queue.name for queue in objects]), "vhost": coded([queue.vhost for queue in objects])}
+    each = [_trait(queue.detail) for queue in objects]
     return Traits(
         objects=objects,
-        texts={**names, **{key: coded([getattr(one, key) for one in found]) for key in TEXTS[2:]}},
-        dead=np.array([one.dead for one in found], dtype=np.bool_),
-        named=np.array([one.named and not one.dead for one in found], dtype=np.bool_),
-        waits=np.array([one.waits for one in found], dtype=np.bool_),
+        texts={**names, **{key: coded([getattr(trait, key) for trait in each]) for key in TEXTS[2:]}},
+        dead=np.array([trait.dead for trait in each], dtype=np.bool_),
+        named=np.array([trait.named and not trait.dead for trait in each], dtype=np.bool_),
+        waits=np.array([trait.waits for trait in each], dtype=np.bool_),
     )
 
 
 def _same_names(before: list[KnownObject], now: list[KnownObject]) -> bool:
     return len(before) == len(now) and all(
-        one.name == other.name and one.vhost == other.vhost for one, other in zip(before, now, strict=True)
+        queue.name == other.name and queue.vhost == other.vhost for queue, other in zip(before, now, strict=True)
     )
 
 
-_held: ByBroker[Traits] = ByBroker()
+_traits: ByBroker[Traits] = ByBroker()
 
 
 def traits_of(broker_id: int, table: PresentTable) -> Traits:
@@ -168,10 +168,10 @@ def traits_of(broker_id: int, table: PresentTable) -> Traits:
 
     The registry's directory keeps an object's entry until it changes, so that comparing entries by identity tells.
     """
-    held = _held.get(broker_id)
-    if held is None or len(held.objects) != len(table.objects) or not all(map(is_, held.objects, table.objects)):
-        held = _held[broker_id] = traits(table.objects, held)
-    return held
+    cached = _traits.get(broker_id)
+    if cached is None or len(cached.objects) != len(table.objects) or not all(map(is_, cached.objects, table.objects)):
+        cached = _traits[broker_id] = traits(table.objects, cached)
+    return cached
 
 
 # Columns of texts over several brokers, put together once: the traits that went in, and what came out.
@@ -184,13 +184,13 @@ def over(name: str, all_traits: tuple[Traits, ...]) -> tuple[TextColumn, ...]:
     if len(all_traits) == 1:
         return (all_traits[0].texts[name],)
     key = (name, tuple(map(id, all_traits)))
-    found = _over.get(key)
-    if found is None:
+    cached = _over.get(key)
+    if cached is None:
         # The traits are kept along: as long as they live, nothing else has their ids.
-        found = _over[key] = (all_traits, together([one.texts[name] for one in all_traits]))
+        cached = _over[key] = (all_traits, together([of_broker.texts[name] for of_broker in all_traits]))
         while len(_over) > _OVER_KEPT:
             _over.popitem(last=False)
-    return found[1]
+    return cached[1]
 
 
 @dataclass(frozen=True, slots=True)

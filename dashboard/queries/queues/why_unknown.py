@@ -50,7 +50,7 @@ def _why_uncounted(name: str, code: float, *, stream: bool = False) -> str:
     """Say why a measure is unknown, empty where what RabbitMQ leaves out (a code of Uncounted, or NaN) is no reason."""
     if math.isnan(code) or not code:
         return ""
-    lacking = {one for what in Uncounted if int(code) & what for one in COUNTERS[what]}
+    lacking = {counter for what in Uncounted if int(code) & what for counter in COUNTERS[what]}
     if name in _FROM_ALL or name in lacking or _parts(name) & lacking:
         return _NOT_COUNTED_OF_STREAM if stream else _NOT_COUNTED
     return ""
@@ -58,7 +58,7 @@ def _why_uncounted(name: str, code: float, *, stream: bool = False) -> str:
 
 def _parts(name: str) -> frozenset[str]:
     """Return the stored measures that a measure is computed from."""
-    found = measure(Kind.QUEUE, name)
-    if found is None:
+    spec = measure(Kind.QUEUE, name)
+    if spec is None:
         return frozenset()
-    return frozenset(found.needs).union(*map(_parts, found.needs))
+    return frozenset(spec.needs).union(*map(_parts, spec.needs))

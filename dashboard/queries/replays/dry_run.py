@@ -12,6 +12,7 @@ import msgspec
 from brokers.messages.replay.dry import DryRun
 from dashboard import formats
 from dashboard.queries.letters.nouns import LETTERS, Nouns
+from dashboard.queries.wording import number_of
 
 # So many ways, keys and reasons are named; the rest is counted.
 _NAMED = 6
@@ -140,43 +141,43 @@ class Tried(msgspec.Struct, frozen=True):
         return f"{formats.count(self.go)} can go{stay}"
 
 
-def tried(found: DryRun, at_ms: int, *, first: int | None = None) -> Tried:
+def tried(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> Tried:
     """Sum up a dry run. `first`: no others than so many letters at the head of the queue are wanted."""
     together: defaultdict[tuple[str, tuple[str, ...]], dict[str, int]] = defaultdict(dict)
-    for way in found.go:
+    for way in dry_run.go:
         together[way.exchange, way.queues][way.routing_key] = way.count
     ways = [
         Way(exchange, tuple(keys)[:_NAMED], max(0, len(keys) - _NAMED), queues, sum(keys.values()))
         for (exchange, queues), keys in together.items()
     ]
     ways.sort(key=lambda way: -way.count)
-    stays = [Stay(stay.reason, stay.count) for stay in found.stay]
-    stay = sum(one.count for one in stays)
+    stays = [Stay(stay.reason, stay.count) for stay in dry_run.stay]
+    stay = sum(entry.count for entry in stays)
     return Tried(
         at_ms=at_ms,
-        total=found.total if first is None else min(first, found.total),
-        examined=found.examined,
-        go=max(0, found.chosen - stay),
+        total=dry_run.total if first is None else min(first, dry_run.total),
+        examined=dry_run.examined,
+        go=max(0, dry_run.chosen - stay),
         stay=stay,
-        why=found.why,
+        why=dry_run.why,
         ways=tuple(ways[:_NAMED]),
         others=sum(way.count for way in ways[_NAMED:]),
         stays=tuple(stays[:_NAMED]),
-        left_off=found.left_off,
-        lost_if_rejected=found.lost_if_rejected,
-        full=found.full,
-        duplicates=tuple(Duplicates(one.queue, one.count) for one in found.duplicates[:_NAMED]),
-        died_in=found.died_in[:_NAMED],
-        gone=found.gone[:_NAMED],
+        left_off=dry_run.left_off,
+        lost_if_rejected=dry_run.lost_if_rejected,
+        full=dry_run.full,
+        duplicates=tuple(Duplicates(duplicate.queue, duplicate.count) for duplicate in dry_run.duplicates[:_NAMED]),
+        died_in=dry_run.died_in[:_NAMED],
+        gone=dry_run.gone[:_NAMED],
     )
 
 
 def counted(count: int) -> str:
     """Say a number of letters."""
-    return f"{formats.count(count)} letter{'' if count == 1 else 's'}"
+    return number_of(count, "letter")
 
 
 def kept(progress: Mapping[str, Any]) -> Tried | None:
     """Read the dry run that was kept with a job, None where there was none."""
-    found = progress.get("dry_run")
-    return None if found is None else msgspec.convert(found, Tried)
+    stored = progress.get("dry_run")
+    return None if stored is None else msgspec.convert(stored, Tried)

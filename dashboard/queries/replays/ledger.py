@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 
 import msgspec
 from django.db.models import QuerySet
@@ -78,34 +79,32 @@ def letters(
 ) -> Iterator[Letter]:
     """Return lines from number `start` on, `count` of them or all; `outcomes` narrows them.
 
-    Who may not see the replay's target gets them without names.
-    First it is read which pages have them: a byte a letter.
+    People who may not see the replay's target get them without names.
+    The outcomes (one byte a letter) are read first, to find the pages that must be opened.
     """
     job_id = replay.job.pk
-    wanted = bytes(outcomes)
+    chosen = bytes(outcomes)
     order = "-number" if newest_first else "number"
     left, skip = count, start
     numbers: list[tuple[int, int]] = []
     for number, codes in _pages(job_id).order_by(order).values_list("number", "outcomes").iterator():
-        there = _fitting(bytes(codes), wanted)
-        if skip >= there:
-            skip -= there
+        fitting = _fitting(bytes(codes), chosen)
+        if skip >= fitting:
+            skip -= fitting
             continue
         numbers.append((number, skip))
         if left is not None:
-            left -= there - skip
+            left -= fitting - skip
             if left <= 0:
                 break
         skip = 0
-    left = count
-    for number, first in numbers:
-        page = _pages(job_id).get(number=number)
-        for letter in _lines(page, wanted, newest_first=newest_first)[first:]:
-            if left is not None:
-                if left <= 0:
-                    return
-                left -= 1
-            yield letter.without_target() if replay.hides_target else letter
+    lines = (
+        letter
+        for number, first in numbers
+        for letter in _lines(_pages(job_id).get(number=number), chosen, newest_first=newest_first)[first:]
+    )
+    for letter in islice(lines, count):
+        yield letter.without_target() if replay.hides_target else letter
 
 
 def place_of(line: str) -> tuple[int, int]:
@@ -116,26 +115,26 @@ def place_of(line: str) -> tuple[int, int]:
 
 def total(job_id: int, outcomes: Collection[LetterOutcome] = ()) -> int:
     """Count a ledger's lines."""
-    wanted = bytes(outcomes)
-    return sum(_fitting(bytes(codes), wanted) for codes in _pages(job_id).values_list("outcomes", flat=True).iterator())
+    chosen = bytes(outcomes)
+    return sum(_fitting(bytes(codes), chosen) for codes in _pages(job_id).values_list("outcomes", flat=True).iterator())
 
 
 def _pages(job_id: int) -> QuerySet[LedgerPage]:
     return LedgerPage.objects.filter(job_id=job_id)
 
 
-def _fitting(codes: bytes, wanted: bytes) -> int:
-    return sum(map(codes.count, wanted)) if wanted else len(codes)
+def _fitting(codes: bytes, chosen: bytes) -> int:
+    return sum(map(codes.count, chosen)) if chosen else len(codes)
 
 
-def _lines(page: LedgerPage, wanted: bytes, *, newest_first: bool) -> Sequence[Letter]:
+def _lines(page: LedgerPage, chosen: bytes, *, newest_first: bool) -> Sequence[Letter]:
     codes = bytes(page.outcomes)
-    found = [
+    lines = [
         _letter(page, place, entry, LetterOutcome(codes[place]))
         for place, entry in enumerate(_entries.decode(bytes(page.entries)))
-        if not wanted or codes[place] in wanted
+        if not chosen or codes[place] in chosen
     ]
-    return found[::-1] if newest_first else found
+    return lines[::-1] if newest_first else lines
 
 
 def _letter(page: LedgerPage, place: int, entry: Entry, outcome: LetterOutcome) -> Letter:

@@ -53,4 +53,4 @@ def _y(value: float, top: float) -> float:
 def _round_up(value: float) -> float:
     """Return the next number that divides by three and reads well: 3, 6, 15, 30, 60, 150…"""
     size = 10.0 ** math.floor(math.log10(value))
-    return next(found for factor in (0.6, 1.5, 3, 6, 15) if (found := max(3.0, factor * size)) >= value)
+    return next(rounded for factor in (0.6, 1.5, 3, 6, 15) if (rounded := max(3.0, factor * size)) >= value)

@@ -7,9 +7,6 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
-from urllib.parse import urlencode
-
-from django.urls import reverse
 
 from brokers.jobs.models import JobState
 from brokers.jobs.services import worker_seen
@@ -18,7 +15,7 @@ from brokers.messages.replay.ledger import LetterOutcome
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
-from dashboard.queries.queues.addresses import queue_url
+from dashboard.queries.queues.addresses import letters_url, queue_url
 from dashboard.queries.replays.dry_run import Tried
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, Letter, letters
 from dashboard.queries.replays.pace_chart import PaceChart, pace_chart
@@ -107,13 +104,13 @@ class ReplayPage:
     @property
     def not_confirmed(self) -> int:
         """Lines of letters that were not confirmed."""
-        return sum(self.progress.outcomes[one] for one in NOT_CONFIRMED)
+        return sum(self.progress.outcomes[outcome] for outcome in NOT_CONFIRMED)
 
     @property
     def source_url(self) -> str:
         """The address of the letters that stayed behind, empty where their broker was removed."""
         replay = self.replay
-        return _letters_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
+        return letters_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
 
     @property
     def left(self) -> int:
@@ -130,7 +127,7 @@ class ReplayPage:
     @property
     def reached_url(self) -> str:
         """The address of the letters in the queue that this replay fills, empty where there are several."""
-        return "" if self._target is None else _letters_url(*self._target)
+        return "" if self._target is None else letters_url(*self._target)
 
     @property
     def _target(self) -> tuple[int, str, str] | None:
@@ -170,8 +167,8 @@ class ReplayPage:
     def view(self) -> View:
         """Return what a live subscription gets. The ledger, the bar and the chart are drawn anew as it goes on."""
         job = self.replay.job
-        said = self.replay.waits_for, self.no_worker, self.replay.sentence
-        shape = shape_of(job.state, job.asked, said, job.counts, sorted(self.progress.outcomes.items()))
+        notices = self.replay.waits_for, self.no_worker, self.replay.sentence
+        shape = shape_of(job.state, job.asked, notices, job.counts, sorted(self.progress.outcomes.items()))
         return View(cells=self.cells, shape=shape)
 
 
@@ -184,32 +181,27 @@ def replay_page(
         return None
     job = replay.job
     outcomes, pages = _read(job.pk)
-    tried = replay.tried
+    dry_run = replay.tried
     sent = stretches(pages, replay.spec.rate)
-    progress = Progress(job.state, outcomes, _expected(replay, tried), pace(sent, now_ms))
+    progress = Progress(job.state, outcomes, _expected(replay, dry_run), pace(sent, now_ms))
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = paces(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
     steps = tuple(
-        replace(step, key=f"page.step.{number}") for number, step in enumerate(_steps(replay, progress, tried), 1)
+        replace(step, key=f"page.step.{number}") for number, step in enumerate(_steps(replay, progress, dry_run), 1)
     )
-    found = letters(
-        replay,
-        NOT_CONFIRMED if open_only else (),
-        start=(number - 1) * PAGE_SIZE,
-        count=PAGE_SIZE,
-        newest_first=True,
-    )
+    listed = NOT_CONFIRMED if open_only else ()
+    lines = letters(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
     return ReplayPage(
         replay=replay,
         progress=progress,
-        tried=tried,
+        tried=dry_run,
         steps=steps,
         chart=pace_chart(values, start_ms, end_ms, replay.spec.rate, zone),
-        rows=tuple(_row(replay, one, zone) for one in found),
-        doubts=tuple(_row(replay, one, zone) for one in _doubts(replay, progress)),
+        rows=tuple(_row(replay, letter, zone) for letter in lines),
+        doubts=tuple(_row(replay, letter, zone) for letter in _doubts(replay, progress)),
         story=story(replay, now_ms),
         tiles=tuple(tiles(progress, replay.count("came_back"), archives=replay.spec.target.kind == "inbox")),
-        tried_at=formats.moment(tried.at_ms, zone) if tried else None,
+        tried_at=formats.moment(dry_run.at_ms, zone) if dry_run else None,
         no_worker=_no_worker(replay, now_ms),
         open=open_only,
         number=number,
@@ -217,10 +209,6 @@ def replay_page(
         may_send=may_send(rights, replay),
         cells=_cells(replay, progress, steps),
     )
-
-
-def _letters_url(broker_id: int, vhost: str, name: str) -> str:
-    return f"{reverse('pages:letters', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 
 
 def _row(replay: Replay, letter: Letter, zone: dt.tzinfo) -> LedgerRow:
@@ -249,54 +237,54 @@ def _read(job_id: int) -> tuple[Counter[LetterOutcome], list[tuple[int, int, int
     arrived = []
     pages = LedgerPage.objects.filter(job_id=job_id).order_by("number")
     for written_ms, settled_ms, codes in pages.values_list("written_ms", "settled_ms", "outcomes").iterator():
-        found = bytes(codes)
-        outcomes.update(found)
-        sent = found.count(LetterOutcome.SENT)
+        page_codes = bytes(codes)
+        outcomes.update(page_codes)
+        sent = page_codes.count(LetterOutcome.SENT)
         if settled_ms is not None and sent:
             arrived.append((written_ms, settled_ms, sent))
     return Counter({LetterOutcome(code): count for code, count in outcomes.items()}), arrived
 
 
-def _expected(replay: Replay, tried: Tried | None) -> int | None:
+def _expected(replay: Replay, dry_run: Tried | None) -> int | None:
     """Return how many letters a replay will take: of chosen ones only a dry run that read them all knows."""
     if replay.spec.select.all:
         total = replay.job.counts.get("total", replay.job.progress.get("total"))
         return total if isinstance(total, int) else None
-    return tried.go + tried.stay if tried is not None and tried.whole else None
+    return dry_run.go + dry_run.stay if dry_run is not None and dry_run.whole else None
 
 
-def first_steps(found: Tried | None) -> tuple[ReplayStep, ...]:
-    """Return the steps before there is a replay: `found` is the dry run, None before it."""
+def first_steps(dry_run: Tried | None) -> tuple[ReplayStep, ...]:
+    """Return the steps before there is a replay: `dry_run` is the dry run, None before it."""
     return (
-        ReplayStep("Choose", "letters and target", "is-done" if found else "is-now"),
-        ReplayStep("Dry run", found.says() if found else "sends nothing", "is-now" if found else "is-todo"),
+        ReplayStep("Choose", "letters and target", "is-done" if dry_run else "is-now"),
+        ReplayStep("Dry run", dry_run.says() if dry_run else "sends nothing", "is-now" if dry_run else "is-todo"),
         ReplayStep("Canary", "a few, if you like", "is-todo"),
         ReplayStep("Replay", "the others", "is-todo"),
         ReplayStep("Resolve", "unconfirmed letters", "is-todo"),
     )
 
 
-def _steps(replay: Replay, progress: Progress, tried: Tried | None) -> Iterable[ReplayStep]:
+def _steps(replay: Replay, progress: Progress, dry_run: Tried | None) -> Iterable[ReplayStep]:
     job, spec = replay.job, replay.spec
     live = job.is_live
     count = "" if progress.expected is None else f"{formats.count(progress.expected)} "
     chosen = f"{count}letters" if spec.select.all else f"{count}chosen letters"
     yield ReplayStep("Choose", "first " + chosen if spec.first else chosen, "is-done")
-    yield ReplayStep("Dry run", tried.says() if tried else "left out", "is-done" if tried else "is-todo")
+    yield ReplayStep("Dry run", dry_run.says() if dry_run else "left out", "is-done" if dry_run else "is-todo")
     trying = bool(spec.canary) and not job.confirmed
     if not spec.canary:
         yield ReplayStep("Canary", "left out", "is-todo")
     else:
-        said = f"{formats.count(spec.canary)} sent first"
+        says = f"{formats.count(spec.canary)} sent first"
         if trying:
-            said = f"{formats.count(progress.confirmed)} of {formats.count(spec.canary)} confirmed"
-        yield ReplayStep("Canary", said, ("is-now" if live else "is-todo") if trying else "is-done")
+            says = f"{formats.count(progress.confirmed)} of {formats.count(spec.canary)} confirmed"
+        yield ReplayStep("Canary", says, ("is-now" if live else "is-todo") if trying else "is-done")
     ended = not live and not (trying and job.state == JobState.CANCELLED)
-    said = "ended" if ended else "not begun" if trying else f"{formats.count(progress.taken)} sent"
+    says = "ended" if ended else "not begun" if trying else f"{formats.count(progress.taken)} sent"
     if progress.expected is not None and not trying:
-        said = f"{formats.count(progress.taken)} of {formats.count(progress.expected)}"
+        says = f"{formats.count(progress.taken)} of {formats.count(progress.expected)}"
     went = "is-now" if live and not trying else "is-done" if job.state == JobState.DONE else "is-todo"
-    yield ReplayStep("Replay", said, went)
+    yield ReplayStep("Replay", says, went)
     doubts = f"{formats.count(progress.in_doubt)} in doubt to decide" if progress.in_doubt else "nothing in doubt"
     settling = not live and progress.in_doubt
     yield ReplayStep("Resolve", doubts, "is-now" if settling else "is-todo" if live else "is-done")

@@ -85,8 +85,8 @@ class Progress:
 
     def parts(self) -> list[tuple[str, float, float]]:
         """Return the bar: for each part its colour, where it begins and how long it is, in percent."""
-        whole = max(self.expected or 0, self.taken, 1)
-        found, begin = [], 0.0
+        total = max(self.expected or 0, self.taken, 1)
+        segments, begin = [], 0.0
         counts = (
             ("ok", self.confirmed),
             ("warning", self.in_doubt),
@@ -96,23 +96,23 @@ class Progress:
         for tone, count in counts:
             if count:
                 # What there is shows, however little it is.
-                width = min(100.0 - begin, max(0.3, count / whole * 100))
-                found.append((tone, round(begin, 2), round(width, 2)))
+                width = min(100.0 - begin, max(0.3, count / total * 100))
+                segments.append((tone, round(begin, 2), round(width, 2)))
                 begin += width
-        return found
+        return segments
 
     def says(self) -> str:
         """Say how many letters are done, and how long the rest takes."""
         if self.expected is None:
-            said = f"{counted(self.taken)} so far"
+            sentence = f"{counted(self.taken)} so far"
         else:
-            said = f"{formats.count(self.taken)} of {counted(self.expected)}"
+            sentence = f"{formats.count(self.taken)} of {counted(self.expected)}"
         if self.state != JobState.RUNNING or self.pace <= 0:
-            return said
+            return sentence
         pace = f"{formats.rate(self.pace)} /s"
         if self.waiting:
-            return f"{said}, {formats.duration(self.waiting / self.pace + 1)} left at {pace}"
-        return f"{said}, {pace}"
+            return f"{sentence}, {formats.duration(self.waiting / self.pace + 1)} left at {pace}"
+        return f"{sentence}, {pace}"
 
 
 def stretches(pages: Sequence[tuple[int, int, int]], limit: float | None) -> list[Stretch]:
@@ -122,7 +122,7 @@ def stretches(pages: Sequence[tuple[int, int, int]], limit: float | None) -> lis
     one before it. With a limit, in letters a second, the time in which so many may be sent: a replay that had to wait
     for its broker sends what it may in one go.
     """
-    found: list[Stretch] = []
+    newest_first: list[Stretch] = []
     later_ms = math.inf
     for index in range(len(pages) - 1, -1, -1):
         written_ms, settled_ms, letters = pages[index]
@@ -131,9 +131,9 @@ def stretches(pages: Sequence[tuple[int, int, int]], limit: float | None) -> lis
         begin_ms = min(end_ms, before_ms if written_ms - before_ms < _BREAK_MS else written_ms)
         if limit:
             begin_ms = min(begin_ms, end_ms - letters * 1000 / limit)
-        found.append(Stretch(begin_ms, end_ms, letters))
+        newest_first.append(Stretch(begin_ms, end_ms, letters))
         later_ms = begin_ms
-    return found[::-1]
+    return newest_first[::-1]
 
 
 def pace(sent: Sequence[Stretch], now_ms: int) -> float:

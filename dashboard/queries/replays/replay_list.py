@@ -74,8 +74,8 @@ class ReplayList:
 def replay_list(rights: Rights, zone: dt.tzinfo, show: Show = Show.ALL, number: int = 1) -> ReplayList:
     """Return the replays that a person sees, newest first."""
     ids = ids_seen(rights, states=_STATES[show])
-    found = replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
-    rows = tuple(Listed(one, _needs(one), formats.moment(one.job.created_ms, zone)) for one in found)
+    listed = replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
+    rows = tuple(Listed(replay, _needs(replay), formats.moment(replay.job.created_ms, zone)) for replay in listed)
     cells: Cells = {}
     for row in rows:
         cells |= _cells(row)
@@ -98,8 +98,8 @@ def _cells(row: Listed) -> Cells:
     job = row.replay.job
     word, icon, _ = STATES[JobState(job.state)]
     total = job.counts.get("total")
-    known = isinstance(total, int) and total and row.replay.spec.select.all
+    has_total = isinstance(total, int) and total and row.replay.spec.select.all
     return {
         f"{row.key}.state": Cell(text=word, state=icon),
-        f"{row.key}.sent": Cell(text=row.sent, share=row.replay.count("sent") / total if known else None),
+        f"{row.key}.sent": Cell(text=row.sent, share=row.replay.count("sent") / total if has_total else None),
     }

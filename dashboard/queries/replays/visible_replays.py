@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cache, partial
 
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.replay.spec import REPLAY, Spec, Target, spec_of
@@ -64,27 +65,29 @@ class Replay:
     @property
     def tried(self) -> Tried | None:
         """What a dry run said before it was started, None where there was none."""
-        found = kept(self.job.progress)
-        return found.without_places() if found and self.hides_target else found
+        dry_run = kept(self.job.progress)
+        return dry_run.without_places() if dry_run and self.hides_target else dry_run
 
     @property
     def waits_for(self) -> str:
         """Say why it doesn't move, empty where it does or has ended."""
-        return self._told(str(self.job.progress.get("waits_for") or "")) if self.job.state == JobState.RUNNING else ""
+        return (
+            self._censored(str(self.job.progress.get("waits_for") or "")) if self.job.state == JobState.RUNNING else ""
+        )
 
     @property
     def sentence(self) -> str:
         """Say what became of it, or what it needs; empty while it runs."""
-        return self._told(self.job.sentence)
+        return self._censored(self.job.sentence)
 
-    def _told(self, sentence: str) -> str:
+    def _censored(self, sentence: str) -> str:
         if self.hides_target and sentence and self.job.state in {JobState.RUNNING, JobState.FAILED}:
             # What a broker says of a failure names its queues and nodes.
             return "Why is said to people who may see the target."
         if not self.hides_nodes:
             return sentence
-        told = _ADDRESS.sub("the broker", sentence)
-        return told[:1].upper() + told[1:]
+        censored = _ADDRESS.sub("the broker", sentence)
+        return censored[:1].upper() + censored[1:]
 
     def count(self, name: str) -> int:
         """Return one of the job's counts, 0 where there is none yet."""
@@ -94,21 +97,14 @@ class Replay:
 
 def ids_seen(rights: Rights, *, states: Iterable[str] = (), broker_id: int | None = None) -> list[int]:
     """Return the ids of the replays that a person sees, newest first."""
-    found = Job.objects.filter(kind=REPLAY)
+    jobs = Job.objects.filter(kind=REPLAY)
     if states:
-        found = found.filter(state__in=list(states))
+        jobs = jobs.filter(state__in=list(states))
     if broker_id is not None:
-        found = found.filter(broker_id=broker_id)
-    places = found.order_by("-id").values_list("id", "broker_id", "params__vhost")
-    known: dict[tuple[int | None, str], bool] = {}
-    seen = []
-    for job_id, its_broker, vhost in places:
-        place = its_broker, str(vhost)
-        if place not in known:
-            known[place] = _sees(rights, *place)
-        if known[place]:
-            seen.append(job_id)
-    return seen
+        jobs = jobs.filter(broker_id=broker_id)
+    places = jobs.order_by("-id").values_list("id", "broker_id", "params__vhost")
+    sees = cache(partial(_sees, rights))
+    return [job_id for job_id, its_broker, vhost in places if sees(its_broker, str(vhost))]
 
 
 def under_way(rights: Rights) -> str:
@@ -123,9 +119,9 @@ def under_way(rights: Rights) -> str:
 
 def replays(rights: Rights, ids: Iterable[int]) -> list[Replay]:
     """Return replays by their ids, in that order; those that are gone are left out."""
-    wanted = list(ids)
-    jobs = Job.objects.select_related("broker").in_bulk(wanted)
-    return _shown(rights, [jobs[one] for one in wanted if one in jobs])
+    job_ids = list(ids)
+    jobs = Job.objects.select_related("broker").in_bulk(job_ids)
+    return _for_person(rights, [jobs[job_id] for job_id in job_ids if job_id in jobs])
 
 
 def replay_seen(rights: Rights, job_id: int) -> Replay | None:
@@ -133,7 +129,7 @@ def replay_seen(rights: Rights, job_id: int) -> Replay | None:
     job = Job.objects.select_related("broker").filter(pk=job_id, kind=REPLAY).first()
     if job is None or not _sees(rights, job.broker_id, str(job.params.get("vhost"))):
         return None
-    return _shown(rights, [job])[0]
+    return _for_person(rights, [job])[0]
 
 
 def may_steer(rights: Rights, replay: Replay) -> bool:
@@ -143,8 +139,8 @@ def may_steer(rights: Rights, replay: Replay) -> bool:
 
 def may_send(rights: Rights, replay: Replay) -> bool:
     """Tell whether a person may also let it go on, and send letters again: that takes the power at the target too."""
-    there = (None, None) if replay.target is None else (replay.target.pk, replay.target_vhost)
-    return may_steer(rights, replay) and rights.can(Power.REPLAY, *there)
+    target = (None, None) if replay.target is None else (replay.target.pk, replay.target_vhost)
+    return may_steer(rights, replay) and rights.can(Power.REPLAY, *target)
 
 
 def _sees(rights: Rights, broker_id: int | None, vhost: str) -> bool:
@@ -152,15 +148,15 @@ def _sees(rights: Rights, broker_id: int | None, vhost: str) -> bool:
     return rights.may(Role.VIEWER) if broker_id is None else rights.sees_vhost(broker_id, vhost)
 
 
-def _shown(rights: Rights, jobs: list[Job]) -> list[Replay]:
+def _for_person(rights: Rights, jobs: list[Job]) -> list[Replay]:
     specs = [spec_of(job.params) for job in jobs]
     others = Broker.objects.in_bulk({spec.target.broker_id for spec in specs if spec.target.broker_id is not None})
-    found = []
+    visible = []
     for job, spec in zip(jobs, specs, strict=True):
         target = spec.target
         broker = job.broker if target.broker_id is None else others.get(target.broker_id)
         vhost = spec.vhost if target.vhost is None else target.vhost
         hides_target = not _sees(rights, broker.pk if broker else None, vhost)
-        hides_nodes = not all(rights.sees_whole(one.pk) for one in (job.broker, broker) if one)
-        found.append(Replay(job, spec, broker, hides_target, hides_nodes))
-    return found
+        hides_nodes = not all(rights.sees_whole(end.pk) for end in (job.broker, broker) if end)
+        visible.append(Replay(job, spec, broker, hides_target, hides_nodes))
+    return visible

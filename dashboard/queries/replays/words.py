@@ -75,12 +75,11 @@ def story(replay: Replay, now_ms: int) -> str:
     if groups:
         begun = f"{formats.isolated('; '.join(groups[:3]))}. {begun}"
     kind = replay.spec.target.kind
+    queue = formats.isolated(replay.spec.queue)
     if kind == "nowhere":
-        return f"{begun}. Its letters are deleted from {formats.isolated(replay.spec.queue)}."
+        return f"{begun}. Its letters are deleted from {queue}."
     if kind == "inbox":
-        return (
-            f"{begun}. Its letters go from {formats.isolated(replay.spec.queue)} to the inbox, where Warren keeps them."
-        )
+        return f"{begun}. Its letters go from {queue} to the inbox, where Warren keeps them."
     source = "the inbox" if replay.spec.inbox else "the dead-letter queue"
     return f"{begun}. {_TO[kind]}. It is removed from {source} after the broker confirms it."
 
@@ -112,6 +111,7 @@ def tiles(progress: Progress, came_back: int, *, archives: bool = False) -> list
         why = "refused by the broker"
     elif returned:
         why = "no queue for the key"
+    why += ": still in the source"
     doubt = f"; {formats.count(arrived)} counted as arrived" if arrived else ""
     done = Tile("page.confirmed", "Confirmed", "ok", "ok", "published, confirmed, then removed from the source")
     if progress.outcomes[LetterOutcome.DELETED]:
@@ -120,14 +120,7 @@ def tiles(progress: Progress, came_back: int, *, archives: bool = False) -> list
     return [
         done,
         _tile("page.in_doubt", "In doubt", "doubt", "warning", f"sent, not confirmed{doubt}", progress.in_doubt),
-        _tile(
-            "page.not_delivered",
-            "Not delivered",
-            "critical",
-            "critical",
-            f"{why}: still in the source",
-            refused + returned,
-        ),
+        _tile("page.not_delivered", "Not delivered", "critical", "critical", why, refused + returned),
         Tile("page.held", "Held back", "paused", "idle", "not sent; the ledger says why"),
         _tile("page.came_back", "Came back", "dead", "notice", "died again after the replay", came_back),
         Tile("page.waiting", "Waiting", "queued", "idle", "untouched in the source"),

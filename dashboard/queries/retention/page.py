@@ -80,7 +80,7 @@ class RetentionPlan:
     @property
     def deleted(self) -> tuple[Kept, ...]:
         """Return the resolutions of which history would be deleted."""
-        return tuple(one for one in self.levels if one.deleted_bytes)
+        return tuple(level for level in self.levels if level.deleted_bytes)
 
     @property
     def deletes(self) -> bool:
@@ -94,7 +94,7 @@ def plan(broker: Broker, retention: Retention) -> RetentionPlan:
     predicted = predicted_bytes(broker.pk, retention)
     polls = Snapshot.objects.filter(broker=broker)
     newest = polls.order_by("-id").values_list("at_ms", flat=True).first()
-    levels = tuple(_kept(broker, one, retention, stored, newest, predicted.by_level) for one in FIELDS)
+    levels = tuple(_kept(broker, field, retention, stored, newest, predicted.by_level) for field in FIELDS)
     # The polls of the last minutes are not in blocks yet. They are single polls as those are.
     lately = polls.aggregate(size=Sum(Length("payload")), oldest=Min("at_ms"))
     oldest = min((at for at in (levels[0].oldest_ms, lately["oldest"]) if at is not None), default=None)
@@ -102,16 +102,16 @@ def plan(broker: Broker, retention: Retention) -> RetentionPlan:
     return RetentionPlan(broker, retention, stored, (raw, *levels[1:]), used_bytes(broker.pk), predicted.total)
 
 
-def entered(given: Mapping[str, object], otherwise: Retention) -> tuple[Retention, dict[str, str]]:
+def entered(fields: Mapping[str, object], otherwise: Retention) -> tuple[Retention, dict[str, str]]:
     """Return the retention in fields, and a sentence for each that can't be used; what is not given stays. Pure."""
     values = asdict(otherwise)
     errors: dict[str, str] = {}
-    for one in FIELDS:
-        text = str(given.get(one.name, values[one.name])).strip()
-        if not (text.isascii() and text.isdecimal()) or not 0 < int(text[:20]) <= one.most:
-            errors[one.name] = f"Enter whole {one.unit}, 1 to {one.most:,}."
+    for field in FIELDS:
+        text = str(fields.get(field.name, values[field.name])).strip()
+        if not (text.isascii() and text.isdecimal()) or not 0 < int(text[:20]) <= field.most:
+            errors[field.name] = f"Enter whole {field.unit}, 1 to {field.most:,}."
         else:
-            values[one.name] = int(text)
+            values[field.name] = int(text)
     retention = Retention(**values)
     if not errors:
         try:
@@ -133,34 +133,20 @@ def _meant(retention: Retention) -> str:
 
 def _kept(
     broker: Broker,
-    one: Field,
+    field: Field,
     retention: Retention,
     stored: Retention,
     newest_ms: int | None,
     predicted: Mapping[Level, int],
 ) -> Kept:
-    rows = Span.objects.filter(broker=broker, level=int(one.level))
+    rows = Span.objects.filter(broker=broker, level=int(field.level))
     every = rows.aggregate(size=Sum("stored_bytes"), oldest=Min("start_ms"))
-    kept = Kept(
-        one,
-        asdict(retention)[one.name],
-        int(every["size"] or 0),
-        predicted[one.level],
-        every["oldest"],
-    )
-    if newest_ms is None or retention.lasts_ms(one.level) >= stored.lasts_ms(one.level):
+    value = asdict(retention)[field.name]
+    kept = Kept(field, value, int(every["size"] or 0), predicted[field.level], every["oldest"])
+    if newest_ms is None or retention.lasts_ms(field.level) >= stored.lasts_ms(field.level):
         return kept
-    ends_ms = newest_ms - retention.lasts_ms(one.level)
+    ends_ms = newest_ms - retention.lasts_ms(field.level)
     gone = rows.filter(end_ms__lte=ends_ms).aggregate(size=Sum("stored_bytes"), oldest=Min("start_ms"))
     if not gone["size"]:
         return kept
-    return Kept(
-        one,
-        kept.value,
-        kept.used_bytes,
-        kept.predicted_bytes,
-        kept.oldest_ms,
-        int(gone["size"]),
-        gone["oldest"],
-        ends_ms,
-    )
+    return replace(kept, deleted_bytes=int(gone["size"]), deleted_from_ms=gone["oldest"], deleted_to_ms=ends_ms)
