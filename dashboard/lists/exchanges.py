@@ -33,14 +33,14 @@ _BUILT_IN = "amq."
 class ExchangeLine(BrokerLine):
     """One exchange with its figures."""
 
-    known: KnownObject
+    exchange: KnownObject
     detail: ExchangeDetail
     figures: Mapping[str, float]
 
     @property
     def key(self) -> str:
         """What the keys of its cells begin with."""
-        return exchange_key(self.facts.id, self.known.slot)
+        return exchange_key(self.facts.id, self.exchange.slot)
 
     @property
     def at_ms(self) -> int | None:
@@ -83,6 +83,10 @@ def _texts(get: Callable[[ExchangeLine], str]) -> Callable[[Lines], Floats]:
     return lambda lines: ranks_of([get(line).casefold() for line in lines])
 
 
+_by_name = _texts(lambda line: line.exchange.name)
+_by_vhost = _texts(lambda line: line.exchange.vhost)
+
+
 def _rate(measure: str, head: str, says: str, css: str = "") -> Column[Lines, ExchangeLine]:
     draw = cell_of.lost if measure in {"return_rate", "drop_rate"} else partial(cell_of.rate, unit=False)
     return Column(
@@ -112,13 +116,18 @@ def _features(line: ExchangeLine) -> Plain:
 
 
 COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
-    Column(key="name", head="Exchange", order=_texts(lambda line: line.known.name), value=lambda line: line.known.name),
+    Column(
+        key="name",
+        head="Exchange",
+        order=_by_name,
+        value=lambda line: line.exchange.name,
+    ),
     Column(
         key="vhost",
         head="Vhost",
-        order=_texts(lambda line: line.known.vhost),
-        plain=lambda line: Plain(line.known.vhost),
-        value=lambda line: line.known.vhost,
+        order=_by_vhost,
+        plain=lambda line: Plain(line.exchange.vhost),
+        value=lambda line: line.exchange.vhost,
         css="m0",
     ),
     Column(
@@ -178,12 +187,12 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
         kept = [
             index
             for index, line in enumerate(rows)
-            if search in line.known.name.casefold()
-            and query.vhost in {"", line.known.vhost}
+            if search in line.exchange.name.casefold()
+            and query.vhost in {"", line.exchange.vhost}
             and query.type in {"", line.detail.type}
         ]
         quick: Mapping[str, Callable[[ExchangeLine], bool]] = {
-            "own": lambda line: not line.known.name.startswith(_BUILT_IN),
+            "own": lambda line: not line.exchange.name.startswith(_BUILT_IN),
             "lost": lambda line: line.told("return_rate") > 0 or line.told("drop_rate") > 0,
         }
         counts = {"all": len(kept), **{name: sum(test(rows[index]) for index in kept) for name, test in quick.items()}}
@@ -192,7 +201,7 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
                 kept = [index for index in kept if test(rows[index])]
         places = np.array(kept, dtype=np.intp)
         order = self.order_by(query.sort_key) or _texts(lambda _: "")
-        ties = [_texts(get)(rows)[places] for get in (lambda line: line.known.vhost, lambda line: line.known.name)]
+        ties = [_by_vhost(rows)[places], _by_name(rows)[places]]
         return Selection(places[in_order(order(rows)[places], ties, descending=query.descending)], counts)
 
     def lines(self, rows: Lines, chosen: Indices) -> Sequence[ExchangeLine]:
@@ -200,15 +209,15 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
 
     def values_of(self, line: ExchangeLine) -> Mapping[str, dict[str, str]]:
         """Return an exchange as operations take it; RabbitMQ's own can't be deleted."""
-        own = line.known.name.startswith(_BUILT_IN)
-        return {} if own else {line.key: {"vhost": line.known.vhost, "name": line.known.name}}
+        own = line.exchange.name.startswith(_BUILT_IN)
+        return {} if own else {line.key: {"vhost": line.exchange.vhost, "name": line.exchange.name}}
 
     def row(self, line: ExchangeLine, *, several: bool) -> Row:
         return Row(
             key=line.key,
-            name=line.known.name,
-            url=exchange_url(line.broker_id, line.known.vhost, line.known.name),
-            vhost=line.known.vhost,
+            name=line.exchange.name,
+            url=exchange_url(line.broker_id, line.exchange.vhost, line.exchange.name),
+            vhost=line.exchange.vhost,
             broker=line.broker if several else "",
             stale=not line.facts.fresh,
         )
@@ -216,7 +225,7 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
     def options(self, rows: Lines) -> Mapping[str, Mapping[str, str]]:
         """Return the vhosts and types that there are."""
         return {
-            "vhost": {name: name for name in sorted({line.known.vhost for line in rows})},
+            "vhost": {name: name for name in sorted({line.exchange.vhost for line in rows})},
             "type": {name: name for name in sorted({line.detail.type or "" for line in rows} - {""})},
         }
 

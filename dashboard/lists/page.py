@@ -26,7 +26,7 @@ from dashboard.queries.wording import and_more
 
 
 @dataclass(frozen=True, slots=True)
-class Closed:
+class ClosedVhosts:
     """Vhosts that Warren may not look into. `command` opens the first of them.
 
     `counted`: Prometheus tells the figures of their queues all the same, and nothing of how these are defined.
@@ -185,7 +185,7 @@ class ListPage(Generic[Q]):
         return tuple(facts for facts in self.silent if facts.condition is Condition.PAUSED)
 
     @property
-    def closed(self) -> tuple[Closed, ...]:
+    def closed(self) -> tuple[ClosedVhosts, ...]:
         """Of each broker the vhosts that Warren may not look into."""
         return tuple(closed for facts in self.all_facts if (closed := closed_vhosts(facts)) is not None)
 
@@ -319,7 +319,7 @@ def _blank(all_facts: Sequence[BrokerFacts]) -> str:
     return "closed" if any(map(closed_vhosts, all_facts)) else "empty"
 
 
-def closed_vhosts(facts: BrokerFacts) -> Closed | None:
+def closed_vhosts(facts: BrokerFacts) -> ClosedVhosts | None:
     """Return the vhosts of a broker that Warren may not look into, None where it may look into all."""
     shut = [vhost for vhost in facts.vhosts if vhost.readable is False]
     vhosts = [vhost.name for vhost in shut]
@@ -327,7 +327,7 @@ def closed_vhosts(facts: BrokerFacts) -> Closed | None:
         return None
     names = and_more(vhosts[:3], len(vhosts))
     command = grant_command(vhosts[0], facts.username) if facts.whole else ""
-    return Closed(len(vhosts), facts.name, names, command, counted=all(vhost.queues >= 0 for vhost in shut))
+    return ClosedVhosts(len(vhosts), facts.name, names, command, counted=all(vhost.queues >= 0 for vhost in shut))
 
 
 def _ages(all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None) -> Cells:

@@ -17,7 +17,7 @@ from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import why_measure
-from dashboard.queries.figures.read_at import read_ms, with_read_time
+from dashboard.queries.figures.read_time import read_ms, with_read_time
 from dashboard.queries.queues.states import State, ranks, state_at
 from dashboard.queries.queues.table import BrokerPart, Rows, detail_of
 from dashboard.queries.queues.why_unknown import why_queue
@@ -56,7 +56,7 @@ class QueueLine:
     @property
     def at_ms(self) -> int | None:
         """The moment of its figures."""
-        return self.part.shown.at_ms if self.part.shown else None
+        return self.part.snapshot.at_ms if self.part.snapshot else None
 
     @property
     def state(self) -> State:
@@ -80,7 +80,7 @@ class QueueLine:
     def why(self, name: str) -> str:
         """Say why a measure is unknown: what is said of it, or of what it is computed from."""
         part = self.part
-        own = why_queue(self.detail, name, self.figure, part.release) if part.told else ""
+        own = why_queue(self.detail, name, self.figure, part.release) if part.complete else ""
         return own or why_measure(Kind.QUEUE, name, part.unknown) or part.why
 
 
@@ -105,7 +105,7 @@ def with_past(
     places = np.array([line.row for line in lines], dtype=np.intp)
     for number in np.unique(rows.part[places]).tolist():
         part = rows.parts[number]
-        if part.shown is None:
+        if part.snapshot is None:
             continue
         of_broker = np.flatnonzero(rows.part[places] == number)
         pasts = read(part, part.table.slots[rows.local[places[of_broker]]], places[of_broker])
@@ -138,7 +138,7 @@ def figure(
     name = measure or key
 
     def cell(line: QueueLine) -> Cell:
-        return with_read_time(draw(line), read_ms(line.part.shown, Kind.QUEUE, name))
+        return with_read_time(draw(line), read_ms(line.part.snapshot, Kind.QUEUE, name))
 
     return Column(
         key=key,

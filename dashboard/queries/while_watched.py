@@ -72,7 +72,7 @@ class WhileWatched(Generic[R]):
             state.read.wait(max(0.0, ends - time.monotonic()))
         return {broker_id: state.reading for broker_id, state in states}
 
-    def known(self, broker_ids: Collection[int]) -> dict[int, R]:
+    def cached(self, broker_ids: Collection[int]) -> dict[int, R]:
         """Return what is known without waiting for a broker, and ask those whose reading is old."""
         states = {broker.pk: self._ask(broker) for broker in Broker.objects.filter(pk__in=broker_ids, paused=False)}
         return {broker_id: state.reading for broker_id, state in states.items() if state.reading is not None}

@@ -13,8 +13,7 @@ from brokers.collect.pacing import last_readings
 from brokers.collect.pacing.last_readings import LastReadings, TierReading
 from brokers.collect.pacing.poll_schedule import Tier
 from dashboard.accounts.models import Role
-from dashboard.queries.collector.broker_polling import polled
-from dashboard.queries.collector.tiers import tiers_shown
+from dashboard.queries.collector.broker_polling import polled, tier_rows
 from tests.support.builders import make_broker, make_user
 
 NOW_MS = 1_800_000_000_000
@@ -29,7 +28,7 @@ READ = LastReadings(
 
 
 def test_it_shows_each_tier_with_its_interval_and_its_last_answer() -> None:
-    rows, cells = tiers_shown(READ, "b.1.poll", NOW_MS)
+    rows, cells = tier_rows(READ, "b.1.poll", NOW_MS)
     assert [row.name for row in rows] == ["Messages in queues", "Counters, nodes", "Capacity, bytes, memory"]
     depth = "b.1.poll.tier.depth"
     assert (cells[f"{depth}.every"].text, cells[f"{depth}.last"].text) == ("12 s", "52 ms")

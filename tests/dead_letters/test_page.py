@@ -20,9 +20,9 @@ from brokers.series.latest_snapshot import present
 from brokers.series.read import Many
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import rights_of
-from dashboard.lists.dead_letters import day
+from dashboard.lists.dead_letters import last_day
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS, LettersQuery
-from dashboard.lists.dead_letters.looking import looking
+from dashboard.lists.dead_letters.look_safety import looking
 from dashboard.lists.page import list_page
 from dashboard.live.topics import TOPICS
 from dashboard.queries.queues.table import BrokerPart
@@ -138,14 +138,14 @@ def test_the_day_of_a_queue_is_read_once_and_then_what_came_since(
     asked = []
 
     def read_each(*arguments: Any, **more: Any) -> Many:
-        asked.append((list(arguments[2]), (arguments[5] - arguments[4]) // day.STEP_MS))
+        asked.append((list(arguments[2]), (arguments[5] - arguments[4]) // last_day.STEP_MS))
         return lag_read.read_each(*arguments, **more)
 
-    monkeypatch.setattr(day, "read_each", read_each)
+    monkeypatch.setattr(last_day, "read_each", read_each)
     [slot] = [one.slot for one in BrokerObject.objects.filter(name="orders.dlq")]
 
     def letters(at_ms: int, *, read: bool) -> list[float]:
-        return list(day.letters_of_day(shop.pk, [slot], at_ms, np.array([7.0]), read=read)[0][-3:])
+        return list(last_day.letters_of_day(shop.pk, [slot], at_ms, np.array([7.0]), read=read)[0][-3:])
 
     shown = present(shop.pk)
     assert shown is not None
@@ -155,7 +155,7 @@ def test_the_day_of_a_queue_is_read_once_and_then_what_came_since(
     letters(at_ms, read=True)
     assert letters(at_ms, read=True)[-1] == 7
     assert asked == [([slot], 96)]
-    later = letters(at_ms + 2 * day.STEP_MS, read=True)
+    later = letters(at_ms + 2 * last_day.STEP_MS, read=True)
     assert asked[1:] == [([slot], 2)]
     assert later[0] > 50
 

@@ -18,7 +18,7 @@ from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.errors import grant_command
 from brokers.registry.unreachable_address import Away
-from dashboard.queries.attention.broker import headline, needs, quiet, worst_first
+from dashboard.queries.attention.broker import headline, problem_notices, quiet, worst_first
 from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts
 
@@ -59,11 +59,11 @@ def broker(**facts: object) -> BrokerFacts:
 
 
 def keys(facts: BrokerFacts) -> list[str]:
-    return [need.key for need in needs(facts)]
+    return [need.key for need in problem_notices(facts)]
 
 
 def test_it_has_nothing_to_say_of_a_quiet_broker() -> None:
-    assert needs(broker()) == []
+    assert problem_notices(broker()) == []
     assert headline([]) == "No problems."
 
 
@@ -85,7 +85,7 @@ def test_it_claims_no_more_to_be_well_than_is_known_and_seen(all_facts: list[Bro
 
 
 def test_it_says_that_a_broker_does_not_answer_since_when_and_what_to_do() -> None:
-    [need] = needs(
+    [need] = problem_notices(
         broker(
             condition=Condition.UNREACHABLE,
             failing_since_ms=900_000,
@@ -106,7 +106,7 @@ def test_it_does_not_judge_figures_that_a_silent_broker_told_before() -> None:
 
 
 def test_it_says_nothing_of_a_paused_broker() -> None:
-    assert needs(broker(condition=Condition.PAUSED, nodes=(node(disk_alarm=1.0),))) == []
+    assert problem_notices(broker(condition=Condition.PAUSED, nodes=(node(disk_alarm=1.0),))) == []
 
 
 @pytest.mark.parametrize(
@@ -124,24 +124,24 @@ def test_it_says_nothing_of_a_paused_broker() -> None:
     ],
 )
 def test_it_sees_each_trouble_of_a_node(figures: dict[str, object], key: str, severity: Severity) -> None:
-    [need] = needs(broker(nodes=(node(**figures),)))
+    [need] = problem_notices(broker(nodes=(node(**figures),)))
     assert (need.key, need.severity) == (key, severity)
     assert need.why.endswith(".")
 
 
 def test_it_takes_unknown_figures_for_unknown_not_for_trouble() -> None:
-    assert needs(broker(nodes=(NodeFigures(slot=0, name="rabbit@rabbit-1"),))) == []
+    assert problem_notices(broker(nodes=(NodeFigures(slot=0, name="rabbit@rabbit-1"),))) == []
 
 
 def test_it_knows_when_an_alarm_began() -> None:
     facts = broker(nodes=(node(memory_alarm=1.0),), begun={("memory_alarm", "rabbit@rabbit-1"): 777})
-    assert needs(facts)[0].since_ms == 777
+    assert problem_notices(facts)[0].since_ms == 777
 
 
 def test_it_groups_queues_without_a_consumer_by_vhost() -> None:
     state = ConsumerState.STOPPED
     group = QueueGroup(state, "tenant-birch", 4, 12, 1204.0, "mail.out", 400.0, hour_ago=60.0, hour_span_s=3600)
-    [need] = needs(broker(queues=(group,)))
+    [need] = problem_notices(broker(queues=(group,)))
     assert (need.subject, need.sentence) == (
         "12 queues in tenant-birch",
         "on shop have a backlog and no consumer",
@@ -152,20 +152,20 @@ def test_it_groups_queues_without_a_consumer_by_vhost() -> None:
 
 
 def test_it_names_a_single_queue_without_a_consumer() -> None:
-    [need] = needs(broker(queues=(QueueGroup(ConsumerState.STOPPED, "/", 0, 1, 1.0, HOSTILE, 1.0),)))
+    [need] = problem_notices(broker(queues=(QueueGroup(ConsumerState.STOPPED, "/", 0, 1, 1.0, HOSTILE, 1.0),)))
     assert need.queue == HOSTILE
     assert need.why == "1 message is waiting."
 
 
 def test_it_gives_the_command_that_opens_a_vhost() -> None:
     facts = broker(username="warren", vhosts=(VhostFigures(0, HOSTILE, readable=False),))
-    [need] = needs(facts)
+    [need] = problem_notices(facts)
     assert need.command == grant_command(HOSTILE, "warren")
 
 
 def test_it_gives_no_command_and_no_user_to_a_person_limited_to_vhosts() -> None:
     facts = broker(whole=False, nodes=(), username="warren", vhosts=(VhostFigures(0, "mine", readable=False),))
-    [need] = needs(facts)
+    [need] = problem_notices(facts)
     assert need.command == ""
     assert "warren" not in (need.why + need.sentence)
 
@@ -210,7 +210,7 @@ figures = st.one_of(st.just(float("nan")), st.floats(0, 2**50))
 def test_it_orders_anything_worst_first_and_names_each_thing_once(
     nodes: list[NodeFigures], condition: Condition, failures: int
 ) -> None:
-    found = needs(broker(nodes=tuple(nodes), condition=condition, failures=failures))
+    found = problem_notices(broker(nodes=tuple(nodes), condition=condition, failures=failures))
     ranks = ["critical", "warning", "unknown", "notice"]
     assert [ranks.index(need.severity) for need in found] == sorted(ranks.index(need.severity) for need in found)
     assert len({need.key for need in found}) == len(found)
@@ -228,8 +228,8 @@ def test_it_orders_anything_worst_first_and_names_each_thing_once(
     ],
 )
 def test_it_counts_problems_by_how_much_they_press(critical: int, others: int, says: str) -> None:
-    bad = needs(broker(nodes=(node(memory_alarm=1.0),)))
-    mild = needs(broker(nodes=(node(fd_used=850.0),)))
+    bad = problem_notices(broker(nodes=(node(memory_alarm=1.0),)))
+    mild = problem_notices(broker(nodes=(node(fd_used=850.0),)))
     assert headline(bad * critical + mild * others) == says
 
 
@@ -238,7 +238,7 @@ def test_it_names_queues_whose_consumers_do_not_keep_up_with_what_was_seen() -> 
     one = QueueGroup(ConsumerState.STALLED, "shop", 3, 1, 17, "orders", 17, seen)
     behind = QueueSigns(ready=880, unacked=20, growth=60)
     several = QueueGroup(ConsumerState.FALLING_BEHIND, "shop", 3, 4, 1200, "mail", 900, behind)
-    found = needs(broker(queues=(several, one)))
+    found = problem_notices(broker(queues=(several, one)))
     assert [(need.subject, need.severity, need.icon, need.state) for need in found] == [
         ("orders", Severity.WARNING, "stalled", "stalled"),
         ("4 queues in shop", Severity.WARNING, "behind", "behind"),
@@ -250,13 +250,13 @@ def test_it_names_queues_whose_consumers_do_not_keep_up_with_what_was_seen() -> 
 
 def test_a_queue_that_is_down_is_critical_and_told_below_a_node_that_is() -> None:
     one = QueueGroup(None, "shop", 3, 1, 0, "orders", 0, broken=True)
-    (found,) = needs(broker(queues=(one,)))
+    (found,) = problem_notices(broker(queues=(one,)))
     assert (found.severity, found.subject, found.sentence) == (Severity.CRITICAL, "orders", "in shop on shop is down")
     assert keys(broker(queues=(one,), nodes=(node(running=0.0),))) == ["3.node.0.down", f"3.down.{vhost_key(3, 3)}"]
 
 
 def test_who_sees_no_nodes_hears_that_publishers_are_blocked() -> None:
-    (found,) = needs(broker(whole=False, blocked=True))
+    (found,) = problem_notices(broker(whole=False, blocked=True))
     assert (found.severity, found.sentence) == (Severity.CRITICAL, "blocks all publishers")
 
 
@@ -265,7 +265,7 @@ AWAY = Away(5000, "rabbit-1:15672 refuses connections.", "rabbit@rabbit-1", "htt
 
 def test_it_says_that_the_entered_address_does_not_answer_and_who_is_asked() -> None:
     facts = broker(away=AWAY)
-    (found,) = needs(facts)
+    (found,) = problem_notices(facts)
     assert (found.severity, found.since_ms) == (Severity.CRITICAL, 5000)
     assert found.sentence == "does not answer at its management address"
     assert found.why.endswith("Until it answers again, Warren uses rabbit@rabbit-2 at rabbit-2:15672.")
@@ -274,6 +274,6 @@ def test_it_says_that_the_entered_address_does_not_answer_and_who_is_asked() -> 
 
 
 def test_it_says_how_to_switch_a_plugin_on() -> None:
-    (found,) = needs(broker(prometheus_missing=f"{plugin_off('rabbit@rabbit-1')}."))
+    (found,) = problem_notices(broker(prometheus_missing=f"{plugin_off('rabbit@rabbit-1')}."))
     assert (found.severity, found.command) == (Severity.NOTICE, "rabbitmq-plugins enable rabbitmq_prometheus")
     assert "The Prometheus plugin is off on rabbit@rabbit-1." in found.why

@@ -19,8 +19,8 @@ from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
-from dashboard.queries.attention import state_since
-from dashboard.queries.attention.state_since import Begun, begun, begun_of
+from dashboard.queries.attention import state_start
+from dashboard.queries.attention.state_start import StateStart, start_of_state, state_starts
 from dashboard.queries.fleet.page import fleet
 from dashboard.queries.queue.page import queue_page
 from dashboard.queries.queue.visible_queue import find_queue
@@ -32,21 +32,21 @@ OK, STALLED, BEHIND, NAN = ConsumerState.OK, ConsumerState.STALLED, ConsumerStat
 @pytest.mark.parametrize(
     ("named", "since"),
     [
-        ([OK, OK, STALLED, STALLED], Begun(120, before=False)),
-        ([OK, STALLED, OK, STALLED], Begun(180, before=False)),
+        ([OK, OK, STALLED, STALLED], StateStart(120, before=False)),
+        ([OK, STALLED, OK, STALLED], StateStart(180, before=False)),
         # What was so before Warren looked began at no time that is known.
-        ([NAN, STALLED, STALLED], Begun(60, before=True)),
+        ([NAN, STALLED, STALLED], StateStart(60, before=True)),
         # A gap ends nothing; another state does.
-        ([OK, STALLED, NAN, STALLED], Begun(60, before=False)),
+        ([OK, STALLED, NAN, STALLED], StateStart(60, before=False)),
         ([OK, STALLED, BEHIND, NAN], None),
         ([OK, OK], None),
         ([NAN, NAN], None),
         ([], None),
     ],
 )
-def test_it_begins_with_the_first_minute_of_the_last_run(named: list[float], since: Begun | None) -> None:
+def test_it_begins_with_the_first_minute_of_the_last_run(named: list[float], since: StateStart | None) -> None:
     times = np.arange(len(named), dtype=np.int64) * 60
-    assert begun(times, np.array(named, dtype=np.float64), STALLED) == since
+    assert start_of_state(times, np.array(named, dtype=np.float64), STALLED) == since
 
 
 def stalling(minutes_ago: int | dict[str, int], now_ms: int) -> Broker:
@@ -122,14 +122,14 @@ def test_later_it_reads_only_what_came_since(monkeypatch: pytest.MonkeyPatch) ->
     now_ms = time.time_ns() // 60_000_000_000 * 60_000
     broker = stalling(4, now_ms)
     slot = BrokerObject.objects.get(broker=broker, kind=Kind.QUEUE.value).slot
-    first = begun_of(broker.pk, {slot: float(STALLED)}, now_ms)
+    first = state_starts(broker.pk, {slot: float(STALLED)}, now_ms)
     begins: list[int] = []
 
     def read_from(*asked: Any, **more: Any) -> Many:
         begins.append(asked[4])
         return read_each(*asked, **more)
 
-    monkeypatch.setattr(state_since, "read_each", read_from)
+    monkeypatch.setattr(state_start, "read_each", read_from)
 
     def poll(minute: int, *, stalled: bool) -> None:
         append_snapshot(
@@ -141,12 +141,12 @@ def test_later_it_reads_only_what_came_since(monkeypatch: pytest.MonkeyPatch) ->
 
     poll(1, stalled=True)
     poll(2, stalled=True)
-    assert begun_of(broker.pk, {slot: float(STALLED)}, now_ms + 150_000) == first
+    assert state_starts(broker.pk, {slot: float(STALLED)}, now_ms + 150_000) == first
     # It kept up for a minute while nobody looked: it began anew after that.
     poll(3, stalled=False)
     poll(4, stalled=True)
-    again = begun_of(broker.pk, {slot: float(STALLED)}, now_ms + 290_000)
-    assert again == {slot: Begun(now_ms + 240_000, before=False)}
+    again = state_starts(broker.pk, {slot: float(STALLED)}, now_ms + 290_000)
+    assert again == {slot: StateStart(now_ms + 240_000, before=False)}
     assert begins == [now_ms, now_ms + 120_000]
 
 
@@ -155,11 +155,11 @@ def test_it_reads_history_once_while_somebody_looks_and_anew_for_another_state()
     now_ms = time.time_ns() // 60_000_000_000 * 60_000
     broker = stalling(4, now_ms)
     slot = BrokerObject.objects.get(broker=broker, kind=Kind.QUEUE.value).slot
-    first = begun_of(broker.pk, {slot: float(STALLED)}, now_ms)
-    assert first == {slot: Begun(now_ms - 240_000, before=False)}
+    first = state_starts(broker.pk, {slot: float(STALLED)}, now_ms)
+    assert first == {slot: StateStart(now_ms - 240_000, before=False)}
     with CaptureQueriesContext(connection) as asked:
-        assert begun_of(broker.pk, {slot: float(STALLED)}, now_ms + 90_000) == first
+        assert state_starts(broker.pk, {slot: float(STALLED)}, now_ms + 90_000) == first
         # A queue that keeps up is in no trouble that could have begun.
-        assert begun_of(broker.pk, {slot: float(OK)}, now_ms + 95_000) == {}
+        assert state_starts(broker.pk, {slot: float(OK)}, now_ms + 95_000) == {}
     assert not len(asked)
-    assert begun_of(broker.pk, {slot: float(BEHIND)}, now_ms + 100_000) == {}
+    assert state_starts(broker.pk, {slot: float(BEHIND)}, now_ms + 100_000) == {}

@@ -15,25 +15,25 @@ from brokers.registry.details import QueueDetail
 from brokers.series.read import Series
 from dashboard.cell_markup import TONES
 from dashboard.live.topics import TOPICS
-from dashboard.queries.queue.state import EVIDENCE_METRICS, Around, Judged, Polls, polls, standing
-from dashboard.queries.queues.states import of_one
+from dashboard.queries.queue.state import EVIDENCE_METRICS, Polls, QueueContext, StateEvidence, polls, standing
+from dashboard.queries.queues.states import queue_state_of
 
 NAN = math.nan
 CLASSIC = QueueDetail(type="classic", durable=True, state="running")
-HERE = Around("shop")
+HERE = QueueContext("shop")
 
 
 NOW = Polls(60, 0, "03:04:00")
 
 
-def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures: float) -> Judged:
+def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures: float) -> StateEvidence:
     known = {
         **dict.fromkeys(("ready", "unacked", "publish_rate", "ack_rate", "deliver_rate"), 0.0),
         "consumers": 1.0,
         **figures,
     }
-    state = of_one(detail, {**known, "consumer_state": float(named)})
-    return Judged(state, float(named), QueueSigns(**known))
+    state = queue_state_of(detail, {**known, "consumer_state": float(named)})
+    return StateEvidence(state, float(named), QueueSigns(**known))
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures
         (of(NAN, ready=3, publish_rate=NAN, ack_rate=NAN), "Not enough data", "3 messages wait. No figure shows"),
     ],
 )
-def test_it_says_how_a_queue_moves(found: Judged, word: str, says: str) -> None:
+def test_it_says_how_a_queue_moves(found: StateEvidence, word: str, says: str) -> None:
     shown = standing(CLASSIC, HERE, found, NOW)
     assert shown.word == word
     assert says in shown.sentence
@@ -86,7 +86,7 @@ def test_it_says_how_a_queue_moves(found: Judged, word: str, says: str) -> None:
 
 def test_it_says_what_becomes_of_messages_where_no_more_fit_in() -> None:
     full = "The queue is full at 100 messages and drops its oldest message for each new one."
-    shown = standing(CLASSIC, Around("shop", full=full), of(ConsumerState.STOPPED, ready=100, consumers=0), NOW)
+    shown = standing(CLASSIC, QueueContext("shop", full=full), of(ConsumerState.STOPPED, ready=100, consumers=0), NOW)
     assert shown.sentence == f"{full} No consumer is subscribed."
 
 
@@ -139,11 +139,11 @@ def test_it_expects_no_consumer_of_a_queue_in_which_messages_wait_for_their_time
 
 
 def test_it_puts_what_is_not_of_now_before_every_figure() -> None:
-    stale = Around("shop", stale=True, stale_since="03:04:00", figures_of="03:03:55")
+    stale = QueueContext("shop", stale=True, stale_since="03:04:00", figures_of="03:03:55")
     assert standing(CLASSIC, stale, of(ready=5, consumers=0), NOW).word == "Stale"
     assert "since 03:04:00. The last figures are of 03:03:55." in standing(CLASSIC, stale, of(), NOW).sentence
-    assert standing(CLASSIC, Around("shop", stale=True, gone_at="02:00:00"), of(), NOW).word == "Gone"
-    assert standing(CLASSIC, Around("shop", closed=True), of(NAN, ready=NAN), NOW).word == "Closed to Warren"
+    assert standing(CLASSIC, QueueContext("shop", stale=True, gone_at="02:00:00"), of(), NOW).word == "Gone"
+    assert standing(CLASSIC, QueueContext("shop", closed=True), of(NAN, ready=NAN), NOW).word == "Closed to Warren"
 
 
 def test_it_counts_gaps_in_what_it_saw() -> None:
@@ -180,8 +180,8 @@ figure = st.one_of(st.just(NAN), st.floats(0, 1e12))
 )
 def test_it_finds_a_word_for_anything_and_says_no_nan(named: float, found: QueueSigns, detail: QueueDetail) -> None:
     figures = {name: getattr(found, name) for name in QueueSigns.__dataclass_fields__}
-    state = of_one(detail, {**figures, "consumer_state": named})
-    shown = standing(detail, HERE, Judged(state, named, found), NOW)
+    state = queue_state_of(detail, {**figures, "consumer_state": named})
+    shown = standing(detail, HERE, StateEvidence(state, named, found), NOW)
     assert shown.icon in TONES
     assert shown.word
     assert "nan" not in shown.sentence.lower()

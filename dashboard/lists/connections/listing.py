@@ -130,7 +130,7 @@ def _from(line: ConnectionLine) -> Plain:
 
 def _value(name: str, kind: Any, says: str = "", **more: Any) -> Column[ConnectionRows, ConnectionLine]:
     def value(line: ConnectionLine) -> object:
-        field = getattr(line.one, name)
+        field = getattr(line.first, name)
         return None if isinstance(field, float) and not math.isfinite(field) else field
 
     return Column(key=name, value=value, kind=kind, says=says, **more)
@@ -152,11 +152,11 @@ def _number(key: str, head: str, says: str, css: str, *, rate: bool = True) -> C
 
 
 def _by_text(name: str) -> Callable[[ConnectionRows], Floats]:
-    return lambda rows: ranks_of([getattr(line.one, name).casefold() for line in rows.lines])
+    return lambda rows: ranks_of([getattr(line.first, name).casefold() for line in rows.lines])
 
 
 COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
-    Column(key="client", head="Client", order=_by_text("client"), value=lambda line: line.one.client),
+    Column(key="client", head="Client", order=_by_text("client"), value=lambda line: line.first.client),
     Column(
         key="connections",
         says="How many connections the item stands for.",
@@ -170,7 +170,7 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
         order=lambda rows: rows.order(lambda line: line.worst),
         falls=True,
         cell=_state,
-        value=lambda line: line.one.state,
+        value=lambda line: line.first.state,
         kind=ClientState,
         css="m0",
         under=True,
@@ -182,7 +182,7 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
         key="protocol",
         head="Protocol",
         plain=_plain("protocol", "tls", words=("protocols", "TLS versions"), empty="no TLS"),
-        value=lambda line: line.one.protocol,
+        value=lambda line: line.first.protocol,
         css="p2",
     ),
     _value("tls", str, "The version of TLS, empty without."),
@@ -232,14 +232,14 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
             line
             for line in rows.singles
             if (not search or search in _searched(line))
-            and query.vhost in {"", line.one.vhost}
-            and query.client in {"", line.one.client}
+            and query.vhost in {"", line.first.vhost}
+            and query.client in {"", line.first.client}
         ]
-        counts = {name: sum(map(test, (line.one for line in matches))) for name, test in _QUICK.items()}
+        counts = {name: sum(map(test, (line.first for line in matches))) for name, test in _QUICK.items()}
         counts["all"] = len(matches)
         for name, test in _QUICK.items():
             if getattr(query, name):
-                matches = [line for line in matches if test(line.one)]
+                matches = [line for line in matches if test(line.first)]
         groups = by_client(matches)
         rows.lines = groups if query.group is Group.CLIENT else matches
         order = self.order_by(query.sort_key) or _by_text("client")
@@ -266,7 +266,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         return f"{formats.count(unacked)} unacknowledged messages go back to their queues." if unacked else ""
 
     def row(self, line: ConnectionLine, *, several: bool) -> Row:
-        connection = line.one
+        connection = line.first
         return Row(
             key=line.key,
             name=connection.client,
@@ -281,11 +281,11 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
 
     def why_unknown(self, rows: ConnectionRows) -> str:
         """Say why brokers did not tell their connections."""
-        return rows.untold
+        return rows.why_unknown
 
     def options(self, rows: ConnectionRows) -> Mapping[str, Mapping[str, str]]:
         """Return the vhosts that have connections."""
-        return {"vhost": {name: name for name in sorted({line.one.vhost for line in rows.singles})}}
+        return {"vhost": {name: name for name in sorted({line.first.vhost for line in rows.singles})}}
 
     def sentences(
         self, rows: ConnectionRows, selection: Selection, query: ConnectionsQuery, broker: BrokerFacts | None
@@ -294,16 +294,16 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         number, clients = selection.counts["none"], selection.counts["client"]
         matching = f"{formats.count(number)} of " if query.filtered else ""
         of = f" of {clients:,} client{'' if clients == 1 else 's'}" if number else ""
-        blocked = sum(line.one.state is ClientState.BLOCKED for line in rows.singles)
+        blocked = sum(line.first.state is ClientState.BLOCKED for line in rows.singles)
         alarm = f"{formats.count(blocked)} {'is' if blocked == 1 else 'are'} blocked by an alarm." if blocked else ""
         return {
             "page.matching": Cell(text=f"{matching}{self.counted(len(rows))}{of}."),
-            "page.waiting": Cell(text=" ".join(filter(None, (alarm, rows.untold, rows.kept)))),
+            "page.waiting": Cell(text=" ".join(filter(None, (alarm, rows.why_unknown, rows.how_often)))),
         }
 
 
 def _searched(line: ConnectionLine) -> str:
-    connection: ClientConnection = line.one
+    connection: ClientConnection = line.first
     return f"{connection.client}\n{connection.user}\n{connection.host if line.facts.whole else ''}".casefold()
 
 

@@ -34,7 +34,7 @@ class ConnectionLine(BrokerLine):
     handles: tuple[str, ...]
 
     @property
-    def one(self) -> ClientConnection:
+    def first(self) -> ClientConnection:
         """The connection, or the first of several."""
         return self.members[0]
 
@@ -64,7 +64,7 @@ class ConnectionLine(BrokerLine):
 
     def why(self, measure: str) -> str:
         """Say why a figure is unknown."""
-        return f"RabbitMQ counts no messages by connection for {self.one.protocol or 'this protocol'}."
+        return f"RabbitMQ counts no messages by connection for {self.first.protocol or 'this protocol'}."
 
     def each(self, name: str) -> list[str]:
         """Return the different texts that its connections have."""
@@ -83,7 +83,7 @@ class ConnectionRows:
         return len(self.singles)
 
     @property
-    def untold(self) -> str:
+    def why_unknown(self) -> str:
         """Say which brokers did not tell their connections, and why; their addresses are for who sees all of them."""
         sentences = []
         for facts, reading in self.readings:
@@ -96,7 +96,7 @@ class ConnectionRows:
         return " ".join(sentences)
 
     @property
-    def kept(self) -> str:
+    def how_often(self) -> str:
         """Say how often large brokers are asked."""
         seconds = max((reading.kept_s for _, reading in self.readings if reading is not None), default=0)
         return f"Read every {seconds:.0f} s, to spare the broker." if seconds > _WORTH_A_WORD_S else ""
@@ -126,13 +126,12 @@ def by_client(lines: Iterable[ConnectionLine]) -> list[ConnectionLine]:
     """Return one line for each client of a broker, those of its connections first that are in trouble."""
     groups: dict[tuple[int, str], list[ConnectionLine]] = defaultdict(list)
     for line in lines:
-        groups[line.broker_id, line.one.client].append(line)
+        groups[line.broker_id, line.first.client].append(line)
     clients = []
     for group in groups.values():
-        group.sort(key=lambda line: (-_rank(line.one), line.handles))
-        first = group[0]
-        members, handles = tuple(line.one for line in group), tuple(line.handles[0] for line in group)
-        clients.append(ConnectionLine(first.facts, first.at_ms, members, handles))
+        group.sort(key=lambda line: (-_rank(line.first), line.handles))
+        members, handles = tuple(line.first for line in group), tuple(line.handles[0] for line in group)
+        clients.append(ConnectionLine(group[0].facts, group[0].at_ms, members, handles))
     return clients
 
 

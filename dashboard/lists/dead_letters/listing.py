@@ -20,10 +20,10 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Indices
 from dashboard.lists.dead_letters import sentences, words
-from dashboard.lists.dead_letters.day import letters_of_day
-from dashboard.lists.dead_letters.looking import looking
-from dashboard.lists.dead_letters.lost import SHOWN, Lost, lost
-from dashboard.lists.dead_letters.words import Said
+from dashboard.lists.dead_letters.last_day import letters_of_day
+from dashboard.lists.dead_letters.look_safety import looking
+from dashboard.lists.dead_letters.lost_letters import SHOWN, LosingQueues, lost
+from dashboard.lists.dead_letters.words import Wording
 from dashboard.lists.listing import Listing, Row
 from dashboard.lists.query import Chip, ListQuery, choice
 from dashboard.lists.queue_line import QueueColumn, QueueLine, by_text, count, figure, lines_of, with_past
@@ -100,7 +100,7 @@ def _fault_fields(fault: Fault, sentence: str) -> dict[str, Any]:
     }
 
 
-def _lost_fields(group: Lost) -> dict[str, Any]:
+def _lost_fields(group: LosingQueues) -> dict[str, Any]:
     """Return the fields of a LostLetters."""
     fault = _fault_fields(group.fault, group.sentence)
     return {"vhost": group.vhost, "name": group.name, "queues": group.queues, "fault": fault}
@@ -202,17 +202,17 @@ class LetterRow(Row):
         return not self.detail.dead_letters_of
 
     @property
-    def sources(self) -> Said:
+    def sources(self) -> Wording:
         """Whose letters come here."""
         return words.sources(self.detail)
 
     @property
-    def reasons(self) -> Said:
+    def reasons(self) -> Wording:
         """Why they can die there."""
         return words.reasons(self.detail.dead_letter_reasons)
 
     @property
-    def wrong(self) -> tuple[Said, ...]:
+    def wrong(self) -> tuple[Wording, ...]:
         """What is wrong with it."""
         return tuple(words.of_dead_letter_queue(fault) for fault in self.detail.letter_faults)
 
@@ -244,9 +244,8 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
         """Return the dead-letter queues of some brokers that the person sees, by topology or by name."""
         parts = rows_of(rights, all_facts).parts
-        return Rows(
-            [replace(part, seen=part.seen[(part.traits.dead | part.traits.named)[part.seen]]) for part in parts]
-        )
+        dead = (part.visible[(part.traits.dead | part.traits.named)[part.visible]] for part in parts)
+        return Rows(replace(part, visible=visible) for part, visible in zip(parts, dead, strict=True))
 
     def select(self, rows: Rows, query: LettersQuery) -> Selection:
         flags = _flags(rows)
@@ -263,7 +262,7 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         """Add a day of letters of each."""
 
         def days(part: BrokerPart, slots: NDArray[np.uint32], places: Indices) -> Floats:
-            at_ms = part.shown.at_ms if part.shown else 0
+            at_ms = part.snapshot.at_ms if part.snapshot else 0
             return letters_of_day(part.broker_id, slots.tolist(), at_ms, rows.figure("total")[places], read=live)
 
         return with_past(rows, lines, days)

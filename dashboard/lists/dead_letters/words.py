@@ -31,50 +31,50 @@ ANY_KEY = "#"
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class Wording:
     """Something in a few words, and in whole sentences for hover and focus."""
 
     short: str
     whole: str
 
 
-def reasons(possible: Sequence[Reason]) -> Said:
+def reasons(possible: Sequence[Reason]) -> Wording:
     """Say why letters of a queue can have died."""
     if not possible:
-        return Said("", "")
+        return Wording("", "")
     more = f" +{len(possible) - 1}" if len(possible) > 1 else ""
     causes = listed([_REASONS[reason][1] for reason in possible], "or")
-    return Said(f"{_REASONS[possible[0]][0]}{more}", f"Messages are dead-lettered when {causes}.")
+    return Wording(f"{_REASONS[possible[0]][0]}{more}", f"Messages are dead-lettered when {causes}.")
 
 
-def sources(detail: QueueDetail) -> Said:
+def sources(detail: QueueDetail) -> Wording:
     """Say whose letters a queue gets."""
     names, number = detail.dead_letters_of, detail.dead_letter_sources
     if names:
         first = ", ".join(names[:_SOURCES_NAMED])
         short = f"{first} +{formats.count(number - _SOURCES_NAMED)}" if number > _SOURCES_NAMED else first
-        return Said(short, f"Dead letters of {and_more(names, number)}.")
+        return Wording(short, f"Dead letters of {and_more(names, number)}.")
     if detail.waits:
-        return Said("only delayed", "Messages wait here for their time, and then go on by its dead-letter exchange.")
-    return Said(
+        return Wording("only delayed", "Messages wait here for their time, and then go on by its dead-letter exchange.")
+    return Wording(
         "only by name", "It is named like a dead-letter queue, but no queue that Warren knows dead-letters to it."
     )
 
 
-def of_dead_letter_queue(fault: Fault) -> Said:
+def of_dead_letter_queue(fault: Fault) -> Wording:
     """Say what is wrong with a dead-letter queue."""
     if fault.code is Code.EVAPORATES:
         time = _after(fault.ttl_ms)
         why = "the queue has a time to live, and nowhere to send its own dead letters"
-        return Said(f"Letters are lost after {time}", f"Letters are lost after {time} here: {why}.")
+        return Wording(f"Letters are lost after {time}", f"Letters are lost after {time} here: {why}.")
     if fault.code is Code.CAUGHT:
         name = fault.policy if len(fault.policy) <= _SHORT else f"{fault.policy[: _SHORT - 1]}…"
-        return Said(
+        return Wording(
             f"Policy {formats.isolated(name)} applies here too",
             f"The policy {formats.isolated(fault.policy)} makes this the dead-letter queue of others and applies to "
             "it as well, so its own dead letters come back to it. Exclude it by the policy’s pattern.",
         )
-    return Said("Loses its own dead letters", of_queue(fault, ""))
+    return Wording("Loses its own dead letters", of_queue(fault, ""))
 
 
 def of_queue(fault: Fault, set_by: str) -> str:

@@ -16,7 +16,7 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.queues.capacity_words import full_text
-from dashboard.queries.queues.states import JUDGED, SAYINGS, State, ranks, seen_from
+from dashboard.queries.queues.states import SAYINGS, WITH_EVIDENCE, State, ranks, seen_from
 from dashboard.queries.queues.table import features
 
 _EVIDENCE = tuple(QueueSigns.__dataclass_fields__)
@@ -28,13 +28,13 @@ _FEATURES = {
 
 
 def _state(line: QueueLine) -> Cell:
-    saying = SAYINGS[line.state]
+    badge = SAYINGS[line.state]
     word = line.detail.state
-    judged = line.state in JUDGED or (line.state is State.UNKNOWN and not np.isnan(line.figure("ready")))
-    exact = _evidence(line) if judged else saying.says
+    judged = line.state in WITH_EVIDENCE or (line.state is State.UNKNOWN and not np.isnan(line.figure("ready")))
+    exact = _evidence(line) if judged else badge.says
     if line.state in {State.OK, State.IDLE} and word and word != "running":
         exact = f"{exact} RabbitMQ reports the state {word}."
-    return Cell(text=saying.word, state=saying.icon, exact=exact)
+    return Cell(text=badge.word, state=badge.icon, exact=exact)
 
 
 def _evidence(line: QueueLine) -> str:

@@ -59,7 +59,7 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         """Add the ready messages of the last hour."""
 
         def hour(part: BrokerPart, slots: NDArray[np.uint32], _: Indices) -> Floats:
-            return part.shown.sparklines(Kind.QUEUE, slots, "ready") if part.shown else np.empty((len(slots), 0))
+            return part.snapshot.sparklines(Kind.QUEUE, slots, "ready") if part.snapshot else np.empty((len(slots), 0))
 
         return with_past(rows, lines, hour)
 

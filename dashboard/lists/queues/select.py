@@ -31,7 +31,7 @@ def select(rows: Rows, query: QueuesQuery) -> Selection:
     error = ""
     if query.name:
         try:
-            kept &= named(rows.text("name"), query.name, expression=query.regex)
+            kept &= match_names(rows.text("name"), query.name, expression=query.regex)
         except ExpressionError as refusal:
             error = str(refusal)
     for name in ("vhost", "type"):
@@ -62,12 +62,12 @@ def quick_flags(rows: Rows) -> dict[str, Flags]:
     }
 
 
-def named(names: TextColumn, search: str, *, expression: bool) -> Flags:
+def match_names(names: TextColumn, search: str, *, expression: bool) -> Flags:
     """Tell which names contain a text, or match an expression, whatever their case. Raises ExpressionError."""
     if not expression:
         folded = search.casefold()
         return names.where(lambda name: folded in name.casefold())
-    pattern = compiled(search)
+    pattern = compile_expression(search)
     ends = time.monotonic() + _EXPRESSION_SECONDS
     tested = 0
 
@@ -81,7 +81,7 @@ def named(names: TextColumn, search: str, *, expression: bool) -> Flags:
     return names.where(test)
 
 
-def compiled(text: str) -> re2._Regexp:
+def compile_expression(text: str) -> re2._Regexp:
     """Compile an expression in RE2's language, without case. Raises ExpressionError with a sentence."""
     if len(text) > _EXPRESSION_LONGEST:
         raise ExpressionError(f"An expression can have {_EXPRESSION_LONGEST} characters.")

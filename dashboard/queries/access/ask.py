@@ -13,9 +13,9 @@ from django.utils.safestring import SafeString
 from brokers.rabbitmq.permissions.decide import Answer, decide
 from brokers.rabbitmq.permissions.model import Access, User
 from brokers.rabbitmq.permissions.question import OPERATIONS, Question, QuestionError, question_of
-from dashboard.queries.access.anyone import Allowed, anyone, can_give_themselves, vhosts_with
-from dashboard.queries.access.keys import some_keys
-from dashboard.queries.access.objects_matched import There, there
+from dashboard.queries.access.allowed_users import AllowedUser, anyone, can_give_themselves, vhosts_with
+from dashboard.queries.access.objects_matched import Existence, there
+from dashboard.queries.access.routing_keys import some_keys
 from dashboard.queries.access.visible_permissions import SeenAccess
 from dashboard.queries.access.words import code, drawn, joined
 
@@ -93,7 +93,7 @@ class Reason:
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
+class QuestionAnswer:
     """A question's answer. `problem` says what the question lacks where there is none.
 
     `people`: everybody who may, where the question names no user. `able`: administrators who may not, and can give
@@ -105,7 +105,7 @@ class Answered:
     steps: tuple[Reason, ...] = ()
     problem: str = ""
     note: str = ""
-    people: tuple[Allowed, ...] | None = None
+    people: tuple[AllowedUser, ...] | None = None
     able: tuple[User, ...] = ()
     absent: SafeString | None = None
 
@@ -157,7 +157,7 @@ def _entered(question: Question) -> dict[str, str]:
     }
 
 
-def answer(visible: SeenAccess, params: Mapping[str, str]) -> Answered | None:
+def answer(visible: SeenAccess, params: Mapping[str, str]) -> QuestionAnswer | None:
     """Answer what the fields of the page ask; None where nothing is asked."""
     if not params.get("operation"):
         return None
@@ -167,19 +167,19 @@ def answer(visible: SeenAccess, params: Mapping[str, str]) -> Answered | None:
         having = list(access.vhosts) if len(access.vhosts) == 1 else vhosts_with(visible.index, fields)
         if len(having) != 1:
             more = f" These have it: {', '.join(having[:_NAMED_VHOSTS])}." if having else ""
-            return Answered(None, problem=f"Enter a vhost.{more}")
+            return QuestionAnswer(None, problem=f"Enter a vhost.{more}")
         fields["vhost"] = having[0]
     try:
         question = question_of(fields)
     except QuestionError as error:
-        return Answered(None, problem=str(error))
+        return QuestionAnswer(None, problem=str(error))
     if question.user:
-        reply = _answered(visible, question)
+        reply = _for_user(visible, question)
     elif question.vhost not in access.vhosts:
-        return Answered(None, problem=f"There is no vhost {question.vhost!r}.")
+        return QuestionAnswer(None, problem=f"There is no vhost {question.vhost!r}.")
     else:
         able = can_give_themselves(visible.index, question)
-        reply = Answered(question, people=anyone(visible.index, question), able=able, note=_also(visible))
+        reply = QuestionAnswer(question, people=anyone(visible.index, question), able=able, note=_also(visible))
     return replace(reply, absent=_absent(visible, question))
 
 
@@ -218,7 +218,7 @@ def _absent(visible: SeenAccess, question: Question) -> SafeString | None:
     for field in _BY_NAME[question.operation].fields:
         kind = _NAMED[field]
         name = getattr(question, field, "")
-        if kind in {"queue", "exchange"} and name and there(visible, question.vhost, kind, name) is There.NO:
+        if kind in {"queue", "exchange"} and name and there(visible, question.vhost, kind, name) is Existence.NO:
             return joined((f"{kind} ", code(name)))
     return None
 
@@ -234,11 +234,11 @@ def _fields(params: Mapping[str, str]) -> dict[str, Any]:
     return fields
 
 
-def _answered(visible: SeenAccess, question: Question) -> Answered:
+def _for_user(visible: SeenAccess, question: Question) -> QuestionAnswer:
     access, sees_all_vhosts = visible.index.access, visible.index.whole
     if other := elsewhere(access, question, visible.external, sees_all_vhosts=sees_all_vhosts):
         verdict = Verdict.EXTERNAL if sees_all_vhosts else Verdict.UNDECIDABLE
-        return Answered(question, verdict, (Reason("open", drawn(other)),))
+        return QuestionAnswer(question, verdict, (Reason("open", drawn(other)),))
     some = some_keys(visible.index, question)
     decision = some or decided(access, question, (), whole=sees_all_vhosts)
     steps = []
@@ -252,7 +252,7 @@ def _answered(visible: SeenAccess, question: Question) -> Answered:
     mark = {True: "yes", False: "no", None: "open"}[decision.allowed]
     steps += [Reason(mark, drawn(sentence)) for sentence in decision.why]
     verdict = Verdict.SOME if some else _VERDICTS[decision.allowed]
-    return Answered(question, verdict, tuple(steps), note=_also(visible) if decision.allowed else "")
+    return QuestionAnswer(question, verdict, tuple(steps), note=_also(visible) if decision.allowed else "")
 
 
 def _also(visible: SeenAccess) -> str:

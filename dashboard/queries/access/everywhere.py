@@ -20,7 +20,7 @@ from brokers.rabbitmq.permissions.question import OPERATIONS, Question
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.charts.table import iso, safe
-from dashboard.queries.access.anyone import anyone, can_give_themselves, vhosts_with
+from dashboard.queries.access.allowed_users import anyone, can_give_themselves, vhosts_with
 from dashboard.queries.access.index import natural
 from dashboard.queries.access.user_or_vhost import of_user
 from dashboard.queries.access.visible_permissions import SeenAccess, UnreadError, may_see, seen
@@ -63,7 +63,7 @@ class Line:
 
 
 @dataclass(frozen=True, slots=True)
-class Similar:
+class SimilarName:
     """A name that resembles the one that is asked for, and the address of the question about it."""
 
     name: str
@@ -71,7 +71,7 @@ class Similar:
 
 
 @dataclass(frozen=True, slots=True)
-class Everywhere:
+class FleetAnswer:
     """An answer over all brokers. `unread`: brokers that don't tell their permissions, each with the reason.
 
     `objects`: in how many vhosts there is such a queue or exchange; None where everything is asked for.
@@ -82,7 +82,7 @@ class Everywhere:
     lines: tuple[Line, ...] = ()
     problem: str = ""
     objects: int | None = None
-    similar: tuple[Similar, ...] = ()
+    similar: tuple[SimilarName, ...] = ()
 
     @property
     def shown(self) -> tuple[Line, ...]:
@@ -105,7 +105,7 @@ def brokers_seen(rights: Rights) -> list[Broker]:
     return [broker for broker in Broker.objects.order_by("name") if may_see(rights, broker.pk)]
 
 
-def everywhere(rights: Rights, params: Mapping[str, str]) -> Everywhere:
+def everywhere(rights: Rights, params: Mapping[str, str]) -> FleetAnswer:
     """Answer a question over all brokers.
 
     `params` has `user`, `operation` and `name`. Without the last two, the question is everything that the user may do.
@@ -114,9 +114,9 @@ def everywhere(rights: Rights, params: Mapping[str, str]) -> Everywhere:
     if operation not in ASKED:
         operation = ""
     if not operation and not user:
-        return Everywhere((), (), problem="Enter a user, or choose what is to be done.")
+        return FleetAnswer((), (), problem="Enter a user, or choose what is to be done.")
     if operation and not name:
-        return Everywhere((), (), problem=f"Enter the name of the {_kind(operation)}.")
+        return FleetAnswer((), (), problem=f"Enter the name of the {_kind(operation)}.")
     read, unread = [], []
     for broker in brokers_seen(rights):
         try:
@@ -125,14 +125,14 @@ def everywhere(rights: Rights, params: Mapping[str, str]) -> Everywhere:
             unread.append((broker, f"{error.sentence} {error.remedy}".strip()))
     if not operation:
         lines = tuple(line for visible in read for line in _everything(visible, user))
-        return Everywhere(tuple(read), tuple(unread), lines)
+        return FleetAnswer(tuple(read), tuple(unread), lines)
     places = [(visible, vhost) for visible in read for vhost in vhosts_with(visible.index, {_kind(operation): name})]
     lines = tuple(line for visible, vhost in places for line in _who(visible, vhost, user, operation, name))
     similar = () if places else tuple(_similar(read, user, operation, name))
-    return Everywhere(tuple(read), tuple(unread), lines, objects=len(places), similar=similar)
+    return FleetAnswer(tuple(read), tuple(unread), lines, objects=len(places), similar=similar)
 
 
-def table(answer: Everywhere) -> Iterator[Sequence[str]]:
+def table(answer: FleetAnswer) -> Iterator[Sequence[str]]:
     """Return an answer as the rows of a file, each with the moment, the broker and its version."""
     origins = {
         visible.broker.pk: (iso(visible.at_ms), safe(visible.broker.name), visible.index.access.rabbitmq)
@@ -174,7 +174,7 @@ def _who(visible: SeenAccess, vhost: str, user: str, operation: str, name: str) 
         yield Line(visible.broker, vhost, access.users[user], "no", why)
 
 
-def _similar(read: Iterable[SeenAccess], user: str, operation: str, name: str) -> Iterator[Similar]:
+def _similar(read: Iterable[SeenAccess], user: str, operation: str, name: str) -> Iterator[SimilarName]:
     search, of_queues = name.casefold(), _kind(operation) == "queue"
     names = {
         other
@@ -185,7 +185,7 @@ def _similar(read: Iterable[SeenAccess], user: str, operation: str, name: str) -
     }
     for other in islice(sorted(names, key=natural), _SIMILAR):
         params = {"user": user, "operation": operation, "name": other}
-        yield Similar(other, f"{reverse('pages:access_everywhere')}?{urlencode(params)}")
+        yield SimilarName(other, f"{reverse('pages:access_everywhere')}?{urlencode(params)}")
 
 
 def _kind(operation: str) -> str:

@@ -50,7 +50,7 @@ _Key = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class ShownFinding:
+class FindingRow:
     """One finding. `edit` is the query string of the form that fixes it, empty where no single edit does."""
 
     finding: AccessFinding
@@ -72,8 +72,8 @@ class ShownFinding:
 class FindingGroup:
     """Findings alike: the same thing wrong with the same expression. `more` are not shown one by one."""
 
-    first: ShownFinding
-    others: Sequence[ShownFinding]
+    first: FindingRow
+    others: Sequence[FindingRow]
     more: int
     why: str
 
@@ -93,7 +93,7 @@ class FindingKind:
 
 
 @dataclass(frozen=True, slots=True)
-class Accepted:
+class AcceptedRow:
     """An accepted risk with the name of its kind."""
 
     risk: AcceptedRisk
@@ -107,7 +107,7 @@ class Findings:
     groups: Sequence[FindingGroup]
     kinds: Sequence[FindingKind]
     total: int
-    accepted: Sequence[Accepted]
+    accepted: Sequence[AcceptedRow]
     # Numbers of the neighbouring pages, 0 where there is none.
     before: int = 0
     after: int = 0
@@ -165,7 +165,7 @@ def shown(
         [_group(index, group) for group in part],
         kinds,
         len(findings),
-        [Accepted(risk, TITLES.get(risk.code, risk.code)) for risk in accepted],
+        [AcceptedRow(risk, TITLES.get(risk.code, risk.code)) for risk in accepted],
         before=page - 1,
         after=page + 1 if more else 0,
     )
@@ -181,9 +181,7 @@ _FILTERS: Final = (("kind", "code"), ("user", "user"), ("vhost", "vhost"))
 
 
 def _group(index: Index, alike: Sequence[AccessFinding]) -> FindingGroup:
-    first, *others = (
-        ShownFinding(finding, drawn(finding.says), _edit(index, finding)) for finding in alike[:ROWS_SHOWN]
-    )
+    first, *others = (FindingRow(finding, drawn(finding.says), _edit(index, finding)) for finding in alike[:ROWS_SHOWN])
     return FindingGroup(first, others, max(0, len(alike) - ROWS_SHOWN), WHY.get(alike[0].code, ""))
 
 

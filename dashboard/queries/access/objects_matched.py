@@ -11,7 +11,7 @@ from brokers.registry.models import BrokerObject
 from dashboard.queries.access.visible_permissions import SeenAccess
 
 
-class There(StrEnum):
+class Existence(StrEnum):
     """Whether an object exists; an exclusive queue does for one connection alone."""
 
     YES = "yes"
@@ -19,14 +19,14 @@ class There(StrEnum):
     NO = "no"
 
 
-def there(visible: SeenAccess, vhost: str, kind: str, name: str) -> There:
+def there(visible: SeenAccess, vhost: str, kind: str, name: str) -> Existence:
     """Tell whether an object exists now."""
     access = visible.index.access
     if kind == "exchange":
-        return There.YES if not name or access.exchange(vhost, name) is not None else There.NO
+        return Existence.YES if not name or access.exchange(vhost, name) is not None else Existence.NO
     if name in access.queues.get(vhost, ()):
-        return There.YES
+        return Existence.YES
     row = BrokerObject.objects.filter(broker=visible.broker, kind="queue", vhost=vhost, name=name, gone_ms=None).first()
     if row is None:
-        return There.NO
-    return There.EXCLUSIVE if msgspec.json.decode(bytes(row.detail), type=QueueDetail).exclusive else There.YES
+        return Existence.NO
+    return Existence.EXCLUSIVE if msgspec.json.decode(bytes(row.detail), type=QueueDetail).exclusive else Existence.YES

@@ -11,7 +11,7 @@ from django.urls import reverse
 from brokers.access.models import AccessChange
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
-from dashboard.queries.access.ask import Answered, answer
+from dashboard.queries.access.ask import QuestionAnswer, answer
 from dashboard.queries.access.findings import open_findings
 from dashboard.queries.access.matrix import Matrix, matrix
 from dashboard.queries.access.visible_permissions import SeenAccess
@@ -25,7 +25,7 @@ class AccessPage:
     counts recent changes that nobody made through Warren; None for a person who does not see the whole broker.
     """
 
-    answer: Answered | None
+    answer: QuestionAnswer | None
     matrix: Matrix
     count: int | None
     outside: int | None

@@ -26,7 +26,7 @@ _MOST = 300_000
 
 
 @dataclass(frozen=True, slots=True)
-class HeldAccess:
+class CachedAccess:
     """One reading of a broker's permissions. `index` outlives it where the next one is the same."""
 
     index: Index
@@ -45,12 +45,12 @@ class HeldAccess:
 
 
 # The one that was read last stands at the end.
-_cache: ByBroker[HeldAccess] = ByBroker()
+_cache: ByBroker[CachedAccess] = ByBroker()
 _reading = ByBroker(lambda _: threading.Lock())
 _lock = threading.Lock()
 
 
-def held(broker: Broker) -> HeldAccess:
+def held(broker: Broker) -> CachedAccess:
     """Return a broker's permissions as they are, or as they were a moment ago. Raises BrokerError."""
     with _lock:
         lock, cached = _reading[broker.pk], _cached(broker)
@@ -75,23 +75,23 @@ def forget(broker_id: int | None = None) -> None:
         _cache.forget(broker_id)
 
 
-def _is_edited(broker: Broker, cached: HeldAccess) -> bool:
+def _is_edited(broker: Broker, cached: CachedAccess) -> bool:
     """Tell whether a plan ended since the reading began: another process may have applied it."""
     began_ms = cached.at_ms - int(cached.took_s * 1000)
     return Plan.objects.filter(broker=broker, ended_ms__gte=began_ms).exists()
 
 
-def _cached(broker: Broker) -> HeldAccess | None:
+def _cached(broker: Broker) -> CachedAccess | None:
     cached = _cache.get(broker.pk)
     return cached if cached is not None and cached.revision == broker.revision else None
 
 
-def _read(broker: Broker) -> HeldAccess:
+def _read(broker: Broker) -> CachedAccess:
     begun = time.monotonic()
     access = reading.of_broker(broker)
     before = _cached(broker)
     index = before.index if before is not None and before.index.access == access else Index(access)
-    fresh = HeldAccess(index, time.time_ns() // 1_000_000, time.monotonic() - begun, broker.revision)
+    fresh = CachedAccess(index, time.time_ns() // 1_000_000, time.monotonic() - begun, broker.revision)
     with _lock:
         _cache.forget(broker.pk)
         _cache[broker.pk] = fresh

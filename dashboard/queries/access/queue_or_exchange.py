@@ -39,7 +39,7 @@ class May:
 
 
 @dataclass(frozen=True, slots=True)
-class Person:
+class UserAnswers:
     """A user of the broker, with an answer for each heading."""
 
     user: User
@@ -47,30 +47,30 @@ class Person:
 
 
 @dataclass(frozen=True, slots=True)
-class Who:
+class ObjectAccess:
     """Everybody who may do something to an object. `others` reach the vhost and may do nothing to it.
 
     `able`: administrators among neither, who can give themselves every permission.
     """
 
     headings: Sequence[str]
-    people: Sequence[Person]
+    people: Sequence[UserAnswers]
     others: int
     able: Sequence[User] = ()
 
 
-def who(index: Index, vhost: str, kind: str, name: str) -> Who:
+def who(index: Index, vhost: str, kind: str, name: str) -> ObjectAccess:
     """Return who may do what to an object, whether it exists or not."""
     people = []
     users = sorted(index.by_vhost.get(vhost, {}), key=natural)
     for user in users:
         may = [_may(index, {"user": user, "vhost": vhost, kind: name, **fields}) for _, fields in _HEADINGS[kind]]
         if any(answer.mark != "no" for answer in may):
-            people.append(Person(index.access.users.get(user) or User(user), may))
+            people.append(UserAnswers(index.access.users.get(user) or User(user), may))
     listed = {person.user.name for person in people}
     others = (account for account in index.access.users.values() if account.name not in listed)
     able = [account for account in others if "administrator" in account.tag_list]
-    return Who([heading for heading, _ in _HEADINGS[kind]], people, len(users) - len(people), able)
+    return ObjectAccess([heading for heading, _ in _HEADINGS[kind]], people, len(users) - len(people), able)
 
 
 def _may(index: Index, fields: Mapping[str, Any]) -> May:

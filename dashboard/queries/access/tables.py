@@ -10,8 +10,8 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
 from dashboard.charts.table import iso, safe
 from dashboard.queries.access.findings import WHY
-from dashboard.queries.access.queue_or_exchange import Who
-from dashboard.queries.access.user_in_vhost import Objects
+from dashboard.queries.access.queue_or_exchange import ObjectAccess
+from dashboard.queries.access.user_in_vhost import PermittedObjects
 from dashboard.queries.access.visible_permissions import SeenAccess
 
 Table = tuple[Sequence[str], Iterable[Sequence[str]]]
@@ -42,7 +42,7 @@ def permissions(visible: SeenAccess, rows: Iterable[PermissionRow], topics: Iter
     return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), all_rows()
 
 
-def of_object(vhost: str, kind: str, name: str, who: Who) -> Table:
+def of_object(vhost: str, kind: str, name: str, who: ObjectAccess) -> Table:
     """Return who may do what to a queue or an exchange, and why."""
     names = [heading.lower().replace(" ", "_") for heading in who.headings]
     headings = [heading for name in names for heading in (name, f"{name}_why")]
@@ -53,7 +53,7 @@ def of_object(vhost: str, kind: str, name: str, who: Who) -> Table:
     return ("vhost", kind, "user", *headings), rows
 
 
-def of_opened(objects: Objects) -> Table:
+def of_opened(objects: PermittedObjects) -> Table:
     """Return the queues and exchanges that a user has permissions on in a vhost."""
     rows = (
         [objects.row.user, objects.row.vhost, entry.kind, entry.name, " ".join(entry.permissions), entry.may]

@@ -23,7 +23,7 @@ _GOOD_FOR: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class PermittedObject:
     """A queue or an exchange with the permissions that the user has on it. The default exchange has no name."""
 
     kind: str
@@ -44,15 +44,15 @@ class Opened:
 
 
 @dataclass(frozen=True, slots=True)
-class Objects:
+class PermittedObjects:
     """Everything that a user's permissions open in a vhost; `partly` where matching took too long to find all."""
 
     row: PermissionRow
-    opened: Sequence[Opened]
+    opened: Sequence[PermittedObject]
     partly: bool
 
     @property
-    def shown(self) -> Sequence[Opened]:
+    def shown(self) -> Sequence[PermittedObject]:
         """As many as a page takes."""
         return self.opened[:SHOWN]
 
@@ -67,18 +67,18 @@ class Objects:
         return [(name, getattr(self.row, name)) for name in PERMISSIONS]
 
 
-def objects(index: Index, row: PermissionRow) -> Objects:
+def objects(index: Index, row: PermissionRow) -> PermittedObjects:
     """Return what a row of permissions opens today."""
-    permitted = list(_opened(index, row))
+    permitted = list(_permitted(index, row))
     names = (index.queues[row.vhost], index.exchanges[row.vhost])
     partly = any(getattr(row, permission) in of_kind.given_up for permission in PERMISSIONS for of_kind in names)
-    return Objects(row, permitted, partly)
+    return PermittedObjects(row, permitted, partly)
 
 
-def _opened(index: Index, row: PermissionRow) -> Iterator[Opened]:
+def _permitted(index: Index, row: PermissionRow) -> Iterator[PermittedObject]:
     engine = index.access.engine
     if find(row.write, DEFAULT_EXCHANGE, engine).matches:
-        yield Opened("exchange", "", ("write",))
+        yield PermittedObject("exchange", "", ("write",))
     for kind, names in (("exchange", index.exchanges[row.vhost]), ("queue", index.queues[row.vhost])):
         granted: dict[str, list[str]] = {}
         for permission in PERMISSIONS:
@@ -87,6 +87,6 @@ def _opened(index: Index, row: PermissionRow) -> Iterator[Opened]:
             for name in (*names.opened(expression, engine), *built_in):
                 granted.setdefault(name, []).append(permission)
         for name in sorted(granted, key=natural):
-            entry = Opened(kind, name, tuple(granted[name]))
+            entry = PermittedObject(kind, name, tuple(granted[name]))
             if entry.may:
                 yield entry

@@ -104,7 +104,7 @@ class EditForm:
 
 def form(broker: Broker, operation: str, entered: Mapping[str, str], errors: Mapping[str, str]) -> EditForm:
     """Return the form of an operation, with what was entered, else with what the broker has now."""
-    records = known(broker)
+    records = stored_records(broker)
     needed, possible = OPERATIONS[operation]
     now = _now(records, operation, entered)
     fields: list[Field] = []
@@ -171,7 +171,7 @@ def edit_of(operation: str, entered: Mapping[str, str]) -> dict[str, Any]:
     return edit
 
 
-def known(broker: Broker) -> Records:
+def stored_records(broker: Broker) -> Records:
     """Return the records of a broker as they were read last, none where they never were."""
     row = AccessSeen.objects.filter(broker=broker, at_ms__isnull=False).first()
     return history.unpack(bytes(row.records)) if row else {}

@@ -14,7 +14,7 @@ from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
 from brokers.registry.models import Broker
 from dashboard import formats
-from dashboard.queries.access_edits.words import Worded, worded
+from dashboard.queries.access_edits.words import ChangeText, worded
 
 A_PAGE: Final = 100
 MOST_DIFFERENCES: Final = 500
@@ -27,10 +27,10 @@ _EPOCH: Final = dt.datetime.fromtimestamp(0, dt.UTC)
 
 
 @dataclass(frozen=True, slots=True)
-class SeenChange:
+class HistoryEntry:
     """One change, when it was seen, and who made it."""
 
-    worded: Worded
+    worded: ChangeText
     by_whom: str
     at: dt.datetime
     since: dt.datetime
@@ -47,7 +47,7 @@ class Span:
 
 
 @dataclass(frozen=True, slots=True)
-class HistoryShown:
+class HistoryPage:
     """Either `changes` (newest first) or, where two moments were asked for, `difference`.
 
     `first` and `read` are the first and the last reading; `problem` says why the last one brought nothing.
@@ -59,9 +59,9 @@ class HistoryShown:
     start: str
     end: str
     spans: tuple[Span, ...]
-    changes: tuple[SeenChange, ...] = ()
+    changes: tuple[HistoryEntry, ...] = ()
     older: int | None = None
-    difference: tuple[Worded, ...] | None = None
+    difference: tuple[ChangeText, ...] | None = None
     # Differences beyond the first ones.
     more: int = 0
     error: str = ""
@@ -69,12 +69,12 @@ class HistoryShown:
     unsure: tuple[str, ...] = ()
 
 
-def history_shown(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryShown:
+def history_shown(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryPage:
     """Return the history; `from` and `to` ask for a difference (`to` blank: now), `before` for older changes."""
     reading = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)
     start, end = params.get("from", ""), params.get("to", "")
     spans = tuple(_spans(start, end, zone, now))
-    page = HistoryShown(_moment(reading.first_ms), _moment(reading.at_ms), reading.problem, start, end, spans)
+    page = HistoryPage(_moment(reading.first_ms), _moment(reading.at_ms), reading.problem, start, end, spans)
     if start or end:
         span, error = _span(start, end, zone, now)
         changes = history.difference(broker, *span) if not error else []
@@ -125,10 +125,10 @@ def _unsure(reading: AccessSeen, began_ms: int, ended_ms: int) -> Iterator[str]:
             yield f"Access was not read between {since} and {at}. When the changes of that time were made is not known."
 
 
-def _change(row: AccessChange) -> SeenChange:
+def _change(row: AccessChange) -> HistoryEntry:
     change = Change(history.key_of(row), row.before, row.after)
     who = row.by_whom or OUTSIDE
-    return SeenChange(worded(change, password=row.password), who, _at(row.at_ms), _at(row.since_ms), row.plan_id)
+    return HistoryEntry(worded(change, password=row.password), who, _at(row.at_ms), _at(row.since_ms), row.plan_id)
 
 
 def _moment(ms: int | None) -> dt.datetime | None:

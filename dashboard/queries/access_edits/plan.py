@@ -15,7 +15,7 @@ from brokers.access.plans.making import preview_in, step_in
 from brokers.access.records import RecordKind
 from brokers.rabbitmq.permissions.findings import FindingSeverity
 from dashboard.queries.access.words import drawn
-from dashboard.queries.access_edits.words import Worded, counted, worded
+from dashboard.queries.access_edits.words import ChangeText, counted, worded
 
 MOST_ROWS: Final = 100
 # Word, icon and tone of a plan's state.
@@ -31,7 +31,7 @@ _STATES: Final = {
 class ChangeRow:
     """One change with what became of it."""
 
-    worded: Worded
+    worded: ChangeText
     step: PlanStep
 
     @property
@@ -41,7 +41,7 @@ class ChangeRow:
 
 
 @dataclass(frozen=True, slots=True)
-class PlanShown:
+class PlanPage:
     """A plan for its page. `more` changes are not listed."""
 
     plan: Plan
@@ -104,7 +104,7 @@ class PlanShown:
         return self.done > 0 and self.state in {PlanState.APPLIED, PlanState.STOPPED}
 
 
-def plan_shown(plan: Plan) -> PlanShown:
+def plan_shown(plan: Plan) -> PlanPage:
     """Return what a plan's page shows: failed changes first."""
     steps = plan.steps.all()
     failed = list(steps.filter(outcome=StepOutcome.FAILED).order_by("number")[:MOST_ROWS])
@@ -112,7 +112,7 @@ def plan_shown(plan: Plan) -> PlanShown:
     rows = tuple(_row(step) for step in (*failed, *rest))
     total, done = steps.count(), steps.filter(outcome=StepOutcome.DONE).count()
     state = standing(plan)
-    return PlanShown(plan, title_of(plan), state, _STATES[state], preview_in(plan), rows, total, done)
+    return PlanPage(plan, title_of(plan), state, _STATES[state], preview_in(plan), rows, total, done)
 
 
 def title_of(plan: Plan) -> str:

@@ -26,7 +26,7 @@ class FieldChange:
 
 
 @dataclass(frozen=True, slots=True)
-class Worded:
+class ChangeText:
     """One change: what it is of, what happened, and its fields."""
 
     what: str
@@ -49,7 +49,7 @@ class Worded:
         return f"{self.what}: {self.did}{f' ({changes})' if changes else ''}"
 
 
-def worded(change: Change, *, password: bool = False) -> Worded:
+def worded(change: Change, *, password: bool = False) -> ChangeText:
     """Say a change in words. `password`: the user gets a new one."""
     before, after = change.before, change.after
     names = list(dict.fromkeys([*(before or {}), *(after or {})]))
@@ -62,7 +62,7 @@ def worded(change: Change, *, password: bool = False) -> Worded:
         did = {"created": "set", "deleted": "cleared"}.get(did, did)
     if password:
         did = f"{did}, with a new password" if before is None or before != after else "new password"
-    return Worded(_what(change), did, tuple(lines))
+    return ChangeText(_what(change), did, tuple(lines))
 
 
 def _what(change: Change) -> str:

@@ -21,7 +21,7 @@ from dashboard.formats import visible
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.addresses import object_url
 from dashboard.queries.alerts.current_values import hour_of, letters_of, shown_measure, value_now
-from dashboard.queries.alerts.open_alerts import Judged, Standing
+from dashboard.queries.alerts.open_alerts import OpenAlert, Standing
 from dashboard.queries.alerts.rule_words import fires_when, is_flag, plural
 from dashboard.queries.alerts.visible_alerts import vhost_of
 from dashboard.queries.queues.addresses import letters_url
@@ -122,9 +122,9 @@ class Card:
         return "" if self.vhost is None else urlencode({"vhost": self.vhost})
 
 
-def cards(rights: Rights, judged: Sequence[Judged], zone: dt.tzinfo, now_ms: int) -> tuple[tuple[Card, ...], Cells]:
+def cards(rights: Rights, judged: Sequence[OpenAlert], zone: dt.tzinfo, now_ms: int) -> tuple[tuple[Card, ...], Cells]:
     """Return the cards of what fires, the gravest first, and their live cells."""
-    groups: dict[tuple[int, int, Standing], list[Judged]] = {}
+    groups: dict[tuple[int, int, Standing], list[OpenAlert]] = {}
     held_back: dict[int, list[Alert]] = {}
     for entry in judged:
         if entry.standing is Standing.HELD_BACK:
@@ -152,7 +152,7 @@ def cards(rights: Rights, judged: Sequence[Judged], zone: dt.tzinfo, now_ms: int
     return tuple(sorted(unsorted, key=_card_order)), cells
 
 
-def _order(group: Sequence[Judged]) -> tuple[int, int, int]:
+def _order(group: Sequence[OpenAlert]) -> tuple[int, int, int]:
     """What waits for somebody first, then by severity, then the newest."""
     first = group[0]
     fired_ms = max(entry.alert.fired_ms or 0 for entry in group)
@@ -165,7 +165,7 @@ def _card_order(card: Card) -> tuple[bool, int, int]:
 
 
 def _row(
-    group: Sequence[Judged],
+    group: Sequence[OpenAlert],
     snapshot: LatestSnapshot | None,
     letters: Mapping[tuple[str, str], str],
     zone: dt.tzinfo,
@@ -225,7 +225,7 @@ def value_text(rule: Rule, value: float) -> str:
     return formats.count(value) if rule.states else words.value_text(rule, value)
 
 
-def _says(group: Sequence[Judged], alerts: Sequence[Alert], zone: dt.tzinfo, now_ms: int) -> str:
+def _says(group: Sequence[OpenAlert], alerts: Sequence[Alert], zone: dt.tzinfo, now_ms: int) -> str:
     """Say what there is to say beside figures: who looks after it, or how bad it was."""
     first = group[0]
     if first.silence is not None:

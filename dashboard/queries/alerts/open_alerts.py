@@ -28,7 +28,7 @@ class Standing(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class OpenAlert:
     """An open alert. `cause` explains it, `silence` keeps it quiet."""
 
     alert: Alert
@@ -37,7 +37,7 @@ class Judged:
     silence: Silence | None = None
 
 
-def firing(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> list[Judged]:
+def firing(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> list[OpenAlert]:
     """Return what fires on some brokers and a person sees, judged."""
     rows = read(Alert.objects.filter(broker_id__in=list(brokers), state__in=FIRING).order_by("pk")[:MOST], brokers)
     visible = [alert for alert in rows if sees(rights, alert)]
@@ -62,11 +62,11 @@ def read(rows: Iterable[Alert], brokers: Mapping[int, Broker]) -> list[Alert]:
     return linked
 
 
-def _judge(alert: Alert, quiet: Sequence[Silence], causes: Causes, now_ms: int) -> Judged:
+def _judge(alert: Alert, quiet: Sequence[Silence], causes: Causes, now_ms: int) -> OpenAlert:
     if alert.acknowledged_ms is not None:
-        return Judged(alert, Standing.ACKNOWLEDGED)
+        return OpenAlert(alert, Standing.ACKNOWLEDGED)
     silence = silences.silenced_by(alert, quiet) if quiet else None
     if silence is not None:
-        return Judged(alert, Standing.SILENCED, silence=silence)
+        return OpenAlert(alert, Standing.SILENCED, silence=silence)
     cause = causes.of(alert, now_ms)
-    return Judged(alert, Standing.HELD_BACK if cause else Standing.LOUD, cause=cause)
+    return OpenAlert(alert, Standing.HELD_BACK if cause else Standing.LOUD, cause=cause)

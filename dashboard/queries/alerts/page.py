@@ -15,7 +15,7 @@ from dashboard.cells import Cells, View, shape_of
 from dashboard.queries.alerts.firing import Card, FiringRow, cards
 from dashboard.queries.alerts.history import History, history
 from dashboard.queries.alerts.lists import silence_count
-from dashboard.queries.alerts.open_alerts import MOST, Judged, Standing, firing, read
+from dashboard.queries.alerts.open_alerts import MOST, OpenAlert, Standing, firing, read
 from dashboard.queries.alerts.visible_alerts import firing_count, pending_count, reads_rules, sees
 
 # So much of the history stands beside what fires.
@@ -43,7 +43,7 @@ class TabLink:
 
 
 @dataclass(frozen=True, slots=True)
-class Evaluated:
+class LastEvaluation:
     """When rules were last evaluated, of how many objects, and how long that took in all."""
 
     at_ms: int
@@ -70,19 +70,19 @@ class AlertsPage:
     tabs: tuple[TabLink, ...]
     rules: int
     reads_rules: bool
-    evaluated: Evaluated | None
+    evaluated: LastEvaluation | None
     cards: tuple[Card, ...] = ()
     cells: Cells = field(default_factory=dict)
     recent: History = field(default_factory=History)
-    judged: Mapping[Standing, int] = field(default_factory=dict)
+    standings: Mapping[Standing, int] = field(default_factory=dict)
 
     @property
     def summary(self) -> str:
         """Count the firing alerts that need nobody now."""
         counts = [
-            (self.judged.get(Standing.ACKNOWLEDGED), "acknowledged"),
-            (self.judged.get(Standing.SILENCED), "silenced"),
-            (self.judged.get(Standing.HELD_BACK), "held back by a cause"),
+            (self.standings.get(Standing.ACKNOWLEDGED), "acknowledged"),
+            (self.standings.get(Standing.SILENCED), "silenced"),
+            (self.standings.get(Standing.HELD_BACK), "held back by a cause"),
         ]
         return ", ".join(f"{formats.count(count)} {word}" for count, word in counts if count)
 
@@ -124,12 +124,12 @@ def alerts_page(rights: Rights, tab: Tab, zone: dt.tzinfo, now_ms: int) -> Alert
         counts = {standing: sum(entry.standing is standing for entry in judged) for standing in Standing}
     elif tab is Tab.PENDING:
         pending = Alert.objects.filter(broker_id__in=list(brokers), state=AlertPhase.PENDING).order_by("pk")[:MOST]
-        judged = [Judged(alert, Standing.PENDING) for alert in read(pending, brokers) if sees(rights, alert)]
+        judged = [OpenAlert(alert, Standing.PENDING) for alert in read(pending, brokers) if sees(rights, alert)]
         recent, counts = History(), {}
     else:
         return bare
     places, cells = cards(rights, judged, zone, now_ms)
-    return replace(bare, cards=places, cells=cells, recent=recent, judged=counts)
+    return replace(bare, cards=places, cells=cells, recent=recent, standings=counts)
 
 
 def _bare(rights: Rights, tab: Tab, brokers: Mapping[int, Broker], now_ms: int) -> AlertsPage:
@@ -148,13 +148,13 @@ def _bare(rights: Rights, tab: Tab, brokers: Mapping[int, Broker], now_ms: int) 
         tabs=tuple(TabLink(target, word, formats.count(number) if number else "") for target, word, number in counts),
         rules=rules,
         reads_rules=reads,
-        evaluated=_evaluated() if reads else None,
+        evaluated=_last_evaluation() if reads else None,
     )
 
 
-def _evaluated() -> Evaluated | None:
+def _last_evaluation() -> LastEvaluation | None:
     rows = list(Watch.objects.filter(at_ms__gt=0).values_list("at_ms", "objects_seen", "took_ms"))
     if not rows:
         return None
     at_ms, objects, took_ms = zip(*rows, strict=True)
-    return Evaluated(max(at_ms), sum(objects), sum(took_ms))
+    return LastEvaluation(max(at_ms), sum(objects), sum(took_ms))

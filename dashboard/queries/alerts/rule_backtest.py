@@ -23,7 +23,7 @@ from dashboard.queries.alerts.firing import value_text
 from dashboard.queries.alerts.rule_chart import RuleChart
 from dashboard.queries.alerts.rule_words import plural
 from dashboard.queries.alerts.thresholds import round_in_unit, unit_of, written
-from dashboard.queries.alerts.worst import chart_of, worst_of
+from dashboard.queries.alerts.worst_object import chart_of, worst_of
 
 SPANS = {
     "1d": ("24 h", "the last 24 hours", 1),
@@ -38,7 +38,7 @@ _FACTORS = (0.25, 0.5, 2.5, 10)
 
 
 @dataclass(frozen=True, slots=True)
-class Fired:
+class FiringPeriod:
     """A time in which a rule would have fired on one broker, for one object or several."""
 
     at: dt.datetime
@@ -47,7 +47,7 @@ class Fired:
 
 
 @dataclass(frozen=True, slots=True)
-class Other:
+class OtherThreshold:
     """What another threshold would have done."""
 
     threshold: str
@@ -57,18 +57,18 @@ class Other:
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
+class BacktestSummary:
     """The result of a backtest. `subject` is what the chart is of; None: there is nothing to draw."""
 
     span: str
     times: int
-    fired: tuple[Fired, ...]
+    fired: tuple[FiringPeriod, ...]
     watched: str
     subject: str
     chart: RuleChart | None
     known: str
     took: str
-    others: tuple[Other, ...]
+    others: tuple[OtherThreshold, ...]
 
     @property
     def says(self) -> str:
@@ -100,17 +100,17 @@ _newest: dict[int | None, int] = {}
 
 def past(
     rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int, who: int | None
-) -> Past | None:
+) -> BacktestSummary | None:
     """Test a rule on the stored history; None where the same person has asked for another one meanwhile.
 
     One test runs at a time: whoever types asks for many, and only the last is wanted.
     """
     number = _newest[who] = next(_numbers)
     with _lock:
-        return _past(rule, brokers, span, zone, now_ms) if _newest[who] == number else None
+        return _summary(rule, brokers, span, zone, now_ms) if _newest[who] == number else None
 
 
-def _past(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int) -> Past:
+def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int) -> BacktestSummary:
     began, worked = time.perf_counter(), time.thread_time()
     compiled = evaluated(rule)
     start_ms = now_ms - SPANS[span][2] * _DAY_MS
@@ -123,7 +123,7 @@ def _past(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now
     spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
     subject, chart, known_share = chart_of(rule, compiled, worst, spans, start_ms, now_ms, zone)
     count = sum(len(slots_of(compiled.watches, directory)) for _, directory in directories)
-    return Past(
+    return BacktestSummary(
         span=span,
         times=len(periods),
         fired=tuple(_fired(rule, broker, some, ends_ms, now_ms, zone) for broker, some, ends_ms in periods[:_LISTED]),
@@ -161,7 +161,7 @@ def _periods(broker: Broker, episodes: Sequence[Episode], now_ms: int) -> list[P
 
 def _fired(
     rule: Rule, broker: Broker, episodes: Sequence[Episode], ends_ms: int, now_ms: int, zone: dt.tzinfo
-) -> Fired:
+) -> FiringPeriod:
     first = episodes[0]
     pick = min if rule.below is not None else max
     worst = pick(episodes, key=lambda episode: episode.peak)
@@ -174,7 +174,7 @@ def _fired(
     where = "" if rule.kind == Kind.BROKER else f" on {formats.isolated(broker.name)}"
     lasted = formats.duration((ends_ms - first.fired_ms) / 1000)
     still = any(episode.ended_ms is None for episode in episodes)
-    return Fired(
+    return FiringPeriod(
         at=dt.datetime.fromtimestamp(first.fired_ms / 1000, zone),
         lasted=f"still firing after {lasted}" if still and ends_ms == now_ms else f"for {lasted}",
         what=f"{what}{where}{f', {extreme} {peak}' if peak else ''}",
@@ -187,7 +187,7 @@ def _others(
     start_ms: int,
     now_ms: int,
     periods: Sequence[Period],
-) -> tuple[Other, ...]:
+) -> tuple[OtherThreshold, ...]:
     """Try lower and higher thresholds over the same time."""
     condition = compiled.condition
     level = condition.above if condition.above is not None else condition.below
@@ -205,7 +205,7 @@ def _others(
             for period in _periods(broker, backtest(variant, broker, directory, start_ms, now_ms), now_ms)
         ]
     return tuple(
-        Other(
+        OtherThreshold(
             threshold=written(compiled.watches.kind, compiled.measure, threshold),
             times=times(len(some)),
             lasted=formats.duration(sum(ends_ms - episodes[0].fired_ms for _, episodes, ends_ms in some) / 1000),

@@ -14,14 +14,14 @@ from brokers.health.problem import Code, Problem, Severity
 from brokers.rabbitmq.endpoint import address_of
 from brokers.rabbitmq.errors import grant_command
 from dashboard import formats
-from dashboard.queries.attention.nodes import node_need
-from dashboard.queries.attention.problem_notice import ProblemNotice, need
-from dashboard.queries.attention.queues import letters_need, queue_need
+from dashboard.queries.attention.nodes import node_notice
+from dashboard.queries.attention.problem_notice import ProblemNotice, notice_of
+from dashboard.queries.attention.queues import letters_notice, queue_notice
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.wording import listed
 
 
-def needs(facts: BrokerFacts) -> list[ProblemNotice]:
+def problem_notices(facts: BrokerFacts) -> list[ProblemNotice]:
     """Return what needs a person on one broker, worst first."""
     return worst_first(_notice(facts, problem) for problem in facts.problems())
 
@@ -35,11 +35,11 @@ def worst_first(notices: Iterable[ProblemNotice]) -> list[ProblemNotice]:
 
 def _notice(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     if problem.queues is not None:
-        return queue_need(facts, problem, problem.queues)
+        return queue_notice(facts, problem, problem.queues)
     if problem.letters is not None:
-        return letters_need(facts, problem, problem.letters)
+        return letters_notice(facts, problem, problem.letters)
     if problem.node is not None:
-        return node_need(facts, problem, problem.node)
+        return node_notice(facts, problem, problem.node)
     return _BROKER[problem.code](facts, problem)
 
 
@@ -88,7 +88,7 @@ def quiet(all_facts: Sequence[BrokerFacts]) -> str:
 
 
 def _never_reached(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    return need(
+    return notice_of(
         facts,
         "silent",
         problem,
@@ -114,7 +114,9 @@ def _silent(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
         sentence, short = "gives no new figures", "No new figures"
     age = f"Last figures: {formats.clock(facts.at_ms)}." if facts.at_ms else "No figures yet."
     why, since_ms = f"{age} {facts.reason()}".strip(), facts.failing_since_ms or facts.at_ms
-    return need(facts, "silent", problem, facts.name, sentence, short=short, why=why, icon="stale", since_ms=since_ms)
+    return notice_of(
+        facts, "silent", problem, facts.name, sentence, short=short, why=why, icon="stale", since_ms=since_ms
+    )
 
 
 def _address_unreachable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -122,7 +124,7 @@ def _address_unreachable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     why = away.sentence if away else ""
     if away and away.url:
         why += f" Until it answers again, Warren uses {away.instead} at {address_of(away.url)}."
-    return need(
+    return notice_of(
         facts,
         "address",
         problem,
@@ -137,7 +139,7 @@ def _address_unreachable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
 
 def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     reason, colon, command = facts.prometheus_missing.partition(": rabbitmq-plugins")
-    return need(
+    return notice_of(
         facts,
         "prometheus",
         problem,
@@ -152,7 +154,7 @@ def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
 def _probe_failed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     sentence = "does not pass messages on"
     why = "The message of the flow probe did not come through. Its page says which step fails, and what to do."
-    return need(facts, "probe", problem, facts.name, sentence, short="Flow probe fails", why=why, probe=True)
+    return notice_of(facts, "probe", problem, facts.name, sentence, short="Flow probe fails", why=why, probe=True)
 
 
 def _partition(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -166,12 +168,16 @@ def _partition(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     )
     why = f"{pairs}. Each side works on its own until the nodes of one side are restarted."
     since = facts.since("partition", "")
-    return need(facts, "partition", problem, facts.name, "is partitioned", short="Partitioned", why=why, since_ms=since)
+    return notice_of(
+        facts, "partition", problem, facts.name, "is partitioned", short="Partitioned", why=why, since_ms=since
+    )
 
 
 def _publishers_blocked(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     why = "A node has a memory or disk alarm, which blocks publishers on the whole cluster."
-    return need(facts, "blocked", problem, facts.name, "blocks all publishers", short="Publishers blocked", why=why)
+    return notice_of(
+        facts, "blocked", problem, facts.name, "blocks all publishers", short="Publishers blocked", why=why
+    )
 
 
 def _vhosts_closed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -180,11 +186,11 @@ def _vhosts_closed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     rest = f"on {facts.name} can’t be read"
     if not facts.whole:
         why = "An administrator of the broker can give Warren access."
-        return need(facts, "unreadable", problem, subject, rest, short="No access", why=why)
+        return notice_of(facts, "unreadable", problem, subject, rest, short="No access", why=why)
     names = listed(closed[:3]) + (f" and {formats.count(len(closed) - 3)} more" if len(closed) > 3 else "")
     why = f"{facts.username or 'Warren’s user'} has no permissions in {names}. To give it read access to definitions:"
     command = grant_command(closed[0], facts.username)
-    return need(facts, "unreadable", problem, subject, rest, short="No access", why=why, command=command)
+    return notice_of(facts, "unreadable", problem, subject, rest, short="No access", why=why, command=command)
 
 
 _BROKER: dict[Code, Callable[[BrokerFacts, Problem], ProblemNotice]] = {

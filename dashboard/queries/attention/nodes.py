@@ -7,7 +7,7 @@ import math
 from brokers.health.nodes import NodeFigures
 from brokers.health.problem import Code, Problem
 from dashboard import formats
-from dashboard.queries.attention.problem_notice import ProblemNotice, need
+from dashboard.queries.attention.problem_notice import ProblemNotice, notice_of
 from dashboard.queries.figures.facts import BrokerFacts
 
 # What a node can run out of: the end of the key, its name, and what happens at the limit.
@@ -18,14 +18,14 @@ _LIMITS = {
 _BLOCKS = "the whole cluster blocks publishers"
 
 
-def node_need(facts: BrokerFacts, problem: Problem, node: NodeFigures) -> ProblemNotice:
+def node_notice(facts: BrokerFacts, problem: Problem, node: NodeFigures) -> ProblemNotice:
     """Say what is wrong with a node."""
 
     def notice(key: str, short: str, sentence: str, why: str, event: str = "") -> ProblemNotice:
         """`event` is the kind of broker event that says since when it is so."""
         since_ms = facts.since(event, node.name) if event else None
         key, sentence = f"node.{node.slot}.{key}", f"on {facts.name} {sentence}"
-        return need(facts, key, problem, node.short, sentence, short=short, why=why, since_ms=since_ms)
+        return notice_of(facts, key, problem, node.short, sentence, short=short, why=why, since_ms=since_ms)
 
     size, limit = formats.size(problem.value), formats.size(problem.limit)
     match problem.code:

@@ -15,7 +15,7 @@ from dashboard.queries.queues.addresses import letters_url, queue_url, queues_ur
 
 
 @dataclass(frozen=True, slots=True)
-class ShownNeed:
+class NoticeRow:
     """What the list draws; `since` is in the viewer's zone."""
 
     key: str
@@ -36,25 +36,25 @@ class ShownNeed:
         return f"page.need.{self.key}.why"
 
 
-def why_cells(rows: Iterable[ShownNeed]) -> Cells:
+def why_cells(rows: Iterable[NoticeRow]) -> Cells:
     """Return the cells of the reasons; the rest of a row seldom changes, and then the page is redrawn."""
     return {row.why_key: Cell(text=row.why) for row in rows}
 
 
-def unchanging(rows: Iterable[ShownNeed]) -> tuple[ShownNeed, ...]:
+def unchanging(rows: Iterable[NoticeRow]) -> tuple[NoticeRow, ...]:
     """Return the rows without their live text, for the shape of a view."""
     return tuple(replace(row, why="") for row in rows)
 
 
-def shown(notices: Iterable[ProblemNotice], zone: dt.tzinfo, now_ms: int) -> tuple[ShownNeed, ...]:
+def notice_rows(notices: Iterable[ProblemNotice], zone: dt.tzinfo, now_ms: int) -> tuple[NoticeRow, ...]:
     """Return notices ready to be drawn."""
     now = dt.datetime.fromtimestamp(now_ms / 1000, zone)
     return tuple(_row(notice, zone, now) for notice in notices)
 
 
-def _row(notice: ProblemNotice, zone: dt.tzinfo, now: dt.datetime) -> ShownNeed:
+def _row(notice: ProblemNotice, zone: dt.tzinfo, now: dt.datetime) -> NoticeRow:
     since = formats.moment(notice.since_ms, zone)
-    return ShownNeed(
+    return NoticeRow(
         key=notice.key,
         severity=notice.severity.value,
         icon=notice.icon or notice.severity.value,

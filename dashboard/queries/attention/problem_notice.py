@@ -1,4 +1,4 @@
-"""One thing that needs a person: how it is told, and how much it presses."""
+"""One thing that needs a person: its wording and its severity."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SHOWN = 12
 
 
 @dataclass(frozen=True, slots=True)
-class Lasting:
+class QueuesInState:
     """A state (a ConsumerState) that so many queues of a broker are in; `slots` are of the largest of them, or all."""
 
     state: float
@@ -42,10 +42,10 @@ class ProblemNotice:
     since_ms: int | None = None
     # It began before then: that is the first that is known.
     since_before: bool = False
-    # Whose beginning that is, where the need is about several queues.
+    # Whose beginning that is, where the notice is about several queues.
     since_of: str = ""
     # What is about queues: the state that they are in, whose beginning is when this began.
-    lasts: Lasting | None = None
+    lasts: QueuesInState | None = None
     # The page that shows it: a vhost's queues where set, else the broker.
     vhost: str | None = None
     queue: str | None = None
@@ -58,7 +58,9 @@ class ProblemNotice:
     weight: float = 0.0
 
 
-def need(facts: BrokerFacts, key: str, problem: Problem, subject: str, sentence: str, **more: object) -> ProblemNotice:
+def notice_of(
+    facts: BrokerFacts, key: str, problem: Problem, subject: str, sentence: str, **more: object
+) -> ProblemNotice:
     """Say a problem of a broker; `key` is unique among the broker's."""
     return ProblemNotice(
         key=f"{facts.id}.{key}",

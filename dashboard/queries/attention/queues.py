@@ -9,7 +9,7 @@ from brokers.health.problem import Code, Problem
 from brokers.health.queues import TROUBLES, QueueGroup
 from brokers.lag.state import ConsumerState
 from dashboard import formats
-from dashboard.queries.attention.problem_notice import Lasting, ProblemNotice, need
+from dashboard.queries.attention.problem_notice import ProblemNotice, QueuesInState, notice_of
 from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.capacity_words import full_text, lost_text
@@ -17,7 +17,7 @@ from dashboard.queries.queues.evidence import evidence
 from dashboard.queries.wording import number_of
 
 
-def queue_need(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
+def queue_notice(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
     """Say what is the matter with the queues of a vhost that are in the same trouble."""
     if problem.code is Code.QUEUE_DOWN:
         return _down(facts, problem, group)
@@ -36,9 +36,9 @@ def _notice(
     key = f"{key}.{vhost_key(facts.id, group.vhost_slot) if group.vhost_slot >= 0 else 'v'}"
     if group.queues == 1:
         sentence = f"in {group.vhost} on {facts.name} {verbs[0]}"
-        return need(facts, key, problem, group.largest, sentence, vhost=group.vhost, queue=group.largest, **more)
+        return notice_of(facts, key, problem, group.largest, sentence, vhost=group.vhost, queue=group.largest, **more)
     subject = f"{formats.count(group.queues)} queues in {group.vhost}"
-    return need(facts, key, problem, subject, f"on {facts.name} {verbs[1]}", vhost=group.vhost, **more)
+    return notice_of(facts, key, problem, subject, f"on {facts.name} {verbs[1]}", vhost=group.vhost, **more)
 
 
 def _down(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> ProblemNotice:
@@ -93,7 +93,7 @@ def _troubled(facts: BrokerFacts, problem: Problem, group: QueueGroup) -> Proble
     return _notice(facts, state, problem, group, verbs, short=short, why=why, lasts=lasts, state=state, icon=icon)
 
 
-def letters_need(facts: BrokerFacts, problem: Problem, group: DeadLetters) -> ProblemNotice:
+def letters_notice(facts: BrokerFacts, problem: Problem, group: DeadLetters) -> ProblemNotice:
     """Say how fast the dead-letter queues of a vhost grow."""
     span = formats.duration(60 * max(1, round(group.span_s / 60)))
     new = f"{number_of(group.grown, 'new dead letter')} in the last {span}"
@@ -102,14 +102,14 @@ def letters_need(facts: BrokerFacts, problem: Problem, group: DeadLetters) -> Pr
     key = f"letters.{group.vhost}"
     if group.growing == 1:
         sentence = f"in {group.vhost} on {facts.name} receives dead letters"
-        return need(facts, key, problem, group.fastest, sentence, why=f"{new}.", queue=group.fastest, **common)
+        return notice_of(facts, key, problem, group.fastest, sentence, why=f"{new}.", queue=group.fastest, **common)
     subject = f"{formats.count(group.growing)} queues in {group.vhost}"
     why = f"{new}, most of them in {formats.isolated(group.fastest)}{in_all}."
-    return need(facts, key, problem, subject, f"on {facts.name} receive dead letters", why=why, **common)
+    return notice_of(facts, key, problem, subject, f"on {facts.name} receive dead letters", why=why, **common)
 
 
-def _lasting(group: QueueGroup) -> Lasting:
-    return Lasting(_state(group), group.queues, group.slots)
+def _lasting(group: QueueGroup) -> QueuesInState:
+    return QueuesInState(_state(group), group.queues, group.slots)
 
 
 def _state(group: QueueGroup) -> float:

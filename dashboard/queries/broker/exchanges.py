@@ -20,7 +20,7 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.cell_keys import exchange_key
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
-from dashboard.queries.figures.read_at import read_ms, with_read_time
+from dashboard.queries.figures.read_time import read_ms, with_read_time
 
 # Exchanges that the page lists; more are counted.
 EXCHANGES_SHOWN = 20

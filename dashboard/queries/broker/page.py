@@ -13,25 +13,25 @@ from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
-from dashboard.queries.attention.broker import needs
-from dashboard.queries.attention.notice_rows import ShownNeed, shown, unchanging, why_cells
+from dashboard.queries.attention.broker import problem_notices
+from dashboard.queries.attention.notice_rows import NoticeRow, notice_rows, unchanging, why_cells
 from dashboard.queries.attention.problem_notice import SHOWN, ProblemNotice
-from dashboard.queries.attention.state_since import with_begun
+from dashboard.queries.attention.state_start import with_starts
 from dashboard.queries.broker.exchanges import Exchanges, exchanges
 from dashboard.queries.broker.nodes import HealthLine, health, node_cells
 from dashboard.queries.broker.publishing import Publishing, publishing
 from dashboard.queries.charts.alert_marks import ChartedObject, fired_marks
 from dashboard.queries.charts.marks import Mark, marks
-from dashboard.queries.collector.broker_polling import Polled, poll_state, polled
+from dashboard.queries.collector.broker_polling import PollingSummary, poll_state, polled
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
 from dashboard.queries.figures.measure_cells import why_measure
-from dashboard.queries.figures.read_at import read_ms, with_read_time
+from dashboard.queries.figures.read_time import read_ms, with_read_time
 from dashboard.queries.fleet.page import churn, grows, state_cell
-from dashboard.queries.fleet.timeline import Day, happened
+from dashboard.queries.fleet.timeline import Day, recent_events
 from dashboard.queries.queues.addresses import queues_url
-from dashboard.queries.queues.states import saying_of
+from dashboard.queries.queues.states import badge_of
 from dashboard.queries.wording import number_of, redelivered
 
 VHOSTS_SHOWN = 60
@@ -62,14 +62,14 @@ class BrokerPage:
 
     facts: BrokerFacts
     stale: bool
-    needs: tuple[ShownNeed, ...]
+    needs: tuple[NoticeRow, ...]
     more_needs: int
     nodes: tuple[NodeRow, ...]
     vhosts: tuple[VhostRow, ...]
     more_vhosts: int
     health: tuple[HealthLine, ...]
     days: tuple[Day, ...]
-    polled: Polled | None
+    polled: PollingSummary | None
     publishing: Publishing
     exchanges: Exchanges
     cells: Cells
@@ -129,7 +129,7 @@ def broker_page(
         return None
     [facts] = all_facts
     poll = poll_state(facts)
-    page = assemble(facts, happened(rights, [broker_id], zone, now_ms), poll, zone, now_ms, exchanges_by)
+    page = assemble(facts, recent_events(rights, [broker_id], zone, now_ms), poll, zone, now_ms, exchanges_by)
     fired = fired_marks(rights, [ChartedObject(broker_id, Kind.BROKER)], zone, now_ms)
     return replace(page, marks=(*marks(rights, [(broker_id, None)], zone, now_ms), *fired))
 
@@ -143,7 +143,7 @@ def assemble(
     exchanges_by: str = "",
 ) -> BrokerPage:
     """Make the page of facts."""
-    notices = needs(facts)
+    notices = problem_notices(facts)
     how = polled(poll, now_ms, facts.shown) if poll is not None else None
     rows = by_trouble(facts.vhosts)
     cells: Cells = {**_head(facts, notices), **_figures(facts), **node_cells(facts)}
@@ -155,7 +155,7 @@ def assemble(
     cells.update(own)
     routed, own = exchanges(facts, exchanges_by)
     cells.update(own)
-    listed = shown(with_begun(notices[:SHOWN], now_ms), zone, now_ms)
+    listed = notice_rows(with_starts(notices[:SHOWN], now_ms), zone, now_ms)
     cells.update(why_cells(listed))
     return BrokerPage(
         facts=facts,
@@ -321,8 +321,8 @@ def _vhost_state(facts: BrokerFacts, vhost: VhostFigures) -> Cell:
         return Cell(text=f"{formats.count(vhost.unconsumed)} without consumer", state="warning")
     if vhost.trouble:
         worst, queues_in_it = vhost.trouble
-        saying = saying_of(worst)
-        return Cell(text=f"{formats.count(queues_in_it)} {saying.word.lower()}", state=saying.icon)
+        badge = badge_of(worst)
+        return Cell(text=f"{formats.count(queues_in_it)} {badge.word.lower()}", state=badge.icon)
     if math.isnan(vhost.ready):
         return Cell(text="Unknown", state="unknown")
     return Cell(text="Quiet", state="ok")

@@ -21,7 +21,7 @@ from dashboard.cells import Cells
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
-from dashboard.queries.figures.read_at import read_ms, with_read_time
+from dashboard.queries.figures.read_time import read_ms, with_read_time
 
 # Channels that the page lists; more are counted.
 CHANNELS_SHOWN = 8

@@ -39,7 +39,7 @@ class Pick:
 
 
 @dataclass(frozen=True, slots=True)
-class Picked:
+class PickerResult:
     """What answers: the best few, and how many there are."""
 
     asked: str
@@ -78,7 +78,7 @@ def ranked_measures() -> list[Charted]:
     return [measure for measure in all_measures().values() if any(kind in RANKED for kind in kinds_with(measure.name))]
 
 
-def pick(rights: Rights, facts: Mapping[int, BrokerFacts], address: ChartAddress, name: str, text: str) -> Picked:
+def pick(rights: Rights, facts: Mapping[int, BrokerFacts], address: ChartAddress, name: str, text: str) -> PickerResult:
     """Return what has a measure and answers `text`; everything does where it is empty, the largest kinds first."""
     measure = measure_of(name)
     text = text[:LONGEST].encode("utf-8", "replace").decode().strip()
@@ -95,7 +95,7 @@ def pick(rights: Rights, facts: Mapping[int, BrokerFacts], address: ChartAddress
         )
         for _, source, word, where in best
     )
-    return Picked(text, measure, picks, len(candidates))
+    return PickerResult(text, measure, picks, len(candidates))
 
 
 _Candidate = tuple[Nearness, ChartedMeasure, str, str]

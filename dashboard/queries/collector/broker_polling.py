@@ -8,15 +8,35 @@ import numpy as np
 
 from brokers.collect.collector import health_of
 from brokers.collect.models import PollState
+from brokers.collect.pacing.last_readings import LastReadings, TierReading
+from brokers.collect.pacing.poll_schedule import Tier
+from brokers.collect.state import figures_are_late
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import RATES, Kind
 from dashboard import formats
 from dashboard.cells import Cell, Cells
-from dashboard.queries.collector.tiers import TierShown, tiers_shown
 from dashboard.queries.figures.facts import BrokerFacts
 
 # The part of one CPU that watching a broker may take before a page says so.
-DEAR = 0.02
+CPU_WARNING_SHARE = 0.02
+
+
+_TIER_NAMES = {
+    Tier.DEPTH: "Messages in queues",
+    Tier.COUNTERS: "Counters, nodes",
+    Tier.CONSUMERS: "Consumers",
+    Tier.DETAILS: "Capacity, bytes, memory",
+    Tier.CHANNELS: "Channels, streams",
+    Tier.LISTS: "Counters of each queue",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class TierRow:
+    """One tier of polling. The rest is in cells: KEY with `.every`, `.age`, `.last`, `.size` and `.why`."""
+
+    key: str
+    name: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +50,7 @@ class Call:
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingFigures:
     """Figures that can't be had now, and why: those with one reason together."""
 
     names: str
@@ -38,16 +58,16 @@ class Missing:
 
 
 @dataclass(frozen=True, slots=True)
-class Polled:
+class PollingSummary:
     """What the card *How it is polled* and the collector's page show of one broker."""
 
     plan: tuple[str, ...]
     # Why there is no plan, where there is none.
     unplanned: str
     calls: tuple[Call, ...]
-    missing: tuple[Missing, ...]
+    missing: tuple[MissingFigures, ...]
     definitions_error: str
-    tiers: tuple[TierShown, ...]
+    tiers: tuple[TierRow, ...]
     cells: Cells
 
 
@@ -58,7 +78,7 @@ def poll_state(facts: BrokerFacts) -> PollState | None:
     return PollState.objects.select_related("broker").filter(broker_id=facts.id).first()
 
 
-def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Polled:
+def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> PollingSummary:
     """Return how a broker is polled; `poll.broker` is read, so select it along. `snapshot` is its newest."""
     health = health_of(poll, poll.broker.cadence_s)
     tick = health.tick
@@ -78,9 +98,9 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
         f"{key}.often": Cell(text=often),
         f"{key}.cost": Cell(
             text=f"about {formats.percent(health.share)} of one CPU" if tick.calls else "—",
-            share=min(1.0, health.share / DEAR) if tick.calls else None,
-            state="warning" if health.share > DEAR else "",
-            exact=f"Estimated from the number of queues. A full bar is {formats.percent(DEAR)}.",
+            share=min(1.0, health.share / CPU_WARNING_SHARE) if tick.calls else None,
+            state="warning" if health.share > CPU_WARNING_SHARE else "",
+            exact=f"Estimated from the number of queues. A full bar is {formats.percent(CPU_WARNING_SHARE)}.",
             unknown="" if tick.calls else none,
         ),
         f"{key}.share": of_last_poll(formats.percent(health.share)),
@@ -97,9 +117,9 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
     for at, call in enumerate(tick.calls):
         cells[f"{key}.call.{at}.time"] = Cell(text=formats.seconds(call.seconds))
         cells[f"{key}.call.{at}.size"] = Cell(text=_sizes(call.bytes, call.wire_bytes))
-    tiers, own = tiers_shown(health.readings, key, now_ms)
+    tiers, own = tier_rows(health.readings, key, now_ms)
     cells |= own
-    return Polled(
+    return PollingSummary(
         tiers=tiers,
         plan=tick.plan,
         unplanned=none if poll.last_ok_ms else "Set after the first answer.",
@@ -113,6 +133,29 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
     )
 
 
+def tier_rows(last: LastReadings, key: str, now_ms: int) -> tuple[tuple[TierRow, ...], Cells]:
+    """Return the tiers that were read last, and their cells; `key` is what the cells' keys begin with."""
+    rows, cells = [], Cells()
+    for tier in Tier:
+        read = last.of(tier)
+        if read.every_ms:
+            rows.append(TierRow(f"{key}.tier.{tier}", _TIER_NAMES[tier]))
+            cells |= _tier_cells(rows[-1].key, read, now_ms)
+    return tuple(rows), cells
+
+
+def _tier_cells(at: str, read: TierReading, now_ms: int) -> Cells:
+    none = Cell(text="—", unknown="No answer yet.")
+    late = figures_are_late(read.asked_ms, read.every_ms, now_ms)
+    return {
+        f"{at}.every": Cell(text=formats.duration(read.every_ms / 1000)),
+        f"{at}.age": Cell(since_ms=read.asked_ms, state="stale" if late else "") if read.asked_ms else none,
+        f"{at}.last": Cell(text=formats.seconds(read.seconds)) if read.seconds else none,
+        f"{at}.size": Cell(text=formats.size(read.bytes)) if read.bytes else none,
+        f"{at}.why": Cell(text=read.failed),
+    }
+
+
 def _is_known(snapshot: LatestSnapshot | None, name: str) -> bool:
     """Tell whether a figure (`kind.metric`) is known of any object now: just read, or held from a reading before."""
     kind, _, metric = name.partition(".")
@@ -123,12 +166,12 @@ def _is_known(snapshot: LatestSnapshot | None, name: str) -> bool:
     return any(bool(np.isfinite(table.column(column)).any()) for column in (metric, rate))
 
 
-def missing(unknown: dict[str, str]) -> tuple[Missing, ...]:
+def missing(unknown: dict[str, str]) -> tuple[MissingFigures, ...]:
     """Put figures that are unknown for the same reason together; names as `kind.metric`."""
     by_reason: dict[str, list[str]] = {}
     for name, reason in unknown.items():
         by_reason.setdefault(reason, []).append(name.replace("_", " ").replace(".", ": ", 1))
-    return tuple(Missing(", ".join(sorted(names)), reason) for reason, names in by_reason.items())
+    return tuple(MissingFigures(", ".join(sorted(names)), reason) for reason, names in by_reason.items())
 
 
 def _sizes(body: int, wire: int) -> str:

@@ -13,7 +13,7 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
 from dashboard.data_folder import COMMAND
-from dashboard.queries.collector.broker_polling import Polled, polled
+from dashboard.queries.collector.broker_polling import PollingSummary, polled
 
 STATES = {
     Condition.NEW: ("First poll", "unknown"),
@@ -25,13 +25,13 @@ STATES = {
 
 
 @dataclass(frozen=True, slots=True)
-class CollectedBroker:
+class CollectorRow:
     """One broker on the collector's page."""
 
     id: int
     name: str
     state: BrokerState
-    polled: Polled | None
+    polled: PollingSummary | None
 
     @property
     def key(self) -> str:
@@ -54,7 +54,7 @@ class CollectedBroker:
 class Collector:
     """All that the page shows."""
 
-    brokers: tuple[CollectedBroker, ...]
+    brokers: tuple[CollectorRow, ...]
     hidden: int
     running: Cell
     sentence: str
@@ -75,7 +75,7 @@ def collector(rights: Rights, now_ms: int) -> Collector:
     rows = list(Broker.objects.select_related("poll_state").order_by("name"))
     visible = [row for row in rows if rights.sees_whole(row.id)]
     states = {row.id: state_of(row, now_ms) for row in visible}
-    brokers = tuple(CollectedBroker(row.id, row.name, states[row.id], _polled(row, now_ms)) for row in visible)
+    brokers = tuple(CollectorRow(row.id, row.name, states[row.id], _polled(row, now_ms)) for row in visible)
     polls = [row.poll_state for row in visible if hasattr(row, "poll_state")]
     last_ms = max((poll.last_tick_ms or 0 for poll in polls), default=0)
     hidden = sum(rights.sees_broker(row.id) for row in rows) - len(visible)
@@ -122,7 +122,7 @@ def whether_it_runs(states: Sequence[BrokerState], last_ms: int) -> tuple[Cell, 
     return Cell(text="Running", state="ok"), "All brokers are polled on time."
 
 
-def _polled(row: Broker, now_ms: int) -> Polled | None:
+def _polled(row: Broker, now_ms: int) -> PollingSummary | None:
     try:
         poll = row.poll_state
     except PollState.DoesNotExist:
@@ -131,7 +131,7 @@ def _polled(row: Broker, now_ms: int) -> Polled | None:
     return polled(poll, now_ms, present(row.id))
 
 
-def _cells(broker: CollectedBroker, last_ms: int | None) -> Cells:
+def _cells(broker: CollectorRow, last_ms: int | None) -> Cells:
     word, icon = STATES[broker.state.condition]
     age = Cell(text="—", unknown="The broker has not answered yet.")
     if last_ms:

@@ -15,7 +15,7 @@ from brokers.registry.models import Broker
 from dashboard import formats
 
 # So many channels are asked what they do, 2 ms each [measured].
-_ASKED = 25
+_MOST_CHANNELS = 25
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class ChannelRow:
 
 
 @dataclass(frozen=True, slots=True)
-class ConnectionTold:
+class ConnectionPage:
     """What the broker told of a connection. `problem` is a sentence where it did not."""
 
     channels: tuple[ChannelRow, ...] = ()
@@ -51,22 +51,22 @@ class ConnectionTold:
     problem: str = ""
 
 
-def ask(broker: Broker, connection: ClientConnection, *, whole: bool) -> ConnectionTold:
+def ask(broker: Broker, connection: ClientConnection, *, whole: bool) -> ConnectionPage:
     """Ask a broker what a connection does. People who see only some vhosts get no host names."""
     try:
         calls = Calls(management_of(broker).management)
         response = calls.read("connections", connection.name)
         if response is None:
-            return ConnectionTold(problem="This connection has ended.")
+            return ConnectionPage(problem="This connection has ended.")
         listed = calls.read("connections", connection.name, "channels") or []
-        channels = [calls.read("channels", channel["name"]) for channel in listed[:_ASKED]]
+        channels = [calls.read("channels", channel["name"]) for channel in listed[:_MOST_CHANNELS]]
     except SealedError as error:
-        return ConnectionTold(problem=str(error))
+        return ConnectionPage(problem=str(error))
     except BrokerError as error:
-        return ConnectionTold(problem=error.sentence if whole else f"{broker.name} does not tell it at the moment.")
+        return ConnectionPage(problem=error.sentence if whole else f"{broker.name} does not tell it at the moment.")
     rows = tuple(_channel(channel) for channel in channels if channel)
     hosts = [("From, to", f"{connection.host}:{connection.port} to {connection.node}")] if whole else []
-    return ConnectionTold(rows, max(0, len(listed) - _ASKED), (*hosts, *_facts(response, connection)))
+    return ConnectionPage(rows, max(0, len(listed) - _MOST_CHANNELS), (*hosts, *_facts(response, connection)))
 
 
 def _channel(channel: Mapping[str, Any]) -> ChannelRow:

@@ -14,7 +14,7 @@ from dashboard.cells import Cell
 from dashboard.charts.sparkline import over_an_hour, sparkline
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
-from dashboard.queries.figures.read_at import read_ms, with_read_time
+from dashboard.queries.figures.read_time import read_ms, with_read_time
 
 
 def count(value: float, why: str) -> Cell:

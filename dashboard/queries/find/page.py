@@ -78,7 +78,7 @@ class HitGroup:
 
 
 @dataclass(frozen=True, slots=True)
-class FoundGroups:
+class SearchResults:
     """The groups in which something was found, and the one queue that is exactly meant, where nothing else is."""
 
     asked: str
@@ -97,11 +97,11 @@ class FoundGroups:
         return sorted(hits, key=lambda pair: pair[1].nearness)[:SUGGESTED]
 
 
-def find(rights: Rights, search: str, now_ms: int) -> FoundGroups:
+def find(rights: Rights, search: str, now_ms: int) -> SearchResults:
     """Return what answers a question among what the person sees: two queries, and one a broker."""
     search = search[:LONGEST].encode("utf-8", "replace").decode().strip()
     if not search:
-        return FoundGroups("", ())
+        return SearchResults("", ())
     all_facts = facts_of(rights, now_ms)
     only_broker = all_facts[0].id if len(all_facts) == 1 else None
     # The list of queues looks for the text as a whole, and in names alone.
@@ -123,7 +123,7 @@ def find(rights: Rights, search: str, now_ms: int) -> FoundGroups:
     with_hits = [group for group in groups if group.total]
     # The kind with the best hit stands first.
     with_hits.sort(key=lambda group: group.hits[0].nearness)
-    return FoundGroups(search, tuple(with_hits), meant)
+    return SearchResults(search, tuple(with_hits), meant)
 
 
 # A name, where it is, and the id of its broker.
@@ -154,7 +154,7 @@ def _in_vhosts(rights: Rights, all_facts: Iterable[BrokerFacts], kind: Kind) -> 
 def _clients(rights: Rights, all_facts: Iterable[BrokerFacts]) -> Iterator[_Candidate]:
     """Yield the clients that are known already: a search as you type doesn't wait for a broker."""
     fresh = {facts.id: facts for facts in all_facts if facts.fresh}
-    for broker_id, reading in CONNECTED.known(fresh).items():
+    for broker_id, reading in CONNECTED.cached(fresh).items():
         sees = cache(rights.vhost_test(broker_id))
         for name in {connection.client for connection in reading.connections if sees(connection.vhost)}:
             yield name, (fresh[broker_id].name,), broker_id

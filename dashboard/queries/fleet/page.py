@@ -18,13 +18,13 @@ from brokers.measures.current_values import column
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
-from dashboard.queries.attention.broker import counted, headline, needs, quiet, worst_first
-from dashboard.queries.attention.notice_rows import ShownNeed, shown, unchanging, why_cells
-from dashboard.queries.attention.problem_notice import SHOWN, ProblemNotice, need
-from dashboard.queries.attention.state_since import with_begun
+from dashboard.queries.attention.broker import counted, headline, problem_notices, quiet, worst_first
+from dashboard.queries.attention.notice_rows import NoticeRow, notice_rows, unchanging, why_cells
+from dashboard.queries.attention.problem_notice import SHOWN, ProblemNotice, notice_of
+from dashboard.queries.attention.state_start import with_starts
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
-from dashboard.queries.fleet.timeline import Day, happened
+from dashboard.queries.fleet.timeline import Day, recent_events
 from dashboard.queries.probe.fleet_cell import probe_cell
 from dashboard.queries.wording import number_of
 
@@ -53,7 +53,7 @@ class Fleet:
     """All that the page shows. `timeline`: the person sees at least one whole broker, whose events may be told."""
 
     rows: tuple[BrokerRow, ...]
-    needs: tuple[ShownNeed, ...]
+    needs: tuple[NoticeRow, ...]
     more_needs: int
     days: tuple[Day, ...]
     timeline: bool
@@ -74,14 +74,14 @@ def fleet(rights: Rights, zone: dt.tzinfo, now_ms: int) -> Fleet:
 
 def assemble(all_facts: Sequence[BrokerFacts], rights: Rights, zone: dt.tzinfo, now_ms: int) -> Fleet:
     """Make the page of facts."""
-    by_broker = {facts.id: needs(facts) for facts in all_facts}
+    by_broker = {facts.id: problem_notices(facts) for facts in all_facts}
     # One cluster that was added twice counts once, and what it needs is said once.
     again = added_twice(all_facts)
     by_broker |= {notice.broker_id: [notice, *by_broker[notice.broker_id]] for notice in again}
     twice = {notice.broker_id for notice in again}
     once = [facts for facts in all_facts if facts.id not in twice]
     notices = worst_first([*again, *(notice for facts in once for notice in by_broker[facts.id])])
-    days = happened(rights, [facts.id for facts in all_facts], zone, now_ms)
+    days = recent_events(rights, [facts.id for facts in all_facts], zone, now_ms)
     cells: Cells = {}
     rows = []
     for facts in all_facts:
@@ -92,7 +92,7 @@ def assemble(all_facts: Sequence[BrokerFacts], rights: Rights, zone: dt.tzinfo, 
     cells["page.quiet"] = Cell(text=quiet(all_facts))
     cells["page.summary"] = Cell(text=summary(all_facts, once))
     cells["page.answered"] = Cell(text=answered(all_facts))
-    listed = shown(with_begun(notices[:SHOWN], now_ms), zone, now_ms)
+    listed = notice_rows(with_starts(notices[:SHOWN], now_ms), zone, now_ms)
     cells.update(why_cells(listed))
     return Fleet(
         rows=tuple(rows),
@@ -123,7 +123,7 @@ def _vhosts(facts: BrokerFacts) -> set[str]:
 
 
 def _added_twice(first: BrokerFacts, second: BrokerFacts) -> ProblemNotice:
-    return need(
+    return notice_of(
         second,
         "twice",
         Problem(Code.ADDED_TWICE, Severity.WARNING, weight=30),

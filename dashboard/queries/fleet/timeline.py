@@ -19,7 +19,7 @@ _AFTER_NAME: dict[str, str] = {EventKind.UNREACHABLE: " is unreachable.", EventK
 
 
 @dataclass(frozen=True, slots=True)
-class Happening:
+class TimelineEvent:
     """One event of a broker. `at` is in the viewer's zone; `severity` is critical, warning, notice or ok."""
 
     id: int
@@ -51,10 +51,10 @@ class Day:
     """What happened on one day of the viewer's."""
 
     name: str
-    happenings: tuple[Happening, ...]
+    happenings: tuple[TimelineEvent, ...]
 
 
-def happened(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms: int) -> tuple[Day, ...]:
+def recent_events(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms: int) -> tuple[Day, ...]:
     """Return the newest events of those brokers whose whole the person sees, by day. One query, none for nobody."""
     visible_ids = [broker_id for broker_id in broker_ids if rights.sees_whole(broker_id)]
     if not visible_ids:
@@ -65,7 +65,7 @@ def happened(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms:
         .values_list("id", "at_ms", "severity", "broker_id", "broker__name", "kind", "sentence", "detail")[:SHOWN]
     )
     happenings = [
-        Happening(
+        TimelineEvent(
             id=key,
             at=dt.datetime.fromtimestamp(at_ms / 1000, zone),
             severity=severity,
@@ -85,7 +85,7 @@ def renamed(kind: str, sentence: str, broker: str) -> str:
     return f"{broker}{after}{sentence.partition(after)[2]}" if after and after in sentence else sentence
 
 
-def by_day(happenings: Sequence[Happening], today: dt.date) -> tuple[Day, ...]:
+def by_day(happenings: Sequence[TimelineEvent], today: dt.date) -> tuple[Day, ...]:
     """Group by the viewer's days, keeping the order; a day of another year says its year."""
     return tuple(
         Day(day_name(day, today), tuple(part))

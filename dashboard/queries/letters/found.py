@@ -18,7 +18,7 @@ from brokers.messages.scan import GroupTally, LetterGroup, Scan, WantedLetters
 from brokers.rabbitmq.amqp.letter import Letter
 from dashboard.cells import Spark
 from dashboard.charts.sparkline import sparkline
-from dashboard.queries.letters.letter import Event, ShownLetter, moment, shown_letter
+from dashboard.queries.letters.letter import Event, LetterView, letter_view, moment
 from dashboard.queries.letters.own_text import own_texts
 
 # Letters that one page shows with all that they hold.
@@ -26,7 +26,7 @@ SHOWN: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class ShownGroup:
+class FailureGroupRow:
     """A failure group as a row. `share` of all letters in percent, `sample`: the number of a letter on this page.
 
     `more`: how many letters it has more than when the queue was read before, at `since`. `note`: what people say of it.
@@ -58,8 +58,8 @@ class FoundLetters:
     count: int
     grouped: int
     at: dt.datetime
-    groups: tuple[ShownGroup, ...]
-    letters: tuple[ShownLetter, ...]
+    groups: tuple[FailureGroupRow, ...]
+    letters: tuple[LetterView, ...]
     ungrouped: int = 0
     taken: int = 0
     fewer: str = ""
@@ -75,7 +75,7 @@ class FoundLetters:
         return "&inbox=1" if self.of_inbox else ""
 
     @property
-    def shown(self) -> tuple[tuple[ShownLetter, int | None], ...]:
+    def shown(self) -> tuple[tuple[LetterView, int | None], ...]:
         """The letters of this page, each with the number of the next."""
         return tuple(zip(self.letters, (*(letter.number for letter in self.letters[1:]), None), strict=False))
 
@@ -96,7 +96,7 @@ def found_by_look(
     """Return what a look found in a queue. `before`: what was known of its groups."""
     letters = _with_own_texts(
         [
-            shown_letter(entry.position, entry.letter, entry.digest, _end(entry, at), inbox_id=entry.inbox_id)
+            letter_view(entry.position, entry.letter, entry.digest, _end(entry, at), inbox_id=entry.inbox_id)
             for entry in scan.letters
         ],
         [entry.letter.body for entry in scan.letters],
@@ -129,10 +129,10 @@ def found_in_inbox(letters: QuerySet[InboxLetter], at: dt.datetime, text: str = 
     return FoundLetters(count, count, at, groups, drawn, tally.ungrouped, of_inbox=True, read=count, text=text)
 
 
-def _from_inbox(number: int, row: InboxLetter) -> ShownLetter:
+def _from_inbox(number: int, row: InboxLetter) -> LetterView:
     times = "no delivery count" if row.delivery_count is None else f"delivery count {row.delivery_count}"
     end = Event(moment(row.taken_ms // 1000), "ok", "ok", "Taken into the inbox by", row.taken_by or "Warren", times)
-    return shown_letter(number, letter_of(row), bytes(row.digest).hex(), end, inbox_id=row.pk, note=row.note)
+    return letter_view(number, letter_of(row), bytes(row.digest).hex(), end, inbox_id=row.pk, note=row.note)
 
 
 def _inbox_groups(letters: QuerySet[InboxLetter]) -> tuple[GroupTally, int]:
@@ -149,7 +149,7 @@ def _inbox_groups(letters: QuerySet[InboxLetter]) -> tuple[GroupTally, int]:
     return tally, count
 
 
-def _with_own_texts(letters: Sequence[ShownLetter], bodies: Sequence[bytes]) -> tuple[ShownLetter, ...]:
+def _with_own_texts(letters: Sequence[LetterView], bodies: Sequence[bytes]) -> tuple[LetterView, ...]:
     """Let each letter begin with what tells it from the others."""
     return tuple(
         replace(letter, start=text or letter.start) for letter, text in zip(letters, own_texts(bodies), strict=True)
@@ -161,12 +161,12 @@ def letter_of(row: InboxLetter) -> Letter:
     return Letter(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
 
 
-def _groups(groups: Sequence[LetterGroup], count: int, letters: Sequence[ShownLetter]) -> tuple[ShownGroup, ...]:
+def _groups(groups: Sequence[LetterGroup], count: int, letters: Sequence[LetterView]) -> tuple[FailureGroupRow, ...]:
     first: dict[str, int] = {}
     for letter in letters:
         first.setdefault(letter.group, letter.number)
     return tuple(
-        ShownGroup(
+        FailureGroupRow(
             key=failure.key,
             title=failure.title,
             detail=failure.detail,
@@ -181,7 +181,7 @@ def _groups(groups: Sequence[LetterGroup], count: int, letters: Sequence[ShownLe
     )
 
 
-def _with_past(groups: Sequence[ShownGroup], before: Mapping[str, FailureGroup]) -> tuple[ShownGroup, ...]:
+def _with_past(groups: Sequence[FailureGroupRow], before: Mapping[str, FailureGroup]) -> tuple[FailureGroupRow, ...]:
     """Add how groups grew, and what people say of them; those that are silenced come last."""
     since = moment(max((failure.read_ms for failure in before.values()), default=0) // 1000)
     rows = []

@@ -16,7 +16,7 @@ from dashboard.queries.letters.letter import moment
 
 
 @dataclass(frozen=True, slots=True)
-class KeptQueue:
+class InboxQueue:
     """Letters of one queue that are in the inbox. `url` is empty where the person may not look at them."""
 
     broker: str
@@ -28,7 +28,7 @@ class KeptQueue:
     url: str
 
 
-def kept_queues(rights: Rights, broker_id: int | None = None) -> tuple[KeptQueue, ...]:
+def kept_queues(rights: Rights, broker_id: int | None = None) -> tuple[InboxQueue, ...]:
     """Return the queues with letters in the inbox, most letters first; of one broker or of all."""
     rows = InboxLetter.objects.filter(place=Place.HERE)
     if broker_id is not None:
@@ -39,7 +39,7 @@ def kept_queues(rights: Rights, broker_id: int | None = None) -> tuple[KeptQueue
         .order_by("-letters", "broker__name", "vhost", "queue")
     )
     return tuple(
-        KeptQueue(
+        InboxQueue(
             broker=broker,
             vhost=vhost,
             name=name,

@@ -76,7 +76,7 @@ class Header:
 
 
 @dataclass(frozen=True, slots=True)
-class ShownLetter:
+class LetterView:
     """A letter to draw. `number` counts from 1 on this page, `digest` chooses it in a replay.
 
     `why` is the title without its details, `routing_key` the one that it was first published with, `start` the start of
@@ -110,9 +110,9 @@ class ShownLetter:
     editable: bool = False
 
 
-def shown_letter(
+def letter_view(
     number: int, letter: Letter, digest: str, end: Event, *, inbox_id: int | None = None, note: str = ""
-) -> ShownLetter:
+) -> LetterView:
     """Return a letter ready to be drawn. `end` is the last step of its way: how it came to this page."""
     try:
         properties = decode(letter.properties)
@@ -126,7 +126,7 @@ def shown_letter(
         content_encoding=properties.content_encoding or b"",
         message_type=properties.type or b"",
     )
-    return ShownLetter(
+    return LetterView(
         number=number,
         digest=digest,
         group=failure.key,

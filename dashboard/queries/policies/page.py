@@ -25,7 +25,7 @@ _NAMED = 3
 
 
 @dataclass(frozen=True, slots=True)
-class ShownChange:
+class KeyChangeRow:
     """A key before and after, as text."""
 
     key: str
@@ -42,7 +42,7 @@ class ShownTakeover:
     queues: int
     exchanges: int
     names: tuple[str, ...]
-    changes: tuple[ShownChange, ...]
+    changes: tuple[KeyChangeRow, ...]
     warnings: tuple[str, ...]
 
     @property
@@ -105,7 +105,7 @@ class PoliciesPage:
             sum(thing.kind == "queue" for thing in takeover.things),
             sum(thing.kind == "exchange" for thing in takeover.things),
             tuple(thing.name for thing in takeover.things[:_NAMED]),
-            tuple(ShownChange(change.key, _text(change.before), _text(change.after)) for change in takeover.changes),
+            tuple(KeyChangeRow(change.key, _text(change.before), _text(change.after)) for change in takeover.changes),
             tuple(self._at_once(takeover.things, takeover.changes)),
         )
 

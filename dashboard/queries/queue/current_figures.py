@@ -10,7 +10,7 @@ from brokers.series.metrics import Kind
 from dashboard.cells import Cell
 from dashboard.queries.figures.cell_of import why_unknown
 from dashboard.queries.figures.measure_cells import why_measure
-from dashboard.queries.figures.read_at import read_ms, with_read_time
+from dashboard.queries.figures.read_time import read_ms, with_read_time
 from dashboard.queries.queue.visible_queue import SeenQueue
 from dashboard.queries.queues.why_unknown import why_queue
 
@@ -22,13 +22,13 @@ _GONE = "The queue is not there any more."
 class FiguresNow:
     """By metric: `now`, NaN for *unknown*; `why` it would be unknown; `read_ms`, where that was before the newest poll.
 
-    `untold` says why the queue has no figures at all, where the queue itself is the reason.
+    `no_figures` says why the queue has no figures at all, where the queue itself is the reason.
     """
 
     now: Mapping[str, float]
     why: Mapping[str, str]
     read_ms: Mapping[str, int | None]
-    untold: str = ""
+    no_figures: str = ""
 
     def dated(self, metric: str, cell: Cell) -> Cell:
         """Return the cell of a metric, which says when it was read if that was before the newest poll."""

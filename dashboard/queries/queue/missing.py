@@ -18,7 +18,7 @@ _LEAST = 0.3
 
 
 @dataclass(frozen=True, slots=True)
-class Near:
+class SimilarQueue:
     """A queue that the person may have meant."""
 
     vhost: str
@@ -26,14 +26,14 @@ class Near:
     url: str
 
 
-def nearest(rights: Rights, facts: BrokerFacts, vhost: str, name: str) -> tuple[Near, ...]:
+def nearest(rights: Rights, facts: BrokerFacts, vhost: str, name: str) -> tuple[SimilarQueue, ...]:
     """Return the queues with the nearest names, of those that the person sees; the same vhost first where alike."""
     if facts.shown is None:
         return ()
     sees = cache(rights.vhost_test(facts.id))
     objects = facts.shown.table(Kind.QUEUE).objects
     names = ((queue.vhost, queue.name) for queue in objects if sees(queue.vhost))
-    return tuple(Near(*place, queue_url(facts.id, *place)) for place in closest(names, vhost, name))
+    return tuple(SimilarQueue(*place, queue_url(facts.id, *place)) for place in closest(names, vhost, name))
 
 
 def closest(names: Iterable[tuple[str, str]], vhost: str, name: str) -> list[tuple[str, str]]:

@@ -14,7 +14,7 @@ from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.cells import Cell, Cells, ChartPoints, View, shape_of
 from dashboard.charts.window import Window
-from dashboard.queries.attention.state_since import begun_of
+from dashboard.queries.attention.state_start import state_starts
 from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject, series_of
 from dashboard.queries.figures.cell_of import age
@@ -23,10 +23,10 @@ from dashboard.queries.queue import state as queue_state
 from dashboard.queries.queue import strip
 from dashboard.queries.queue.current_figures import CLOSED, FiguresNow, figures_of
 from dashboard.queries.queue.definition import DefinitionRow, Setting, rows, settings
-from dashboard.queries.queue.state import Around, Judged, Standing
+from dashboard.queries.queue.state import QueueContext, QueueStanding, StateEvidence
 from dashboard.queries.queue.visible_queue import SeenQueue
 from dashboard.queries.queues.capacity_words import full_text
-from dashboard.queries.queues.states import of_one
+from dashboard.queries.queues.states import queue_state_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class QueuePage:
     """All that the page shows; times in the viewer's zone."""
 
     queue: SeenQueue
-    standing: Standing
+    standing: QueueStanding
     command: str
     definition: tuple[DefinitionRow, ...]
     settings: tuple[Setting, ...]
@@ -87,7 +87,7 @@ def queue_page(queue: SeenQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mar
         _window(anchor, queue_state.EVIDENCE_MS, 1_000),
     )
     figures = figures_of(queue, strip.METRICS)
-    around = Around(
+    around = QueueContext(
         broker=facts.name,
         stale=queue.stale,
         stale_since=formats.clock(facts.failing_since_ms, zone) if facts.failing_since_ms else "",
@@ -95,7 +95,7 @@ def queue_page(queue: SeenQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mar
         gone_at=formats.clock(queue.gone_ms, zone) if queue.gone_ms else "",
         closed=queue.closed,
         full=_full(queue, figures),
-        untold=figures.untold,
+        no_figures=figures.no_figures,
         lasts=_lasts(queue, figures, zone, now_ms),
     )
     times = lately.times_ms[~np.isnan(lately.values["ready"])]
@@ -143,13 +143,14 @@ def _full(queue: SeenQueue, figures: FiguresNow) -> str:
 def _lasts(queue: SeenQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) -> str:
     if queue.stale:
         return ""
-    start = begun_of(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(queue.slot)
+    start = state_starts(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(queue.slot)
     if start is None:
         return ""
     return f"since {'before ' if start.before else ''}{formats.time_of_day(start.at_ms, zone)}"
 
 
-def _judged(queue: SeenQueue, figures: FiguresNow) -> Judged:
+def _judged(queue: SeenQueue, figures: FiguresNow) -> StateEvidence:
     now = figures.now
     signs = QueueSigns(**{name: now[name] for name in QueueSigns.__dataclass_fields__})
-    return Judged(of_one(queue.detail, now, losing=queue.slot in queue.facts.lost), now["consumer_state"], signs)
+    state = queue_state_of(queue.detail, now, losing=queue.slot in queue.facts.lost)
+    return StateEvidence(state, now["consumer_state"], signs)

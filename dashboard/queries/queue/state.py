@@ -27,7 +27,7 @@ EVIDENCE_METRICS = ("ready",)
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class QueueStanding:
     """`icon` by name, `word`, what was seen (`sentence`), and from what (`evidence`)."""
 
     icon: str
@@ -37,12 +37,12 @@ class Standing:
 
 
 @dataclass(frozen=True, slots=True)
-class Around:
+class QueueContext:
     """What is known of the queue's surroundings. Times as the viewer reads them, empty where they do not apply.
 
     `stale_since`: its broker gives no new figures since then; `gone_at`: it was last seen then; `closed`: the watching
     user may not look into the vhost; `full`: a sentence on what becomes of messages where no more fit in; `lasts`:
-    since when its consumers are in the state that they are in; `untold`: why its figures are unknown.
+    since when its consumers are in the state that they are in; `no_figures`: why its figures are unknown.
     """
 
     broker: str
@@ -53,26 +53,26 @@ class Around:
     closed: bool = False
     full: str = ""
     lasts: str = ""
-    untold: str = ""
+    no_figures: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Polls:
     """Five minutes of polls: how many told of the queue, how many did not, and `since` when, as the viewer reads it."""
 
-    told: int
+    reported: int
     gaps: int
     since: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class StateEvidence:
     """A queue's figures now, its state in the list of queues, and the ConsumerState named at the last poll (NaN: none
     yet)."""
 
     state: State
     named: float
-    seen: QueueSigns
+    signs: QueueSigns
 
 
 def polls(series: Series, since: str = "") -> Polls:
@@ -85,7 +85,7 @@ def polls(series: Series, since: str = "") -> Polls:
     return Polls(int(reported.sum()), int((~reported).sum()), since)
 
 
-def standing(detail: QueueDetail, around: Around, judged: Judged, counts: Polls) -> Standing:
+def standing(detail: QueueDetail, around: QueueContext, judged: StateEvidence, counts: Polls) -> QueueStanding:
     """Say how the queue stands."""
     outside = _outside(around)
     if outside is not None:
@@ -93,22 +93,22 @@ def standing(detail: QueueDetail, around: Around, judged: Judged, counts: Polls)
     evidence = _evidence(counts)
     broken = _broken(detail, around.broker)
     if broken is not None:
-        return Standing(*broken, evidence)
+        return QueueStanding(*broken, evidence)
     icon, word, sentence = _moving(detail, around, judged)
     # Since when is known of the state of its consumers.
     lasts = f"{word} {around.lasts}." if around.lasts and judged.state is not State.LOSING else ""
-    return Standing(icon, word, sentence, f"{lasts} {evidence}".strip())
+    return QueueStanding(icon, word, sentence, f"{lasts} {evidence}".strip())
 
 
-def _outside(around: Around) -> Standing | None:
+def _outside(around: QueueContext) -> QueueStanding | None:
     if around.gone_at:
         sentence = f"Deleted or expired, last seen at {around.gone_at}. Its history is kept below."
-        return Standing("unknown", "Gone", sentence)
+        return QueueStanding("unknown", "Gone", sentence)
     if around.stale:
         of = f" The last figures are of {around.figures_of}." if around.figures_of else ""
         since = f" since {around.stale_since}" if around.stale_since else ""
         gives = "has given" if since else "gives"
-        return Standing("stale", "Stale", f"{around.broker} {gives} no new figures{since}.{of}")
+        return QueueStanding("stale", "Stale", f"{around.broker} {gives} no new figures{since}.{of}")
     return None
 
 
@@ -122,32 +122,32 @@ def _broken(detail: QueueDetail, broker: str) -> tuple[str, str, str] | None:
     return None
 
 
-def _moving(detail: QueueDetail, around: Around, judged: Judged) -> tuple[str, str, str]:
-    signs = judged.seen
+def _moving(detail: QueueDetail, around: QueueContext, judged: StateEvidence) -> tuple[str, str, str]:
+    signs = judged.signs
     if math.isnan(signs.ready):
         if around.closed:
             sentence = "Warren's user has no access to its vhost, so its figures are unknown."
             return "unknown", "Closed to Warren", sentence
-        return "unknown", "Unknown", around.untold or f"{around.broker} has not told its figures in the last 5 min."
+        return "unknown", "Unknown", around.no_figures or f"{around.broker} has not told its figures in the last 5 min."
     if detail.holds_letters and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
         icon, word, sentence = _dead(detail, signs)
         return icon, word, f"{sentence} {around.full}".strip()
-    saying = SAYINGS[judged.state]
+    badge = SAYINGS[judged.state]
     if judged.state is State.PAUSED:
-        return saying.icon, saying.word, f"{number_of(signs.ready, 'message')} ready. {saying.says}"
+        return badge.icon, badge.word, f"{number_of(signs.ready, 'message')} ready. {badge.says}"
     if judged.state is State.WAITING:
-        return saying.icon, saying.word, f"{_waiting(detail, signs)} {around.full}".strip()
+        return badge.icon, badge.word, f"{_waiting(detail, signs)} {around.full}".strip()
     named = judged.named
     if math.isnan(named) and judged.state is State.STOPPED:
         named = float(ConsumerState.STOPPED)
     if math.isnan(named) and judged.state is State.IDLE:
         named = float(ConsumerState.IDLE)
     if judged.state is State.LOSING:
-        return saying.icon, saying.word, f"{around.full} {seen_from(named, signs, detail, '')}"
+        return badge.icon, badge.word, f"{around.full} {seen_from(named, signs, detail, '')}"
     sentence = seen_from(named, signs, detail, around.full)
     if judged.state is State.FLOW:
         sentence = f"The broker slows its publishers down. {sentence}"
-    return saying.icon, saying.word, sentence
+    return badge.icon, badge.word, sentence
 
 
 def _waiting(detail: QueueDetail, signs: QueueSigns) -> str:
@@ -177,8 +177,8 @@ def _dead(detail: QueueDetail, signs: QueueSigns) -> tuple[str, str, str]:
 
 
 def _evidence(counts: Polls) -> str:
-    if not counts.told:
+    if not counts.reported:
         return ""
     missing = "" if not counts.gaps else ", with a gap" if counts.gaps == 1 else f", with {counts.gaps} gaps"
     begun = f" since {counts.since}" if counts.since else ""
-    return f"Based on {number_of(counts.told, 'poll')}{begun}{missing}."
+    return f"Based on {number_of(counts.reported, 'poll')}{begun}{missing}."

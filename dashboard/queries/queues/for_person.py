@@ -32,12 +32,12 @@ def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
                 broker=facts.name,
                 table=table,
                 traits=traits,
-                seen=visible,
+                visible=visible,
                 fresh=facts.fresh,
-                whole=facts.whole,
+                sees_nodes=facts.whole,
                 why=why_unknown(facts),
                 unknown=dict(facts.unknown),
-                shown=facts.shown,
+                snapshot=facts.shown,
                 version=facts.version,
             )
         )

@@ -38,7 +38,7 @@ class State(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Saying:
+class Badge:
     """How a state is shown: `icon` by name (Cell.state), its word, the row's edge, and what it means."""
 
     icon: str
@@ -47,26 +47,26 @@ class Saying:
     edge: str = ""
 
 
-SAYINGS: dict[State, Saying] = {
-    State.DOWN: Saying("critical", "Down", "RabbitMQ reports that the queue is not running.", "critical"),
-    State.MINORITY: Saying("critical", "No majority", "Most of its members are offline. No message moves.", "critical"),
-    State.LOSING: Saying("critical", "Losing messages", "The queue is full and loses messages.", "critical"),
-    State.STOPPED: Saying("stopped", "Stopped", "Messages are waiting and there is no consumer.", "warning"),
-    State.STALLED: Saying("stalled", "Stalled", "Consumers are subscribed, but acknowledge nothing.", "warning"),
-    State.STARVED: Saying("behind", "Starved by prefetch", "Consumers wait because their prefetch limit is used up."),
-    State.BEHIND: Saying("behind", "Falling behind", "Messages arrive faster than consumers process them.", "warning"),
-    State.PAUSED: Saying("notice", "Paused", "The queue is paused. It delivers nothing until somebody resumes it."),
-    State.FLOW: Saying("notice", "Flow control", "RabbitMQ slows down the publishers."),
-    State.HOLDING: Saying("dead", "Has dead letters", "A dead-letter queue with messages in it."),
-    State.STALE: Saying("stale", "Stale", "The broker gives no new figures. These are its last."),
-    State.UNKNOWN: Saying("unknown", "Unknown", "The broker does not report enough of this queue."),
-    State.NEW: Saying("unknown", "Not enough data", "No figure shows whether the consumers keep up."),
-    State.WAITING: Saying("queued", "Waiting", "Messages wait here until their time comes."),
-    State.OK: Saying("ok", "Keeping up", "Consumers keep up with the incoming messages."),
-    State.IDLE: Saying("idle", "Idle", "The queue is empty and has no traffic."),
+SAYINGS: dict[State, Badge] = {
+    State.DOWN: Badge("critical", "Down", "RabbitMQ reports that the queue is not running.", "critical"),
+    State.MINORITY: Badge("critical", "No majority", "Most of its members are offline. No message moves.", "critical"),
+    State.LOSING: Badge("critical", "Losing messages", "The queue is full and loses messages.", "critical"),
+    State.STOPPED: Badge("stopped", "Stopped", "Messages are waiting and there is no consumer.", "warning"),
+    State.STALLED: Badge("stalled", "Stalled", "Consumers are subscribed, but acknowledge nothing.", "warning"),
+    State.STARVED: Badge("behind", "Starved by prefetch", "Consumers wait because their prefetch limit is used up."),
+    State.BEHIND: Badge("behind", "Falling behind", "Messages arrive faster than consumers process them.", "warning"),
+    State.PAUSED: Badge("notice", "Paused", "The queue is paused. It delivers nothing until somebody resumes it."),
+    State.FLOW: Badge("notice", "Flow control", "RabbitMQ slows down the publishers."),
+    State.HOLDING: Badge("dead", "Has dead letters", "A dead-letter queue with messages in it."),
+    State.STALE: Badge("stale", "Stale", "The broker gives no new figures. These are its last."),
+    State.UNKNOWN: Badge("unknown", "Unknown", "The broker does not report enough of this queue."),
+    State.NEW: Badge("unknown", "Not enough data", "No figure shows whether the consumers keep up."),
+    State.WAITING: Badge("queued", "Waiting", "Messages wait here until their time comes."),
+    State.OK: Badge("ok", "Keeping up", "Consumers keep up with the incoming messages."),
+    State.IDLE: Badge("idle", "Idle", "The queue is empty and has no traffic."),
 }
 # Those that say how the consumers keep up: with their evidence.
-JUDGED = frozenset(
+WITH_EVIDENCE = frozenset(
     {
         State.LOSING,
         State.STOPPED,
@@ -91,7 +91,7 @@ _SHOWN_AS = {named: state for state, named in _CONSUMER_STATES.items()}
 _FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
 
 
-def saying_of(named: ConsumerState) -> Saying:
+def badge_of(named: ConsumerState) -> Badge:
     """Return how a state of consumers that needs somebody is shown."""
     return SAYINGS[_SHOWN_AS[named]]
 
@@ -115,7 +115,7 @@ def in_state(rows: Rows, state: str) -> Flags:
 def _ranks(rows: Rows) -> Floats:
     word = rows.text("word")
     return decide(
-        Facts(
+        StateInputs(
             ready=rows.figure("ready"),
             unacked=rows.figure("unacked"),
             held_back=rows.figure("held_back"),
@@ -138,7 +138,7 @@ def _ranks(rows: Rows) -> Floats:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class StateInputs:
     """What the state of queues follows from, a row a queue. `named` is brokers.lag.state.ConsumerState as it was named
     at the last poll, NaN where too little had been seen; `still`: nothing is known to move; `uncounted`: RabbitMQ does
     not count what its consumers take; `defined`: the broker told what kind of queue it is."""
@@ -162,7 +162,7 @@ class Facts:
     fresh: Flags
 
 
-def decide(facts: Facts) -> Floats:
+def decide(facts: StateInputs) -> Floats:
     """Return the rank of each queue's state: the broker's word first, then how its consumers keep up."""
     ready, named = facts.ready, facts.named
     unnamed = np.isnan(named)
@@ -192,7 +192,7 @@ def decide(facts: Facts) -> Floats:
     return rank
 
 
-def of_one(detail: QueueDetail, figures: Mapping[str, float], *, losing: bool = False) -> State:
+def queue_state_of(detail: QueueDetail, figures: Mapping[str, float], *, losing: bool = False) -> State:
     """Return the state of one queue by its figures, the same as the list of queues shows."""
 
     def figure(name: str) -> Floats:
@@ -203,7 +203,7 @@ def of_one(detail: QueueDetail, figures: Mapping[str, float], *, losing: bool = 
 
     flows = [figures.get(name, np.nan) for name in _FLOWS]
     [rank] = decide(
-        Facts(
+        StateInputs(
             ready=figure("ready"),
             unacked=figure("unacked"),
             held_back=figure("held_back"),
@@ -247,7 +247,7 @@ def rank_of(name: str) -> int | None:
 
 
 def _losing(rows: Rows) -> Flags:
-    flags = [np.isin(part.table.slots[part.seen], list(part.lost)) for part in rows.parts]
+    flags = [np.isin(part.table.slots[part.visible], list(part.lost)) for part in rows.parts]
     return np.concatenate(flags) if flags else np.empty(0, dtype=np.bool_)
 
 

@@ -197,7 +197,7 @@ def over(name: str, all_traits: tuple[Traits, ...]) -> tuple[TextColumn, ...]:
 class BrokerPart:
     """One broker's share of a list: its table, and the rows of it that the person sees.
 
-    `fresh`: its figures are of now. `whole`: the person sees all of the broker, its nodes' names too. `why` says why a
+    `fresh`: its figures are of now. `sees_nodes`: the person may see the names of its nodes. `why` says why a
     figure of it is unknown; `unknown` says so for single metrics. `version` is the broker's.
     """
 
@@ -205,12 +205,12 @@ class BrokerPart:
     broker: str
     table: PresentTable
     traits: Traits
-    seen: Indices
+    visible: Indices
     fresh: bool = True
-    whole: bool = True
+    sees_nodes: bool = True
     why: str = ""
     unknown: dict[str, str] = field(default_factory=dict)
-    shown: LatestSnapshot | None = None
+    snapshot: LatestSnapshot | None = None
     version: str = ""
 
     @property
@@ -219,18 +219,18 @@ class BrokerPart:
         return release_of(self.version)
 
     @property
-    def told(self) -> bool:
+    def complete(self) -> bool:
         """The broker answered now, and each of its nodes: a queue without figures has none."""
-        return self.fresh and self.shown is not None and self.shown.complete
+        return self.fresh and self.snapshot is not None and self.snapshot.complete
 
     @property
     def lost(self) -> Mapping[int, float]:
         """How many messages a second full queues lose, by slot."""
-        return analyse(self.shown).lost if self.fresh and self.shown is not None else {}
+        return analyse(self.snapshot).lost if self.fresh and self.snapshot is not None else {}
 
     def measure(self, name: str) -> Floats:
         """Return a measure of all queues of the table."""
-        return self.table.column(name) if self.shown is None else column(self.shown, Kind.QUEUE, name)
+        return self.table.column(name) if self.snapshot is None else column(self.snapshot, Kind.QUEUE, name)
 
 
 # What is derived from how things went lately: nothing of it is known of a broker that is silent.
@@ -242,10 +242,10 @@ class Rows:
 
     def __init__(self, parts: Iterable[BrokerPart]) -> None:
         self.parts = tuple(parts)
-        lengths = [len(part.seen) for part in self.parts]
+        lengths = [len(part.visible) for part in self.parts]
         # A row's part, and its row in that part's table.
         self.part = np.repeat(np.arange(len(self.parts), dtype=np.int32), lengths)
-        self.local: Indices = _joined([part.seen for part in self.parts], np.intp)
+        self.local: Indices = _joined([part.visible for part in self.parts], np.intp)
         self._figures: dict[str, Floats] = {}
         self._texts: dict[str, TextColumn] = {}
 
@@ -261,14 +261,7 @@ class Rows:
             if name == "total":
                 self._figures[name] = total({part: self.figure(part) for part in STOCKS})
             else:
-                past = name.endswith("_rate") or name in _OF_PACE
-                self._figures[name] = _joined(
-                    [
-                        np.full(len(part.seen), np.nan) if past and not part.fresh else part.measure(name)[part.seen]
-                        for part in self.parts
-                    ],
-                    np.float64,
-                )
+                self._figures[name] = _joined([_figure(part, name) for part in self.parts], np.float64)
         return self._figures[name]
 
     def kept(self, name: str, make: Callable[[Rows], Floats]) -> Floats:
@@ -284,10 +277,7 @@ class Rows:
                 self._texts[name] = coded([part.broker for part in self.parts]).take(self.part.astype(np.intp))
             else:
                 columns = over(name, tuple(part.traits for part in self.parts))
-                codes = [
-                    column.codes[part.seen] if part.whole or name != "node" else np.full(len(part.seen), -1, np.int32)
-                    for column, part in zip(columns, self.parts, strict=True)
-                ]
+                codes = [_codes(part, name, column) for column, part in zip(columns, self.parts, strict=True)]
                 self._texts[name] = TextColumn(columns[0].values if columns else (), _joined(codes, np.int32))
         return self._texts[name]
 
@@ -295,13 +285,25 @@ class Rows:
         """Return one of the flags of Traits, or `fresh`."""
         if name == "fresh":
             return np.array([part.fresh for part in self.parts], dtype=np.bool_)[self.part]
-        flags: list[Flags] = [getattr(part.traits, name)[part.seen] for part in self.parts]
+        flags: list[Flags] = [getattr(part.traits, name)[part.visible] for part in self.parts]
         return _joined(flags, np.bool_)
 
     def key(self, row: int) -> str:
         """Return what the keys of a row's cells begin with."""
         part = self.parts[self.part[row]]
         return queue_key(part.broker_id, int(part.table.slots[self.local[row]]))
+
+
+def _figure(part: BrokerPart, name: str) -> Floats:
+    if not part.fresh and (name.endswith("_rate") or name in _OF_PACE):
+        return np.full(len(part.visible), np.nan)
+    return part.measure(name)[part.visible]
+
+
+def _codes(part: BrokerPart, name: str, column: TextColumn) -> Codes:
+    if name == "node" and not part.sees_nodes:
+        return np.full(len(part.visible), -1, np.int32)
+    return column.codes[part.visible]
 
 
 def _joined(arrays: Sequence[NDArray[S]], dtype: type[S]) -> NDArray[S]:

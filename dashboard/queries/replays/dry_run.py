@@ -177,7 +177,7 @@ def counted(count: int) -> str:
     return number_of(count, "letter")
 
 
-def kept(progress: Mapping[str, Any]) -> Tried | None:
+def stored_summary(progress: Mapping[str, Any]) -> Tried | None:
     """Read the dry run that was kept with a job, None where there was none."""
     stored = progress.get("dry_run")
     return None if stored is None else msgspec.convert(stored, Tried)

@@ -20,7 +20,7 @@ _STATES: dict[Show, tuple[str, ...]] = {Show.ALL: (), Show.LIVE: LIVE, Show.FAIL
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ReplayRow:
     """One replay of the list. `needs` names counts that want a person's eye."""
 
     replay: Replay
@@ -44,7 +44,7 @@ class ReplayList:
     """All that the page shows. `some`: there is a replay that the person sees, listed or not."""
 
     show: Show
-    rows: tuple[Listed, ...]
+    rows: tuple[ReplayRow, ...]
     total: int
     some: bool
     number: int
@@ -75,7 +75,7 @@ def replay_list(rights: Rights, zone: dt.tzinfo, show: Show = Show.ALL, number: 
     """Return the replays that a person sees, newest first."""
     ids = ids_seen(rights, states=_STATES[show])
     listed = replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
-    rows = tuple(Listed(replay, _needs(replay), formats.moment(replay.job.created_ms, zone)) for replay in listed)
+    rows = tuple(ReplayRow(replay, _needs(replay), formats.moment(replay.job.created_ms, zone)) for replay in listed)
     cells: Cells = {}
     for row in rows:
         cells |= _cells(row)
@@ -94,7 +94,7 @@ def _needs(replay: Replay) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _cells(row: Listed) -> Cells:
+def _cells(row: ReplayRow) -> Cells:
     job = row.replay.job
     word, icon, _ = STATES[JobState(job.state)]
     total = job.counts.get("total")

@@ -13,7 +13,7 @@ from brokers.messages.replay.spec import REPLAY, Spec, Target, spec_of
 from brokers.messages.replay.starting import target_words
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Power, Rights, Role
-from dashboard.queries.replays.dry_run import Tried, kept
+from dashboard.queries.replays.dry_run import Tried, stored_summary
 
 _QUEUES_NAMED = 2
 # Of a node, as errors begin with it.
@@ -65,7 +65,7 @@ class Replay:
     @property
     def tried(self) -> Tried | None:
         """What a dry run said before it was started, None where there was none."""
-        dry_run = kept(self.job.progress)
+        dry_run = stored_summary(self.job.progress)
         return dry_run.without_places() if dry_run and self.hides_target else dry_run
 
     @property

@@ -94,7 +94,7 @@ def plan(broker: Broker, retention: Retention) -> RetentionPlan:
     predicted = predicted_bytes(broker.pk, retention)
     polls = Snapshot.objects.filter(broker=broker)
     newest = polls.order_by("-id").values_list("at_ms", flat=True).first()
-    levels = tuple(_kept(broker, field, retention, stored, newest, predicted.by_level) for field in FIELDS)
+    levels = tuple(_usage(broker, field, retention, stored, newest, predicted.by_level) for field in FIELDS)
     # The polls of the last minutes are not in blocks yet. They are single polls as those are.
     lately = polls.aggregate(size=Sum(Length("payload")), oldest=Min("at_ms"))
     oldest = min((at for at in (levels[0].oldest_ms, lately["oldest"]) if at is not None), default=None)
@@ -131,7 +131,7 @@ def _meant(retention: Retention) -> str:
     return "ten_minutes_d"
 
 
-def _kept(
+def _usage(
     broker: Broker,
     field: Field,
     retention: Retention,

@@ -12,12 +12,12 @@ from brokers.rabbitmq.permissions.decide import decide
 from brokers.rabbitmq.permissions.model import PermissionRow, User
 from brokers.rabbitmq.permissions.question import Question
 from dashboard.queries.access.index import Index, natural
-from dashboard.queries.access.keys import some_keys
+from dashboard.queries.access.routing_keys import some_keys
 from dashboard.queries.access.words import drawn
 
 
 @dataclass(frozen=True, slots=True)
-class Allowed:
+class AllowedUser:
     """A user that may do what was asked, and why; not `sure` where only the broker could tell."""
 
     user: User
@@ -25,7 +25,7 @@ class Allowed:
     sure: bool
 
 
-def anyone(index: Index, question: Question) -> tuple[Allowed, ...]:
+def anyone(index: Index, question: Question) -> tuple[AllowedUser, ...]:
     """Return everybody who may do what a question without a user asks."""
     access, allowed = index.access, []
     for name in sorted(index.by_vhost.get(question.vhost, {}), key=natural):
@@ -33,7 +33,7 @@ def anyone(index: Index, question: Question) -> tuple[Allowed, ...]:
         answer = some_keys(index, for_user) or decide(access, for_user)
         if answer.allowed is not False:
             user = access.users.get(name) or User(name)
-            allowed.append(Allowed(user, drawn(" ".join(answer.why)), sure=answer.allowed is True))
+            allowed.append(AllowedUser(user, drawn(" ".join(answer.why)), sure=answer.allowed is True))
     return tuple(allowed)
 
 

@@ -13,7 +13,7 @@ from brokers.lag.state import ConsumerState
 from brokers.measures.read import read_each
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
-from dashboard.queries.attention.problem_notice import Lasting, ProblemNotice
+from dashboard.queries.attention.problem_notice import ProblemNotice, QueuesInState
 
 # The history is searched this far back, in steps of a minute. An older state is shown as "since before".
 SPAN_MS = 24 * 3_600_000
@@ -28,7 +28,7 @@ TROUBLES = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Begun:
+class StateStart:
     """When a state began, Unix milliseconds to the minute; `before`: it was so at the first that is known."""
 
     at_ms: int
@@ -38,7 +38,7 @@ class Begun:
 @dataclass(frozen=True, slots=True)
 class _CachedStart:
     state: float
-    since: Begun | None
+    since: StateStart | None
     asked_ms: int
 
 
@@ -47,7 +47,7 @@ _cache: ByBroker[dict[int, _CachedStart]] = ByBroker(lambda _: {})
 _MOST_CACHED = 16_384
 
 
-def begun(times_ms: NDArray[np.int64], named: NDArray[np.float64], state: float) -> Begun | None:
+def start_of_state(times_ms: NDArray[np.int64], named: NDArray[np.float64], state: float) -> StateStart | None:
     """Return when the state that a queue is in began, None where the last that is known is another. Pure.
 
     `named` is the state that was named last in each minute; minutes in which none was named (NaN) don't end one.
@@ -57,12 +57,12 @@ def begun(times_ms: NDArray[np.int64], named: NDArray[np.float64], state: float)
         return None
     others = with_state[named[with_state] != state]
     first = with_state[0] if not len(others) else with_state[with_state > others[-1]][0]
-    return Begun(int(times_ms[first]), before=not len(others))
+    return StateStart(int(times_ms[first]), before=not len(others))
 
 
-def begun_of(broker_id: int, states: Mapping[int, float], now_ms: int) -> dict[int, Begun]:
+def state_starts(broker_id: int, states: Mapping[int, float], now_ms: int) -> dict[int, StateStart]:
     """Return when the states of some queues of a broker (by slot) began, as far as that is known."""
-    starts: dict[int, Begun | None] = {}
+    starts: dict[int, StateStart | None] = {}
     # By the moment from which on their history is to be read.
     unread: dict[int, list[int]] = {}
     for slot, state in states.items():
@@ -89,18 +89,18 @@ def _cached(broker_id: int, slot: int, state: float, now_ms: int) -> _CachedStar
 
 def _read(
     broker_id: int, slots: Iterable[int], states: Mapping[int, float], start_ms: int, now_ms: int
-) -> dict[int, Begun | None]:
+) -> dict[int, StateStart | None]:
     """Read from a moment on; a cached start stays valid where the state has not changed since."""
     ordered = sorted(slots)
     many = read_each(broker_id, Kind.QUEUE, ordered, ("consumer_state",), start_ms, now_ms + 1_000, step_ms=STEP_MS)
     minutes = many.times_ms // STEP_MS * STEP_MS
     in_history = {
-        slot: begun(minutes, named, states[slot])
+        slot: start_of_state(minutes, named, states[slot])
         for slot, named in zip(ordered, many.values["consumer_state"], strict=True)
     }
     from_the_first = {slot: start for slot, start in in_history.items() if start and start.before}
     in_history |= _of_new_queues(broker_id, from_the_first, minutes)
-    starts: dict[int, Begun | None] = {}
+    starts: dict[int, StateStart | None] = {}
     for slot, named in zip(ordered, many.values["consumer_state"], strict=True):
         cached = _cached(broker_id, slot, states[slot], now_ms)
         newest = in_history[slot]
@@ -109,7 +109,9 @@ def _read(
     return starts
 
 
-def _of_new_queues(broker_id: int, starts: Mapping[int, Begun], minutes: NDArray[np.int64]) -> dict[int, Begun]:
+def _of_new_queues(
+    broker_id: int, starts: Mapping[int, StateStart], minutes: NDArray[np.int64]
+) -> dict[int, StateStart]:
     """Return the beginnings of queues that came when their broker was watched already: none was in its state before.
 
     `minutes`: those of which anything is known of the broker.
@@ -118,23 +120,23 @@ def _of_new_queues(broker_id: int, starts: Mapping[int, Begun], minutes: NDArray
         return {}
     rows = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE, slot__in=list(starts))
     return {
-        slot: Begun(min(first_ms // STEP_MS * STEP_MS, starts[slot].at_ms), before=False)
+        slot: StateStart(min(first_ms // STEP_MS * STEP_MS, starts[slot].at_ms), before=False)
         for slot, first_ms in rows.values_list("slot", "first_seen_ms")
         if first_ms >= minutes[0] + STEP_MS and starts[slot].at_ms - first_ms < _NAMED_MS
     }
 
 
-def with_begun(notices: Sequence[ProblemNotice], now_ms: int) -> tuple[ProblemNotice, ...]:
+def with_starts(notices: Sequence[ProblemNotice], now_ms: int) -> tuple[ProblemNotice, ...]:
     """Return the notices, those about queues with the start of their state."""
     by_broker: dict[int, dict[int, float]] = {}
     for notice in notices:
         if notice.lasts is not None:
             by_broker.setdefault(notice.broker_id, {}).update(dict.fromkeys(notice.lasts.slots, notice.lasts.state))
-    starts = {broker_id: begun_of(broker_id, states, now_ms) for broker_id, states in by_broker.items()}
+    starts = {broker_id: state_starts(broker_id, states, now_ms) for broker_id, states in by_broker.items()}
     return tuple(_with(notice, notice.lasts, starts.get(notice.broker_id, {})) for notice in notices)
 
 
-def _with(notice: ProblemNotice, lasts: Lasting | None, starts: Mapping[int, Begun]) -> ProblemNotice:
+def _with(notice: ProblemNotice, lasts: QueuesInState | None, starts: Mapping[int, StateStart]) -> ProblemNotice:
     beginnings = [starts[slot] for slot in lasts.slots if slot in starts] if lasts is not None else []
     if lasts is None or not beginnings:
         return notice

@@ -21,7 +21,7 @@ SHOWN = 6
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class LosingQueues:
     """Queues of one vhost with the same fault. `name` is the first of them by name, `url` its page."""
 
     broker: str
@@ -38,12 +38,12 @@ class Lost:
         return f"and {formats.count(self.queues - 1)} more" if self.queues > 1 else ""
 
 
-def lost(parts: Iterable[BrokerPart]) -> tuple[Lost, ...]:
+def lost(parts: Iterable[BrokerPart]) -> tuple[LosingQueues, ...]:
     """Return every group that the person sees some of, the largest first."""
     groups = []
     for part in parts:
         for group in _groups(part):
-            visible = np.flatnonzero(np.isin(group.rows, part.seen, assume_unique=True))
+            visible = np.flatnonzero(np.isin(group.rows, part.visible, assume_unique=True))
             if len(visible):
                 groups.append(_lost(part, group, visible))
     return tuple(sorted(groups, key=lambda group: (-group.queues, group.broker, group.vhost, group.name)))
@@ -57,11 +57,11 @@ class _Group:
     rows: Indices
 
 
-def _lost(part: BrokerPart, group: _Group, kept: Indices) -> Lost:
+def _lost(part: BrokerPart, group: _Group, kept: Indices) -> LosingQueues:
     names = {part.table.objects[int(group.rows[place])].name: place for place in kept.tolist()}
     first = min(names)
     fault = _common(group.faults[names[first]], [group.faults[place] for place in kept.tolist()])
-    return Lost(
+    return LosingQueues(
         broker=part.broker,
         vhost=group.vhost,
         name=first,
