@@ -49,19 +49,22 @@ document.addEventListener("pointermove", (event) => {
   event.target.closest(".graph > svg")?.parentElement.scrollBy(-event.movementX, -event.movementY);
 });
 
-// A small view would begin at an empty corner: it moves to the topmost box that it can show.
-function showFirstBox() {
+// A drawing that doesn't fit opens at its worst queue, else at its first one, and not at an empty corner.
+function showQueue() {
   const view = drawing()?.parentElement;
   if (!view || view.scrollTop || view.scrollLeft) return;
-  const { top, right } = view.getBoundingClientRect();
-  const boxes = [...view.querySelectorAll("[data-node]")].map((node) => node.getBoundingClientRect());
-  const gap = Math.min(...boxes.filter((box) => box.right <= right).map((box) => box.top - top));
-  if (Number.isFinite(gap) && gap > view.clientHeight / 3) view.scrollTop = gap - 20;
+  const queue = [".g-n--critical", ".g-n--warning", '[data-node]:has([href="#i-queue"])']
+    .map((selector) => view.querySelector(selector))
+    .find(Boolean);
+  if (!queue) return;
+  const [box, frame] = [queue.getBoundingClientRect(), view.getBoundingClientRect()];
+  if (box.right > frame.right) view.scrollLeft = box.right - frame.right + 40;
+  if (box.bottom > frame.bottom) view.scrollTop = box.top - frame.top - frame.height / 2;
 }
 
 function show() {
   scale();
-  showFirstBox();
+  showQueue();
 }
 
 show();
