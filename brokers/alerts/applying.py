@@ -13,40 +13,40 @@ from brokers.alerts.files import Difference, difference
 from brokers.alerts.models import Channel, Rule
 
 
-def missing_channels(wanted: Sequence[RuleDocument]) -> dict[str, str]:
+def missing_channels(documents: Sequence[RuleDocument]) -> dict[str, str]:
     """Return for each rule that names channels which do not exist a sentence about them."""
-    there = set(Channel.objects.values_list("name", flat=True))
-    found = {one.name: [name for name in one.notify if name not in there] for one in wanted}
+    channels = set(Channel.objects.values_list("name", flat=True))
+    missing = {document.name: [name for name in document.notify if name not in channels] for document in documents}
     return {
         rule: f"There is no channel {' or '.join(repr(name) for name in names)}."
-        for rule, names in found.items()
+        for rule, names in missing.items()
         if names
     }
 
 
-def compare(wanted: Sequence[RuleDocument]) -> Difference:
+def compare(documents: Sequence[RuleDocument]) -> Difference:
     """Return what applying these rules would change."""
-    return difference(wanted, Rule.objects.order_by("name"))
+    return difference(documents, Rule.objects.order_by("name"))
 
 
 @transaction.atomic
-def apply(wanted: Sequence[RuleDocument], by_whom: str, *, prune: bool = False) -> Difference:
+def apply(documents: Sequence[RuleDocument], by_whom: str, *, prune: bool = False) -> Difference:
     """Add and change rules as a file says; `prune`: delete those that it does not have. Return what was changed."""
-    found = compare(wanted)
+    diff = compare(documents)
     stored = {rule.name: rule for rule in Rule.objects.all()}
-    for one in (*found.added, *(document for document, _ in found.changed)):
-        rules.store(rule_of(one, stored.get(one.name)), by_whom)
+    for document in (*diff.added, *(document for document, _ in diff.changed)):
+        rules.store(rule_of(document, stored.get(document.name)), by_whom)
     if prune:
-        for name in found.others:
+        for name in diff.others:
             rules.remove(stored[name])
-    return found
+    return diff
 
 
-def summary(found: Difference) -> dict[str, Any]:
+def summary(diff: Difference) -> dict[str, Any]:
     """Return a difference for the audit trail and for programs."""
     return {
-        "added": [one.name for one in found.added],
-        "changed": {one.name: {name: list(pair) for name, pair in fields.items()} for one, fields in found.changed},
-        "same": found.same,
-        "others": list(found.others),
+        "added": [rule.name for rule in diff.added],
+        "changed": {rule.name: {name: list(pair) for name, pair in fields.items()} for rule, fields in diff.changed},
+        "same": diff.same,
+        "others": list(diff.others),
     }

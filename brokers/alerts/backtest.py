@@ -42,11 +42,11 @@ def backtest(rule: CompiledRule, broker: Broker, directory: Directory, start_ms:
     """Return when a rule would have fired on a broker between two moments, by the time at which it did."""
     slots = slots_of(rule.watches, directory, existing=False)
     gone = gone_of(rule.watches.kind, directory)
-    found: list[Episode] = []
+    episodes: list[Episode] = []
     for part in _parts(rule, broker.id, slots, start_ms, end_ms):
         changes, open_yet = _changes(rule, broker.id, part, gone, start_ms, end_ms)
-        found += _episodes(broker, directory, rule, changes, open_yet)
-    return sorted(found, key=lambda one: (one.fired_ms, one.slot))
+        episodes += _episodes(broker, directory, rule, changes, open_yet)
+    return sorted(episodes, key=lambda episode: (episode.fired_ms, episode.slot))
 
 
 def _changes(
@@ -56,15 +56,15 @@ def _changes(
 
     Return what changed, and the objects that are not inactive at the end.
     """
-    held, found = nothing(), []
+    active, history = nothing(), []
     after_ms = until_ms = start_ms
     while until_ms < end_ms:
         until_ms = min(until_ms + SPAN_MS, end_ms)
         moments = RuleReader(broker_id, after_ms, until_ms).moments(rule, slots)
-        held, changes = run(rule, moments, held, gone)
-        found += changes
+        active, changes = run(rule, moments, active, gone)
+        history += changes
         after_ms = int(moments.times_ms[-1]) if len(moments.times_ms) else after_ms
-    return found, held
+    return history, active
 
 
 def _parts(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int, end_ms: int) -> Iterator[Slots]:
@@ -83,18 +83,22 @@ def _candidates(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int,
     changed has had one value all the time.
     """
     name, kind = rule.measure, rule.watches.kind
-    known = measure(kind, name)
-    made_of = known.needs if known is not None and known.form is Form.DERIVED and known.bounds is None else ()
-    found = []
+    definition = measure(kind, name)
+    made_of = (
+        definition.needs
+        if definition is not None and definition.form is Form.DERIVED and definition.bounds is None
+        else ()
+    )
+    candidates = []
     for first in range(0, len(slots), 2_000):
         part = slots[first : first + 2_000]
         many = read_each(broker_id, kind, part.tolist(), [name, *made_of], start_ms, end_ms, step_ms=COARSE_MS)
         chosen = rule.condition.may_meet(many.low[name], many.high[name]).any(axis=1)
-        for one in made_of:
-            least = np.fmin.reduce(many.low[one], axis=1, initial=np.inf)
-            chosen |= least < np.fmax.reduce(many.high[one], axis=1, initial=-np.inf)
-        found.append(part[chosen])
-    return np.concatenate(found)
+        for need in made_of:
+            least = np.fmin.reduce(many.low[need], axis=1, initial=np.inf)
+            chosen |= least < np.fmax.reduce(many.high[need], axis=1, initial=-np.inf)
+        candidates.append(part[chosen])
+    return np.concatenate(candidates)
 
 
 def _episodes(
@@ -107,24 +111,24 @@ def _episodes(
     peaks: dict[int, float] = {}
 
     def episode(slot: int, ended_ms: int | None) -> Episode:
-        known = directory.known(kind, slot)
-        vhost, name = (known.vhost, known.name) if known else ("", broker.name)
+        subject = directory.known(kind, slot)
+        vhost, name = (subject.vhost, subject.name) if subject else ("", broker.name)
         return Episode(broker.id, slot, vhost, name, began[slot], fired.pop(slot), ended_ms, peaks[slot])
 
-    for one in changes:
-        gone = set(one.slots[one.gone].tolist())
+    for moment in changes:
+        gone = set(moment.slots[moment.gone].tolist())
         for slot, before, after, peak in zip(
-            *(column.tolist() for column in (one.slots, one.before, one.after, one.peak)), strict=True
+            *(column.tolist() for column in (moment.slots, moment.before, moment.after, moment.peak)), strict=True
         ):
             if before == Stage.INACTIVE:
-                began[slot] = one.at_ms
+                began[slot] = moment.at_ms
             peaks[slot] = peak
             if after == Stage.FIRING:
-                fired.setdefault(slot, one.at_ms)
+                fired.setdefault(slot, moment.at_ms)
             if after == Stage.RECOVERING:
-                over[slot] = one.at_ms
+                over[slot] = moment.at_ms
             if after == Stage.INACTIVE and slot in fired:
-                yield episode(slot, over[slot] if before == Stage.RECOVERING and slot not in gone else one.at_ms)
+                yield episode(slot, over[slot] if before == Stage.RECOVERING and slot not in gone else moment.at_ms)
     # A change has the peak up to then; what still fires may have gone further since.
     peaks.update(zip(open_yet.slots.tolist(), open_yet.peak.tolist(), strict=True))
     for slot in list(fired):

@@ -39,34 +39,34 @@ def moments(broker_id: int, after_ms: int, until_ms: int) -> Iterator[tuple[int,
     There is one every ten seconds at the beginning of an outage and for a while after it, and none at other times, but
     for the last ones: an alert that was about to end when nobody looked any more ends there.
     """
-    found = list(outages(broker_id, after_ms - _AFTER_MS, until_ms))
-    for place, one in enumerate(found):
-        if one.before_ms and after_ms < one.began_ms - 1:
+    history = list(outages(broker_id, after_ms - _AFTER_MS, until_ms))
+    for place, outage in enumerate(history):
+        if outage.before_ms and after_ms < outage.began_ms - 1:
             # What it did while nobody asked is unknown, and counts for nothing.
-            yield one.began_ms - 1, math.nan
-        last_ms = until_ms if one.ended_ms is None else min(until_ms, one.ended_ms - 1)
-        for age_ms in _ages(last_ms - one.began_ms):
-            if one.began_ms + age_ms > after_ms:
-                yield one.began_ms + age_ms, (one.before_ms + age_ms) / 1000
-        if one.ended_ms is None or not one.answered:
+            yield outage.began_ms - 1, math.nan
+        last_ms = until_ms if outage.ended_ms is None else min(until_ms, outage.ended_ms - 1)
+        for age_ms in _ages(last_ms - outage.began_ms):
+            if outage.began_ms + age_ms > after_ms:
+                yield outage.began_ms + age_ms, (outage.before_ms + age_ms) / 1000
+        if outage.ended_ms is None or not outage.answered:
             continue
-        next_ms = found[place + 1].began_ms if place + 1 < len(found) else until_ms + 1
-        first = one.ended_ms + max(0, -(-(after_ms + 1 - one.ended_ms) // STEP_MS)) * STEP_MS
-        for at_ms in range(first, min(until_ms + 1, next_ms, one.ended_ms + _AFTER_MS), STEP_MS):
+        next_ms = history[place + 1].began_ms if place + 1 < len(history) else until_ms + 1
+        first = outage.ended_ms + max(0, -(-(after_ms + 1 - outage.ended_ms) // STEP_MS)) * STEP_MS
+        for at_ms in range(first, min(until_ms + 1, next_ms, outage.ended_ms + _AFTER_MS), STEP_MS):
             yield at_ms, 0.0
-    if not found or found[-1].answered:
+    if not history or history[-1].answered:
         settled_ms = until_ms - SETTLES_LONGEST_MS
-        if settled_ms > max(after_ms, (found[-1].ended_ms or 0) + _AFTER_MS if found else 0):
+        if settled_ms > max(after_ms, (history[-1].ended_ms or 0) + _AFTER_MS if history else 0):
             yield settled_ms, 0.0
         yield until_ms, 0.0
 
 
 def seconds(broker_id: int, at_ms: int) -> float:
     """Return for how long a broker has not answered."""
-    found = list(outages(broker_id, at_ms, at_ms))
-    if not found or found[-1].answered:
+    history = list(outages(broker_id, at_ms, at_ms))
+    if not history or history[-1].answered:
         return 0.0
-    last = found[-1]
+    last = history[-1]
     return (last.before_ms + (last.ended_ms or at_ms) - last.began_ms) / 1000
 
 

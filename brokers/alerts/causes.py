@@ -36,11 +36,11 @@ class Causes:
 
     def of(self, alert: Alert, now_ms: int) -> Alert | None:
         """Return the alert that explains this one, None where it stands for itself."""
-        found = next((one for one in self._wide if _explains(one, alert, now_ms)), None)
-        if found is not None or alert.kind != Kind.QUEUE:
-            return found
+        wide_cause = next((cause for cause in self._wide if _explains(cause, alert, now_ms)), None)
+        if wide_cause is not None or alert.kind != Kind.QUEUE:
+            return wide_cause
         same = self._by_queue.get((alert.broker_id, alert.slot), ())
-        return next((one for one in same if _explains_queue(one, alert, now_ms)), None)
+        return next((cause for cause in same if _explains_queue(cause, alert, now_ms)), None)
 
 
 def may_be_causes(now_ms: int) -> Q:

@@ -40,10 +40,10 @@ class Condition:
 
     def may_meet(self, low: Values, high: Values) -> Flags:
         """Tell where the condition can have held for a value between two others."""
-        found = self.met(low) | self.met(high)
+        possible = self.met(low) | self.met(high)
         for state in self.states:
-            found |= (low <= state) & (state <= high)
-        return found
+            possible |= (low <= state) & (state <= high)
+        return possible
 
     def over(self, values: Values) -> Flags:
         """Tell where it is over: the value is at the level to clear or beyond, or the condition no longer holds."""

@@ -178,10 +178,10 @@ def _deliver(notification: Notification, lease: Lease, *, once: bool = False) ->
             lease.release(next_try_ms=None)
             return Tried("", is_delivered=True)
     began = now_ms()
-    tried = attempt(notification.channel, message, notification.key)
+    receipt = attempt(notification.channel, message, notification.key)
     with transaction.atomic():
-        _settle(notification, lease, tried, began, once=once)
-    return tried
+        _settle(notification, lease, receipt, began, once=once)
+    return receipt
 
 
 def attempt(channel: Channel, message: Message, key: str) -> Tried:
@@ -211,23 +211,23 @@ def _still_true(notification: Notification, message: Message) -> tuple[Message, 
     if notification.kind != Notification.Kind.FIRING:
         return message, True
     firing = set(alerts.filter(told_ms=notification.created_ms).values_list("pk", flat=True))
-    objects = tuple(one for one in message.objects if one.alert in firing)
+    objects = tuple(subject for subject in message.objects if subject.alert in firing)
     return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
 
 
-def _settle(notification: Notification, lease: Lease, tried: Tried, began_ms: int, *, once: bool) -> None:
+def _settle(notification: Notification, lease: Lease, receipt: Tried, began_ms: int, *, once: bool) -> None:
     now, tries = now_ms(), notification.tries + 1
     is_sent = notification.outcome == Outcome.SENT
     is_repeated = is_sent and not notification.message.get("recipients")
-    if not (is_repeated and tried.is_delivered):
+    if not (is_repeated and receipt.is_delivered):
         Attempt.objects.create(
             notification=notification,
             at_ms=began_ms,
             took_ms=max(0, now - began_ms),
-            error="" if tried.is_delivered else tried.sentence,
+            error="" if receipt.is_delivered else receipt.sentence,
         )
     channel = Channel.objects.filter(pk=notification.channel_id)
-    if tried.is_delivered:
+    if receipt.is_delivered:
         repeat_ms = KINDS[notification.channel.kind].repeat_ms
         repeats = repeat_ms and notification.kind == Notification.Kind.FIRING
         lease.release(outcome=Outcome.SENT, tries=tries, next_try_ms=now + repeat_ms if repeats else None)
@@ -237,22 +237,22 @@ def _settle(notification: Notification, lease: Lease, tried: Tried, began_ms: in
         if not is_repeated and notification.kind != Notification.Kind.CHANNEL:
             tell_undelivered(notification.channel_id)
         return
-    channel.update(last_ms=now, last_error=tried.sentence)
+    channel.update(last_ms=now, last_error=receipt.sentence)
     channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
-    again_ms = now + (tried.again_ms or wait_ms(1 if is_repeated else tries))
+    again_ms = now + (receipt.again_ms or wait_ms(1 if is_repeated else tries))
     if is_repeated:
         lease.release(next_try_ms=again_ms)
-    elif once or (tried.is_refused and tries >= MOST_REFUSALS) or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
-        outcome = Outcome.SENT if is_sent or tried.missing else Outcome.GIVEN_UP
+    elif once or (receipt.is_refused and tries >= MOST_REFUSALS) or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
+        outcome = Outcome.SENT if is_sent or receipt.missing else Outcome.GIVEN_UP
         lease.release(outcome=outcome, tries=tries, next_try_ms=None)
-    elif tried.missing:
+    elif receipt.missing:
         # It counts as sent, so that what comes after it doesn't wait.
-        message = {**notification.message, "recipients": list(tried.missing)}
+        message = {**notification.message, "recipients": list(receipt.missing)}
         lease.release(outcome=Outcome.SENT, message=message, tries=tries, next_try_ms=again_ms)
     else:
         lease.release(tries=tries, next_try_ms=again_ms)
-    if tried.is_out_of_reach:
-        _hold_back(notification.channel_id, now, tried.again_ms or FIRST_WAIT_MS)
+    if receipt.is_out_of_reach:
+        _hold_back(notification.channel_id, now, receipt.again_ms or FIRST_WAIT_MS)
 
 
 def _hold_back(channel_id: int, now: int, pause_ms: int) -> None:

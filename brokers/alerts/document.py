@@ -36,10 +36,10 @@ def _lower(value: object) -> object:
 
 
 def _state(name: str) -> str:
-    known = name.strip().lower().replace(" ", "_")
-    if known not in STATES:
+    state = name.strip().lower().replace(" ", "_")
+    if state not in STATES:
         raise ValueError(f"There is no state {name!r}. These are possible: {', '.join(STATES)}.")
-    return known
+    return state
 
 
 def _not_boolean(value: object) -> object:
@@ -56,8 +56,8 @@ _PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
 
 
 def _share(value: object) -> object:
-    found = _PERCENT.fullmatch(value) if isinstance(value, str) else None
-    return float(found[1]) / 100 if found else value
+    match = _PERCENT.fullmatch(value) if isinstance(value, str) else None
+    return float(match[1]) / 100 if match else value
 
 
 def _in_order(names: Iterable[str]) -> list[str]:
@@ -116,11 +116,11 @@ class RuleDocument(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _percent(cls, given: Any) -> Any:
+    def _percent(cls, fields: Any) -> Any:
         """Read `80%` as 0.8."""
-        if not isinstance(given, Mapping):
-            return given
-        return {name: _share(value) if name in _THRESHOLDS else value for name, value in given.items()}
+        if not isinstance(fields, Mapping):
+            return fields
+        return {name: _share(value) if name in _THRESHOLDS else value for name, value in fields.items()}
 
     @model_validator(mode="after")
     def _fits(self) -> RuleDocument:
@@ -133,23 +133,25 @@ class RuleDocument(BaseModel):
         if has_measure(self.kind, self.measure):
             return ""
         problems = [name for kind, name in PROBLEMS if kind is self.kind]
-        known = [*names_of(self.kind), *problems, *([STALENESS] if self.kind is Kind.BROKER else [])]
-        near = difflib.get_close_matches(self.measure, known, 3)
-        hint = f"Did you mean {' or '.join(near)}?" if near else f"These are possible: {', '.join(known)}."
+        names = [*names_of(self.kind), *problems, *([STALENESS] if self.kind is Kind.BROKER else [])]
+        near = difflib.get_close_matches(self.measure, names, 3)
+        hint = f"Did you mean {' or '.join(near)}?" if near else f"These are possible: {', '.join(names)}."
         return f"A {self.kind} has no measure {self.measure!r}. {hint}"
 
     def _wrong_comparison(self) -> str:
-        given = [self.above is not None, self.below is not None, bool(self.is_)]
-        if sum(given) != 1:
+        comparisons = [self.above is not None, self.below is not None, bool(self.is_)]
+        if sum(comparisons) != 1:
             return "Give one of above, below and is."
         if bool(self.is_) != (self.measure == STATE_MEASURE):
             return f"{STATE_MEASURE} is compared by is, every other measure by above or below."
-        found = measure(self.kind, self.measure)
-        is_flag = (self.kind, self.measure) in PROBLEMS or (found is not None and found.unit == "flag")
+        definition = measure(self.kind, self.measure)
+        is_flag = (self.kind, self.measure) in PROBLEMS or (definition is not None and definition.unit == "flag")
         if is_flag and not self._splits_flag():
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
-        if found is not None and found.unit == "ratio" and self.measure not in _MAY_EXCEED_ONE:
-            too_much = next((one for one in (self.above, self.below, self.clear) if one is not None and one > 1), None)
+        if definition is not None and definition.unit == "ratio" and self.measure not in _MAY_EXCEED_ONE:
+            too_much = next(
+                (level for level in (self.above, self.below, self.clear) if level is not None and level > 1), None
+            )
             if too_much is not None:
                 return f"{self.measure} is a share between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
         if self.above is not None and self.clear is not None and self.clear > self.above:
@@ -184,11 +186,11 @@ _NAMES = {"is_": "states", "predict": "predict_ms", "for_": "for_ms"}
 
 def rule_of(document: RuleDocument, rule: Rule | None = None) -> Rule:
     """Return a rule, not stored yet, with what a document says; `rule`: the one that is changed."""
-    found = rule or Rule()
+    row = rule or Rule()
     for name in RuleDocument.model_fields:
         value = getattr(document, name)
-        setattr(found, _NAMES.get(name, name), str(value) if isinstance(value, Kind | AlertSeverity) else value)
-    return found
+        setattr(row, _NAMES.get(name, name), str(value) if isinstance(value, Kind | AlertSeverity) else value)
+    return row
 
 
 def document_of(rule: Rule) -> RuleDocument:
@@ -208,10 +210,10 @@ def _read(name: str, value: object) -> object:
 
 def plain(document: RuleDocument) -> dict[str, Any]:
     """Return what differs from the defaults, with durations as text: as it stands in a file."""
-    found = document.model_dump(mode="json", by_alias=True, exclude_defaults=True)
-    if len(found.get("is", ())) == 1:
-        found["is"] = found["is"][0]
-    return {name: _whole(value) for name, value in found.items()}
+    fields = document.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+    if len(fields.get("is", ())) == 1:
+        fields["is"] = fields["is"][0]
+    return {name: _whole(value) for name, value in fields.items()}
 
 
 def _whole(value: object) -> object:

@@ -15,22 +15,22 @@ LONGEST_S = 366 * 86_400
 def seconds_of(text: str | float) -> float:
     """Return seconds. Raises ValueError with a sentence."""
     if isinstance(text, int | float) and not isinstance(text, bool):
-        found = float(text)
+        seconds = float(text)
     else:
-        found, place, text = 0.0, 0, str(text).strip()
+        seconds, place, text = 0.0, 0, str(text).strip()
         while place < len(text):
             part = _PART.match(text, place)
             if part is None:
                 try:
-                    found, place = float(text), len(text)
+                    seconds, place = float(text), len(text)
                 except ValueError:
                     raise ValueError("Write a duration like 90s, 5m, 2h or 7d.") from None
             else:
-                found += float(part[1]) * _UNITS[part[2][0].lower()]
+                seconds += float(part[1]) * _UNITS[part[2][0].lower()]
                 place = part.end()
-    if not 0 <= found <= LONGEST_S:
+    if not 0 <= seconds <= LONGEST_S:
         raise ValueError("A duration is between 0 and 366 days.")
-    return found
+    return seconds
 
 
 def text_of(milliseconds: int) -> str:

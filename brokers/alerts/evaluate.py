@@ -60,58 +60,58 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
     if until_ms <= (newest_ms if silent else watch.at_ms):
         return 0
     after_ms = max(watch.at_ms or newest_ms - 1, until_ms - CATCHES_UP_MS)
-    known = directory or Directory(broker_id)
+    objects = directory or Directory(broker_id)
     if directory is None and not silent:
-        known.refresh()
+        objects.refresh()
     selections = _selections[broker_id]
-    chosen = [(rule, selections.of(rule.watches, known)) for rule in rules]
+    chosen = [(rule, selections.of(rule.watches, objects)) for rule in rules]
     after_id = _last_before_setback(broker_id, until_ms) if any(map(needs_earlier_polls, rules)) else None
     reader = RuleReader(broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms, after_id=after_id)
     reader.prepare(chosen)
-    held = record.remembered(watch)
+    remembered = record.remembered(watch)
     ids = {str(rule.id) for rule in enabled}
     known_ms = {key: at_ms for key, at_ms in watch.known_ms.items() if key in ids}
-    after = {key: one for key, one in held.items() if silent}
+    after = {key: active for key, active in remembered.items() if silent}
     changes: list[tuple[CompiledRule, Changes]] = []
     errors: dict[int, str] = {}
     for rule, slots in chosen:
-        before = held.get(rule.key, nothing())
+        before = remembered.get(rule.key, nothing())
         if _is_ahead(before, rule, until_ms, is_mixed=after_id is not None):
             before = replace(before, at_ms=after_ms)
         try:
             moments = reader.moments(rule, slots)
-            gone = with_missing(selections.gone(rule.watches.kind, known), before.slots, slots)
-            after[rule.key], found = run(rule, moments, before, gone)
+            gone = with_missing(selections.gone(rule.watches.kind, objects), before.slots, slots)
+            after[rule.key], new_changes = run(rule, moments, before, gone)
         except UnknownMeasureError as error:
             after[rule.key], errors[rule.id] = before, str(error)
             continue
-        changes += [(rule, one) for one in found]
+        changes += [(rule, change) for change in new_changes]
         if moments.known_ms is not None:
             known_ms[str(rule.id)] = moments.known_ms
     with transaction.atomic():
-        mine = Watch.objects.filter(broker=broker, version=watch.version).update(
+        claimed = Watch.objects.filter(broker=broker, version=watch.version).update(
             version=F("version") + 1,
             at_ms=watch.at_ms if silent else until_ms,
             memory=memory.encode(after),
             known_ms=known_ms,
             took_ms=(time.perf_counter() - began) * 1000,
-            objects_seen=sum(len(union(slots for rule, slots in chosen if rule.watches.kind is one)) for one in Kind),
+            objects_seen=sum(len(union(slots for rule, slots in chosen if rule.watches.kind is kind)) for kind in Kind),
         )
-        written = record.write(broker, known, changes) if mine else 0
+        written = record.write(broker, objects, changes) if claimed else 0
     if not silent:
         record.note_errors(rules, errors)
     return written
 
 
-def run(rule: CompiledRule, moments: Moments, held: Watched, gone: Gone) -> tuple[Watched, list[Changes]]:
+def run(rule: CompiledRule, moments: Moments, active: Watched, gone: Gone) -> tuple[Watched, list[Changes]]:
     """Take a rule through some moments; return what it remembers then, and what changed at each."""
-    found = []
+    history = []
     for at_ms, values in moments:
-        if at_ms > held.at_ms:
-            held, changes = step(rule.condition, held, at_ms, moments.slots, values, gone.at(at_ms))
+        if at_ms > active.at_ms:
+            active, changes = step(rule.condition, active, at_ms, moments.slots, values, gone.at(at_ms))
             if changes is not None:
-                found.append(changes)
-    return held, found
+                history.append(changes)
+    return active, history
 
 
 def _watch(broker: Broker, newest_ms: int) -> Watch:
@@ -153,6 +153,6 @@ def _silent_until_ms(broker_id: int) -> int:
 
 def _last_polls_ms(broker_id: int) -> tuple[int, int]:
     """Return when the newest poll was and the one before it, 0 for none. The newest is the one written last."""
-    found = Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("at_ms", flat=True)[:2]
-    newest_ms, previous_ms, *_ = (*found, 0, 0)
+    times = Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("at_ms", flat=True)[:2]
+    newest_ms, previous_ms, *_ = (*times, 0, 0)
     return newest_ms, previous_ms

@@ -48,7 +48,7 @@ def read_rules(data: bytes) -> list[RuleDocument]:
     if len(data) > LARGEST:
         raise RulesFileError([f"The file is larger than {LARGEST // 1_000_000} MB."])
     try:
-        text = _PASTED.sub(lambda found: _NO_BREAK.sub(" ", found[0]), data.decode(encoding_of(data[:4])))
+        text = _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), data.decode(encoding_of(data[:4])))
         node = _Loader(text).get_single_node()
     except UnicodeError:
         raise RulesFileError(["This is not UTF-8. Save the file as UTF-8 and try again."]) from None
@@ -56,8 +56,8 @@ def read_rules(data: bytes) -> list[RuleDocument]:
         mark = error.problem_mark or error.context_mark
         where = f"Line {mark.line + 1}: " if mark else ""
         if "alias" in f"{error.context} {error.problem}":
-            said = 'aliases (*name) are not read. Put quotes round text that begins with *, as in "*.dlq".'
-            raise RulesFileError([f"{where}{said}"]) from None
+            sentence = 'aliases (*name) are not read. Put quotes round text that begins with *, as in "*.dlq".'
+            raise RulesFileError([f"{where}{sentence}"]) from None
         raise RulesFileError([f"{where}This is no YAML: {error.problem or error.context}."]) from None
     except yaml.YAMLError as error:
         raise RulesFileError([f"This is no YAML: {error}."]) from None
@@ -72,7 +72,7 @@ def read_rules(data: bytes) -> list[RuleDocument]:
 
 
 def _rules(text: str, nodes: Iterable[yaml.Node]) -> list[RuleDocument]:
-    found: dict[str, RuleDocument] = {}
+    by_name: dict[str, RuleDocument] = {}
     problems: list[str] = []
     loader = _Loader(text)
     for node in nodes:
@@ -82,33 +82,33 @@ def _rules(text: str, nodes: Iterable[yaml.Node]) -> list[RuleDocument]:
             continue
         try:
             fields = loader.construct_document(node)
-            one = RuleDocument.model_validate({str(name).strip().lower(): value for name, value in fields.items()})
+            document = RuleDocument.model_validate({str(name).strip().lower(): value for name, value in fields.items()})
         except yaml.MarkedYAMLError as error:
             problems.append(f"Line {line}: {error.problem}.")
         except ValidationError as error:
             lines = {str(key.value).strip().lower(): key.start_mark.line + 1 for key, _ in node.value}
             problems += [
-                f"Line {lines.get(name, line)}: {name}: {said}" if name else f"Line {line}: {said}"
-                for name, said in by_field(error).items()
+                f"Line {lines.get(name, line)}: {name}: {sentence}" if name else f"Line {line}: {sentence}"
+                for name, sentence in by_field(error).items()
             ]
         except (ValueError, OverflowError) as error:  # a date that there is not, such as 2024-13-45
             problems.append(f"Line {line}: A value can't be read: {error}. Put quotes round text.")
         else:
-            if one.name in found:
-                problems.append(f"Line {line}: There are two rules called {one.name!r}.")
-            found[one.name] = one
+            if document.name in by_name:
+                problems.append(f"Line {line}: There are two rules called {document.name!r}.")
+            by_name[document.name] = document
     if problems:
         raise RulesFileError(problems)
-    return list(found.values())
+    return list(by_name.values())
 
 
 def by_field(error: ValidationError) -> dict[str, str]:
     """Return a sentence for each field that can't be used; under the empty name what is wrong with the whole."""
-    found: dict[str, str] = {}
-    for one in error.errors(include_url=False):
-        name = str(one["loc"][0]) if one["loc"] else ""
-        found.setdefault(name, _sentence(one))
-    return found
+    sentences: dict[str, str] = {}
+    for detail in error.errors(include_url=False):
+        name = str(detail["loc"][0]) if detail["loc"] else ""
+        sentences.setdefault(name, _sentence(detail))
+    return sentences
 
 
 def _sentence(error: Mapping[str, Any]) -> str:
@@ -155,19 +155,19 @@ class Difference:
         return len(self.added) + len(self.changed)
 
 
-def difference(wanted: Iterable[RuleDocument], stored: Iterable[Rule]) -> Difference:
+def difference(documents: Iterable[RuleDocument], stored: Iterable[Rule]) -> Difference:
     """Compare a file with the stored rules, by name."""
-    there = {rule.name: plain(document_of(rule)) for rule in stored}
+    by_name = {rule.name: plain(document_of(rule)) for rule in stored}
     added, changed, same = [], [], 0
-    for one in wanted:
-        before = there.pop(one.name, None)
-        after = plain(one)
+    for document in documents:
+        before = by_name.pop(document.name, None)
+        after = plain(document)
         if before is None:
-            added.append(one)
+            added.append(document)
         elif before == after:
             same += 1
         else:
             fields = sorted(before.keys() | after.keys())
             differ = {name: (before.get(name), after.get(name)) for name in fields}
-            changed.append((one, {name: pair for name, pair in differ.items() if pair[0] != pair[1]}))
-    return Difference(tuple(added), tuple(changed), same, tuple(there))
+            changed.append((document, {name: pair for name, pair in differ.items() if pair[0] != pair[1]}))
+    return Difference(tuple(added), tuple(changed), same, tuple(by_name))

@@ -37,25 +37,25 @@ _NEVER_PUBLIC: tuple[Network, ...] = (
 
 def networks(text: str) -> tuple[Network, ...]:
     """Return the networks of a list with commas or blanks between them. Raises ValueError with a sentence."""
-    found = []
-    for one in text.replace(",", " ").split():
+    parsed = []
+    for word in text.replace(",", " ").split():
         try:
-            found.append(ip_network(one))
+            parsed.append(ip_network(word))
         except ValueError as error:
             raise ValueError(f"{SETTING}: {error}. Write networks as 10.20.0.0/16 or fd00::/8.") from None
-    return tuple(found)
+    return tuple(parsed)
 
 
 def refusal(address: str, allowed: Sequence[Network] = ()) -> str:
     """Say why nothing is sent to an IP address; empty where it may be."""
     try:
-        found = ip_address(address)
+        parsed = ip_address(address)
     except ValueError:
         return f"{address} is no IP address."
-    inner = _carried(found)
-    if any(one.version == network.version and one in network for one in {found, inner} for network in allowed):
+    inner = _carried(parsed)
+    if any(ip.version == network.version and ip in network for ip in {parsed, inner} for network in allowed):
         return ""
-    if _is_public(inner) and not _is_in(found, _NEVER_PUBLIC):
+    if _is_public(inner) and not _is_in(parsed, _NEVER_PUBLIC):
         return ""
     return (
         f"{address} is {_sort_of(inner)}. Notifications go there only where an administrator allows its network "

@@ -72,39 +72,39 @@ def nothing(at_ms: int = 0) -> Watched:
 
 
 def step(
-    rule: Condition, held: Watched, at_ms: int, slots: Slots, values: Values, gone: Slots | None = None
+    rule: Condition, previous: Watched, at_ms: int, slots: Slots, values: Values, gone: Slots | None = None
 ) -> tuple[Watched, Changes | None]:
     """Take one moment in: the values of the objects that the rule watches, `slots` ascending.
 
     `gone` are objects that no longer exist: their alerts end. Returns what is remembered, and what changed.
     """
     met = rule.met(values)
-    if not len(held.slots) and not met.any():
-        return replace(held, at_ms=at_ms), None
-    active = np.union1d(held.slots, slots[met]).astype(np.uint32)
+    if not len(previous.slots) and not met.any():
+        return replace(previous, at_ms=at_ms), None
+    active = np.union1d(previous.slots, slots[met]).astype(np.uint32)
     value = _at(active, slots, values, np.nan)
-    before = _at(active, held.slots, held.stages, np.int8(Stage.INACTIVE))
-    lasted = _at(active, held.slots, held.lasted_ms, np.int64(0))
-    known_ms = _at(active, held.slots, held.known_ms, np.int64(0))
-    known, holds, over = ~np.isnan(value), rule.met(value), rule.over(value)
+    before = _at(active, previous.slots, previous.stages, np.int8(Stage.INACTIVE))
+    lasted = _at(active, previous.slots, previous.lasted_ms, np.int64(0))
+    known_ms = _at(active, previous.slots, previous.known_ms, np.int64(0))
+    is_known, holds, over = ~np.isnan(value), rule.met(value), rule.over(value)
     # By a clock that was set back, the value before lies ahead.
     passed = np.where((known_ms < at_ms) & (at_ms - known_ms <= COUNTS_MOST_MS), at_ms - known_ms, 0)
 
     after = before.copy()
     after[holds & (before == Stage.INACTIVE)] = Stage.PENDING
-    after[known & ~holds & (before == Stage.PENDING)] = Stage.INACTIVE
+    after[is_known & ~holds & (before == Stage.PENDING)] = Stage.INACTIVE
     after[over & (before == Stage.FIRING)] = Stage.RECOVERING
     after[holds & (before == Stage.RECOVERING)] = Stage.FIRING
     same = after == before
     # Between the threshold and the level to clear it is neither met nor over: what it had recovered for is lost.
     counts = same & (((after == Stage.PENDING) & holds) | ((after == Stage.RECOVERING) & over))
-    lasted = np.where(counts, lasted + passed, np.where(same & ~known, lasted, 0))
+    lasted = np.where(counts, lasted + passed, np.where(same & ~is_known, lasted, 0))
     after[(after == Stage.PENDING) & holds & (lasted >= rule.for_ms)] = Stage.FIRING
     after[(after == Stage.RECOVERING) & over & (lasted >= rule.settles_ms)] = Stage.INACTIVE
     left = np.isin(active, gone) if gone is not None and len(gone) else np.zeros(len(active), np.bool_)
     after[left] = Stage.INACTIVE
 
-    peak = rule.worst(_at(active, held.slots, held.peak, np.nan), value)
+    peak = rule.worst(_at(active, previous.slots, previous.peak, np.nan), value)
     lasted = np.where(after == before, lasted, 0)
     changed = after != before
     changes = (
@@ -113,15 +113,15 @@ def step(
         else None
     )
     kept = after != Stage.INACTIVE
-    known_ms = np.where(holds | over, at_ms, np.where(known, 0, known_ms))
+    known_ms = np.where(holds | over, at_ms, np.where(is_known, 0, known_ms))
     return Watched(at_ms, active[kept], after[kept], lasted[kept], known_ms[kept], peak[kept]), changes
 
 
-def _at(wanted: Slots, slots: Slots, values: NDArray[_T], missing: object) -> NDArray[_T]:
+def _at(chosen: Slots, slots: Slots, values: NDArray[_T], missing: object) -> NDArray[_T]:
     """Return the values of the wanted slots, `missing` where a slot has none; both ascending."""
-    found = np.full(len(wanted), missing, dtype=values.dtype)
+    picked = np.full(len(chosen), missing, dtype=values.dtype)
     if len(slots):
-        place = np.minimum(np.searchsorted(slots, wanted), len(slots) - 1)
-        there = slots[place] == wanted
-        found[there] = values[place[there]]
-    return found
+        place = np.minimum(np.searchsorted(slots, chosen), len(slots) - 1)
+        present = slots[place] == chosen
+        picked[present] = values[place[present]]
+    return picked

@@ -32,10 +32,13 @@ def encode(memory: Memory) -> bytes:
         [
             _Stored(
                 *key,
-                one.at_ms,
-                *(column.tobytes() for column in (one.slots, one.stages, one.lasted_ms, one.known_ms, one.peak)),
+                active.at_ms,
+                *(
+                    column.tobytes()
+                    for column in (active.slots, active.stages, active.lasted_ms, active.known_ms, active.peak)
+                ),
             )
-            for key, one in memory.items()
+            for key, active in memory.items()
         ]
     )
 
@@ -45,14 +48,14 @@ def decode(data: bytes) -> dict[tuple[int, int], Watched]:
     if not data:
         return {}
     return {
-        (one.rule_id, one.revision): Watched(
-            one.at_ms,
+        (row.rule_id, row.revision): Watched(
+            row.at_ms,
             *(
                 np.frombuffer(column, dtype).copy()
                 for column, dtype in zip(
-                    (one.slots, one.stages, one.lasted_ms, one.known_ms, one.peak), _TYPES, strict=True
+                    (row.slots, row.stages, row.lasted_ms, row.known_ms, row.peak), _TYPES, strict=True
                 )
             ),
         )
-        for one in msgspec.msgpack.decode(data, type=list[_Stored])
+        for row in msgspec.msgpack.decode(data, type=list[_Stored])
     }

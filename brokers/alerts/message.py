@@ -68,8 +68,8 @@ def incident_of(rule: str, broker: str) -> str:
 
 def stored(message: Message) -> dict[str, object]:
     """Return a message for the column of a notification."""
-    found: dict[str, object] = msgspec.to_builtins(message)
-    return found
+    column: dict[str, object] = msgspec.to_builtins(message)
+    return column
 
 
 def message_of(column: object) -> Message:

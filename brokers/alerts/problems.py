@@ -30,18 +30,18 @@ _OF_A_BROKER = {
 }
 
 
-def problem_values(shown: LatestSnapshot, kind: Kind, name: str, slots: NDArray[np.uint32]) -> NDArray[np.float64]:
+def problem_values(snapshot: LatestSnapshot, kind: Kind, name: str, slots: NDArray[np.uint32]) -> NDArray[np.float64]:
     """Return 1 for each object that has a problem of PROBLEMS now, 0 for others, NaN where it is not known."""
-    found = analyse(shown)
+    analysis = analyse(snapshot)
     if kind is Kind.BROKER:
-        broker = Broker.objects.select_related("poll_state").filter(pk=shown.broker_id).first()
-        if broker is None or (name == "partitioned" and not found.nodes):
+        broker = Broker.objects.select_related("poll_state").filter(pk=snapshot.broker_id).first()
+        if broker is None or (name == "partitioned" and not analysis.nodes):
             return np.full(len(slots), np.nan)
-        codes = {problem.code for problem in problems_of(broker, shown.at_ms)}
+        codes = {problem.code for problem in problems_of(broker, snapshot.at_ms)}
         return np.full(len(slots), float(_OF_A_BROKER[name] in codes))
     if name == "losing_messages":
-        wrong = set(found.lost)
+        wrong = set(analysis.lost)
     else:
-        wrong = {known.slot for known in shown.table(kind).objects if traits(known).broken}
-    is_known = np.isin(slots, shown.table(kind).slots)
+        wrong = {queue.slot for queue in snapshot.table(kind).objects if traits(queue).broken}
+    is_known = np.isin(slots, snapshot.table(kind).slots)
     return np.where(is_known, np.isin(slots, list(wrong)).astype(np.float64), np.nan)

@@ -48,8 +48,8 @@ class Moments:
     @property
     def known_ms(self) -> int | None:
         """The last moment at which the value of any object was known."""
-        known = np.flatnonzero(~np.isnan(self.values).all(axis=0))
-        return int(self.times_ms[known[-1]]) if len(known) else None
+        columns = np.flatnonzero(~np.isnan(self.values).all(axis=0))
+        return int(self.times_ms[columns[-1]]) if len(columns) else None
 
     def without_earlier_polls(self) -> Moments:
         """Return the last moment and the gaps before it."""
@@ -83,14 +83,14 @@ class RuleReader:
     def prepare(self, rules: Sequence[tuple[CompiledRule, Slots]]) -> None:
         """Read what all of these rules compare at once: of each kind every measure, of all of their objects."""
         for kind in Kind:
-            mine = [
+            of_kind = [
                 (rule.measure, slots)
                 for rule, slots in rules
                 if rule.watches.kind is kind and _at_polls(rule) and len(slots) and has_measure(kind, rule.measure)
             ]
-            if mine:
-                slots = union([slots for _, slots in mine])
-                self._read[kind] = self._polls(kind, slots, sorted({name for name, _ in mine}))
+            if of_kind:
+                slots = union([slots for _, slots in of_kind])
+                self._read[kind] = self._polls(kind, slots, sorted({name for name, _ in of_kind}))
 
     def moments(self, rule: CompiledRule, slots: Slots) -> Moments:
         """Return the values that a rule compares. Raises UnknownMeasureError."""
@@ -107,30 +107,32 @@ class RuleReader:
             return self._now(kind, slots, name)
         if rule.condition.predict_ms:
             return self._predicted(kind, slots, name, rule.condition.predict_ms)
-        found = self._read.get(kind)
-        if found is None or name not in found.values:
-            found = self._polls(kind, slots, [name])
-        moments = Moments(found.times_ms, found.slots, _furthest(rule.condition, found, name)).of(slots)
+        series = self._read.get(kind)
+        if series is None or name not in series.values:
+            series = self._polls(kind, slots, [name])
+        moments = Moments(series.times_ms, series.slots, _furthest(rule.condition, series, name)).of(slots)
         return moments.without_earlier_polls() if self.one_poll else moments
 
     def _now(self, kind: Kind, slots: Slots, name: str) -> Moments:
         """Return the one moment of which problems are known: the newest poll."""
-        shown = present(self.broker_id)
-        if shown is None or not self.after_ms < shown.at_ms <= self.until_ms:
+        snapshot = present(self.broker_id)
+        if snapshot is None or not self.after_ms < snapshot.at_ms <= self.until_ms:
             return Moments(np.empty(0, np.int64), slots, np.empty((len(slots), 0)))
-        return Moments(np.array([shown.at_ms], np.int64), slots, problem_values(shown, kind, name, slots)[:, None])
+        return Moments(
+            np.array([snapshot.at_ms], np.int64), slots, problem_values(snapshot, kind, name, slots)[:, None]
+        )
 
     def _polls(self, kind: Kind, slots: Slots, names: Sequence[str]) -> Many:
         """Read paces apart: they take the minute before, which would be read of all the others too."""
-        paces = [name for name in names if (one := measure(kind, name)) is not None and one.span_s]
+        paces = [name for name in names if (definition := measure(kind, name)) is not None and definition.span_s]
         others = [name for name in names if name not in paces]
-        found = self._later(kind, slots, paces or others)
+        series = self._later(kind, slots, paces or others)
         if paces and others:
             more = self._later(kind, slots, others)
-            found.values.update(more.values)
-            found.low.update(more.low)
-            found.high.update(more.high)
-        return found
+            series.values.update(more.values)
+            series.low.update(more.low)
+            series.high.update(more.high)
+        return series
 
     def _later(self, kind: Kind, slots: Slots, names: Sequence[str]) -> Many:
         """The poll at `after_ms` is read too, so that a gap behind it shows."""
@@ -146,36 +148,37 @@ class RuleReader:
             step_ms=1,
             after_id=self.after_id,
         )
-        found = ask(context_ms=LIVE_MS) if live else ask()
-        if live and any(np.isnan(column).all(axis=0).any() for column in found.values.values()):
+        series = ask(context_ms=LIVE_MS) if live else ask()
+        if live and any(np.isnan(column).all(axis=0).any() for column in series.values.values()):
             # Counters that are read seldom: what was read before that holds.
-            found = ask()
-        later = found.times_ms > self.after_ms
+            series = ask()
+        later = series.times_ms > self.after_ms
         values, low, high = (
-            {name: column[:, later] for name, column in each.items()} for each in (found.values, found.low, found.high)
+            {name: column[:, later] for name, column in each.items()}
+            for each in (series.values, series.low, series.high)
         )
-        return Many(found.slots, found.times_ms[later], values, low, high, found.step_ms, found.resolution_ms)
+        return Many(series.slots, series.times_ms[later], values, low, high, series.step_ms, series.resolution_ms)
 
     def _predicted(self, kind: Kind, slots: Slots, name: str, predict_ms: int) -> Moments:
         """Return at each full minute where the line through the last hour leads to in `predict_ms`."""
         first, last = (moment // LINE_STEP_MS * LINE_STEP_MS for moment in (self.after_ms, self.until_ms))
         if first == last:
             return Moments(np.empty(0, np.int64), slots, np.empty((len(slots), 0)))
-        found = read_each(
+        series = read_each(
             self.broker_id, kind, slots.tolist(), (name,), first - LINE_MS, last - 1, step_ms=LINE_STEP_MS
         )
-        values = found.values[name]
-        ahead = values + slope(found.times_ms, values, float(LINE_MS)) * predict_ms / 1000.0
+        values = series.values[name]
+        ahead = values + slope(series.times_ms, values, float(LINE_MS)) * predict_ms / 1000.0
         # A minute's line is known when the minute is over. Of two readings in a minute the later one counts.
-        times = found.times_ms // LINE_STEP_MS * LINE_STEP_MS + LINE_STEP_MS
+        times = series.times_ms // LINE_STEP_MS * LINE_STEP_MS + LINE_STEP_MS
         chosen = np.flatnonzero((times > self.after_ms) & (np.diff(times, append=times[-1:] + 1) > 0))
         return Moments(times[chosen], slots, ahead[:, chosen])
 
 
 def staleness(broker_id: int, after_ms: int, until_ms: int) -> Moments:
     """Return for how many seconds a broker had not answered at the moments that matter: see `unanswered`."""
-    found = list(broker_outages.moments(broker_id, after_ms, until_ms))
-    times, values = [at_ms for at_ms, _ in found], [seconds for _, seconds in found]
+    moments = list(broker_outages.moments(broker_id, after_ms, until_ms))
+    times, values = [at_ms for at_ms, _ in moments], [seconds for _, seconds in moments]
     return Moments(np.array(times, np.int64), np.zeros(1, np.uint32), np.array([values], np.float64))
 
 
@@ -184,6 +187,6 @@ def _at_polls(rule: CompiledRule) -> bool:
     return name != STALENESS and (kind, name) not in PROBLEMS and not rule.condition.predict_ms
 
 
-def _furthest(rule: Condition, found: Many, name: str) -> Values:
+def _furthest(rule: Condition, series: Many, name: str) -> Values:
     """Return of each moment, which may be a minute, the value furthest beyond the threshold."""
-    return found.low[name] if rule.below is not None else found.high[name]
+    return series.low[name] if rule.below is not None else series.high[name]

@@ -16,6 +16,6 @@ def receivers(rule: Rule, channels: Iterable[Channel]) -> list[Channel]:
     least severity and up.
     """
     channels = list(channels)
-    named = [one for one in channels if one.name in rule.notify]
-    wanted = named or [one for one in channels if one.fallback]
-    return [one for one in wanted if _RANKS[one.least] <= _RANKS[rule.severity]]
+    named = [channel for channel in channels if channel.name in rule.notify]
+    chosen = named or [channel for channel in channels if channel.fallback]
+    return [channel for channel in chosen if _RANKS[channel.least] <= _RANKS[rule.severity]]

@@ -37,60 +37,60 @@ def remembered(watch: Watch) -> dict[tuple[int, int], Watched]:
 
 
 def _from_alerts(watch: Watch) -> dict[tuple[int, int], Watched]:
-    found: dict[tuple[int, int], list[Alert]] = {}
+    by_rule: dict[tuple[int, int], list[Alert]] = {}
     rows = Alert.objects.filter(broker_id=watch.broker_id, state__in=OPEN).select_related("rule").order_by("slot")
     for alert in rows:
-        found.setdefault((alert.rule_id, alert.rule.revision), []).append(alert)
+        by_rule.setdefault((alert.rule_id, alert.rule.revision), []).append(alert)
     return {
         key: Watched(
             watch.at_ms,
-            np.array([one.slot for one in alerts], np.uint32),
-            np.array([_STAGES[AlertPhase(one.state)] for one in alerts], np.int8),
+            np.array([alert.slot for alert in alerts], np.uint32),
+            np.array([_STAGES[AlertPhase(alert.state)] for alert in alerts], np.int8),
             np.zeros(len(alerts), np.int64),
             np.full(len(alerts), watch.at_ms, np.int64),
-            np.array([np.nan if one.peak is None else one.peak for one in alerts], np.float64),
+            np.array([np.nan if alert.peak is None else alert.peak for alert in alerts], np.float64),
         )
-        for key, alerts in found.items()
+        for key, alerts in by_rule.items()
     }
 
 
-def write(broker: Broker, directory: Directory, found: Sequence[tuple[CompiledRule, Changes]]) -> int:
+def write(broker: Broker, directory: Directory, by_rule: Sequence[tuple[CompiledRule, Changes]]) -> int:
     """Write what changed, moment by moment; return how many changes that were. To be called in a transaction."""
-    if not found:
+    if not by_rule:
         return 0
     # Whoever changes a rule ends its alerts: what the rule found as it was is no longer wanted.
-    stands = Rule.objects.filter(id__in={rule.id for rule, _ in found}, enabled=True)
+    stands = Rule.objects.filter(id__in={rule.id for rule, _ in by_rule}, enabled=True)
     severities = {
         (rule_id, revision): severity
         for rule_id, revision, severity in stands.values_list("id", "revision", "severity")
     }
     alerts = {
         (alert.rule_id, alert.slot): alert
-        for alert in Alert.objects.filter(broker=broker, state__in=OPEN, rule_id__in=[one[0] for one in severities])
+        for alert in Alert.objects.filter(broker=broker, state__in=OPEN, rule_id__in=[key[0] for key in severities])
     }
-    ends = any((one.after == Stage.INACTIVE).any() for _, one in found)
+    ends = any((moment.after == Stage.INACTIVE).any() for _, moment in by_rule)
     over_ms = _over_since(broker) if ends else {}
     changes: list[Change] = []
     written: list[Alert] = []
-    for rule, one in sorted(found, key=lambda pair: pair[1].at_ms):
+    for rule, moment in sorted(by_rule, key=lambda pair: pair[1].at_ms):
         if rule.key not in severities:
             continue
-        for slot, before, after, value, peak, gone in _rows(one):
+        for slot, before, after, value, peak, gone in _rows(moment):
             alert = alerts.get((rule.id, slot))
             if alert is None:
-                alert = alerts[rule.id, slot] = _opened(broker, directory, rule, slot, one.at_ms)
+                alert = alerts[rule.id, slot] = _opened(broker, directory, rule, slot, moment.at_ms)
                 alert.severity = severities[rule.key]
                 written.append(alert)
             elif alert.pk is not None:
                 written.append(alert)
             if after == Stage.RECOVERING:
-                over_ms[rule.id, slot] = one.at_ms
+                over_ms[rule.id, slot] = moment.at_ms
             ended_by = _why(directory, rule, slot) if gone else ""
             since_ms = over_ms.get((rule.id, slot)) if before == Stage.RECOVERING else None
-            _change(alert, after, one.at_ms, value, peak, ended_by=ended_by, over_ms=since_ms)
+            _change(alert, after, moment.at_ms, value, peak, ended_by=ended_by, over_ms=since_ms)
             before_state = "" if before == Stage.INACTIVE else _STATES[Stage(before)]
             changes.append(
-                Change(alert=alert, at_ms=one.at_ms, before=before_state, after=alert.state, value=storable(value))
+                Change(alert=alert, at_ms=moment.at_ms, before=before_state, after=alert.state, value=storable(value))
             )
             if after == Stage.INACTIVE:
                 del alerts[rule.id, slot]
@@ -114,36 +114,36 @@ def _store(written: Iterable[Alert]) -> None:
 def note_errors(rules: Iterable[CompiledRule], errors: dict[int, str]) -> None:
     """Write down why rules could not be evaluated, and that others can be again."""
     ids = [rule.id for rule in rules]
-    Rule.objects.filter(id__in=[one for one in ids if one not in errors]).exclude(error="").update(error="")
+    Rule.objects.filter(id__in=[rule_id for rule_id in ids if rule_id not in errors]).exclude(error="").update(error="")
     for rule_id, sentence in errors.items():
         Rule.objects.filter(id=rule_id).exclude(error=sentence).update(error=sentence)
 
 
 def _opened(broker: Broker, directory: Directory, rule: CompiledRule, slot: int, at_ms: int) -> Alert:
     kind = rule.watches.kind
-    known = None if kind is Kind.BROKER else directory.known(kind, slot)
+    subject = None if kind is Kind.BROKER else directory.known(kind, slot)
     return Alert(
         rule_id=rule.id,
         broker=broker,
         kind=str(kind),
         slot=slot,
-        vhost=known.vhost if known else "",
-        object=known.name if known else broker.name,
+        vhost=subject.vhost if subject else "",
+        object=subject.name if subject else broker.name,
         began_ms=at_ms,
     )
 
 
 def _why(directory: Directory, rule: CompiledRule, slot: int) -> str:
     """Say why an object is watched no more: it was deleted, or it is another kind of queue now."""
-    known = directory.by_slot.get(rule.watches.kind, {}).get(slot)
-    return GONE if known is None or known.gone_ms is not None else BY_RULE
+    subject = directory.by_slot.get(rule.watches.kind, {}).get(slot)
+    return GONE if subject is None or subject.gone_ms is not None else BY_RULE
 
 
 def _over_since(broker: Broker) -> dict[tuple[int, int], int]:
     """Return since when the condition of each alert that recovers is over, by rule and slot."""
     rows = Change.objects.filter(alert__broker=broker, alert__state=AlertPhase.RECOVERING, after=AlertPhase.RECOVERING)
-    found = rows.order_by().values_list("alert__rule_id", "alert__slot").annotate(Max("at_ms"))
-    return {(rule_id, slot): at_ms for rule_id, slot, at_ms in found}
+    latest = rows.order_by().values_list("alert__rule_id", "alert__slot").annotate(Max("at_ms"))
+    return {(rule_id, slot): at_ms for rule_id, slot, at_ms in latest}
 
 
 def _change(
@@ -159,8 +159,8 @@ def _change(
         alert.ended_by = ended_by
 
 
-def _rows(one: Changes) -> Iterable[tuple[int, int, int, float, float, bool]]:
-    columns = (one.slots, one.before, one.after, one.values, one.peak, one.gone)
+def _rows(changes: Changes) -> Iterable[tuple[int, int, int, float, float, bool]]:
+    columns = (changes.slots, changes.before, changes.after, changes.values, changes.peak, changes.gone)
     return zip(*(column.tolist() for column in columns), strict=True)
 
 

@@ -40,10 +40,10 @@ def has_measure(kind: Kind, name: str) -> bool:
 
 def needs_earlier_polls(rule: CompiledRule) -> bool:
     """Tell whether one poll is not enough for what a rule compares: a rate, a pace or a prediction."""
-    found = measure(rule.watches.kind, rule.measure)
-    if found is None:
+    definition = measure(rule.watches.kind, rule.measure)
+    if definition is None:
         return False
-    return bool(rule.condition.predict_ms or found.span_s or RATES.keys() & {found.name, *found.needs})
+    return bool(rule.condition.predict_ms or definition.span_s or RATES.keys() & {definition.name, *definition.needs})
 
 
 def evaluated(rule: Rule) -> CompiledRule:

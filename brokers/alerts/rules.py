@@ -61,13 +61,16 @@ def rename_broker(broker: Broker, before: str) -> None:
 def _end_alerts(rule: Rule, ended_by: str, broker: Broker | None = None) -> None:
     _outrun()
     moment = now_ms()
-    mine = Alert.objects.filter(rule=rule, state__in=OPEN, **({"broker": broker} if broker else {}))
-    alerts = list(mine)
+    rows = Alert.objects.filter(rule=rule, state__in=OPEN, **({"broker": broker} if broker else {}))
+    alerts = list(rows)
     Change.objects.bulk_create(
-        [Change(alert=one, at_ms=moment, before=one.state, after=AlertPhase.ENDED, value=one.value) for one in alerts],
+        [
+            Change(alert=alert, at_ms=moment, before=alert.state, after=AlertPhase.ENDED, value=alert.value)
+            for alert in alerts
+        ],
         batch_size=BATCH,
     )
-    mine.update(state=AlertPhase.ENDED, ended_ms=moment, ended_by=ended_by)
+    rows.update(state=AlertPhase.ENDED, ended_ms=moment, ended_by=ended_by)
 
 
 def _outrun() -> None:

@@ -49,37 +49,37 @@ def watches(rule: Rule) -> Watches:
     return Watches(Kind(rule.kind), rule.broker, rule.vhost, rule.object, rule.dead_letters, consumed)
 
 
-def slots_of(wanted: Watches, directory: Directory, *, existing: bool = True) -> Slots:
+def slots_of(scope: Watches, directory: Directory, *, existing: bool = True) -> Slots:
     """Return the objects of a broker that match, by slot ascending: those that exist, or those that did too."""
-    if wanted.kind is Kind.BROKER:
+    if scope.kind is Kind.BROKER:
         return _WHOLE
-    test = matcher(wanted)
-    known = directory.by_slot.get(wanted.kind, {}).values()
-    found = [one.slot for one in known if (one.gone_ms is None or not existing) and test(one)]
-    return np.array(sorted(found), dtype=np.uint32)
+    test = matcher(scope)
+    objects = directory.by_slot.get(scope.kind, {}).values()
+    slots = [entry.slot for entry in objects if (entry.gone_ms is None or not existing) and test(entry)]
+    return np.array(sorted(slots), dtype=np.uint32)
 
 
-def matcher(wanted: Watches) -> Callable[[KnownObject], bool]:
+def matcher(scope: Watches) -> Callable[[KnownObject], bool]:
     """Return a test of objects."""
     # Vhosts are their own name, and have no other vhost.
-    vhosts = re.compile(translate(wanted.vhost)).match if wanted.vhost else None
-    names = re.compile(translate(wanted.object)).match if wanted.object else None
+    vhosts = re.compile(translate(scope.vhost)).match if scope.vhost else None
+    names = re.compile(translate(scope.object)).match if scope.object else None
 
-    def test(known: KnownObject) -> bool:
-        vhost = known.name if wanted.kind is Kind.VHOST else known.vhost
+    def test(entry: KnownObject) -> bool:
+        vhost = entry.name if scope.kind is Kind.VHOST else entry.vhost
         return (
-            (names is None or names(known.name) is not None)
+            (names is None or names(entry.name) is not None)
             and (vhosts is None or vhosts(vhost) is not None)
-            and (not (wanted.dead_letters or wanted.consumed) or holds_letters(known) == wanted.dead_letters)
+            and (not (scope.dead_letters or scope.consumed) or holds_letters(entry) == scope.dead_letters)
         )
 
     return test
 
 
-def holds_letters(known: KnownObject) -> bool:
+def holds_letters(queue: KnownObject) -> bool:
     """Tell whether an object is a dead-letter queue."""
     try:
-        return msgspec.json.decode(known.detail or b"{}", type=QueueDetail).holds_letters
+        return msgspec.json.decode(queue.detail or b"{}", type=QueueDetail).holds_letters
     except msgspec.MsgspecError:
         return False
 
@@ -96,12 +96,12 @@ class Gone:
         return self.slots[self.since_ms <= moment_ms]
 
 
-def with_missing(gone: Gone, held: Slots, watched: Slots) -> Gone:
+def with_missing(gone: Gone, active: Slots, watched: Slots) -> Gone:
     """Return what is gone, with those of the held objects that are watched no more.
 
     The directory let go of them, or they are no dead-letter queues any more.
     """
-    missing = held[~np.isin(held, watched) & ~np.isin(held, gone.slots)].tolist() if len(held) else []
+    missing = active[~np.isin(active, watched) & ~np.isin(active, gone.slots)].tolist() if len(active) else []
     if not missing:
         return gone
     slots, since = [*gone.slots.tolist(), *missing], [*gone.since_ms.tolist(), *([0] * len(missing))]
@@ -110,8 +110,8 @@ def with_missing(gone: Gone, held: Slots, watched: Slots) -> Gone:
 
 def gone_of(kind: Kind, directory: Directory) -> Gone:
     """Return the objects of a kind that no longer exist."""
-    known = directory.by_slot.get(kind, {}).values()
-    gone = sorted((one.slot, one.gone_ms) for one in known if one.gone_ms is not None)
+    objects = directory.by_slot.get(kind, {}).values()
+    gone = sorted((entry.slot, entry.gone_ms) for entry in objects if entry.gone_ms is not None)
     return Gone(np.array([slot for slot, _ in gone], np.uint32), np.array([since for _, since in gone], np.int64))
 
 
@@ -125,21 +125,21 @@ class Selections:
     held: dict[Watches, Slots] = field(default_factory=dict)
     left: dict[Kind, Gone] = field(default_factory=dict)
 
-    def of(self, wanted: Watches, directory: Directory) -> Slots:
+    def of(self, scope: Watches, directory: Directory) -> Slots:
         """Return `slots_of`."""
         self._renew(directory)
-        found = self.held.get(wanted)
-        if found is None:
-            found = self.held[wanted] = slots_of(wanted, directory)
-        return found
+        slots = self.held.get(scope)
+        if slots is None:
+            slots = self.held[scope] = slots_of(scope, directory)
+        return slots
 
     def gone(self, kind: Kind, directory: Directory) -> Gone:
         """Return `gone_of`, computed once for each revision of the directory."""
         self._renew(directory)
-        found = self.left.get(kind)
-        if found is None:
-            found = self.left[kind] = gone_of(kind, directory)
-        return found
+        gone = self.left.get(kind)
+        if gone is None:
+            gone = self.left[kind] = gone_of(kind, directory)
+        return gone
 
     def _renew(self, directory: Directory) -> None:
         if directory is self.directory and directory.revision == self.revision:
@@ -149,26 +149,26 @@ class Selections:
             self.held.clear()
         for kind, by_slot in directory.by_slot.items():
             before = self.seen.get(kind, {})
-            fresh = [known for slot, known in by_slot.items() if before.get(slot) is not known]
-            touched = np.array([*(known.slot for known in fresh), *(before.keys() - by_slot.keys())], np.uint32)
+            fresh = [entry for slot, entry in by_slot.items() if before.get(slot) is not entry]
+            touched = np.array([*(entry.slot for entry in fresh), *(before.keys() - by_slot.keys())], np.uint32)
             if len(touched):
                 self.seen[kind] = dict(by_slot)
-                self._match(kind, touched, [known for known in fresh if known.gone_ms is None])
+                self._match(kind, touched, [entry for entry in fresh if entry.gone_ms is None])
         self.directory, self.revision = directory, directory.revision
 
     def _match(self, kind: str, touched: Slots, fresh: Sequence[KnownObject]) -> None:
-        for wanted, slots in self.held.items():
-            if wanted.kind == kind:
-                test = matcher(wanted)
-                found = np.array([known.slot for known in fresh if test(known)], np.uint32)
-                self.held[wanted] = np.union1d(slots[~np.isin(slots, touched)], found)
+        for scope, slots in self.held.items():
+            if scope.kind == kind:
+                test = matcher(scope)
+                matching = np.array([entry.slot for entry in fresh if test(entry)], np.uint32)
+                self.held[scope] = np.union1d(slots[~np.isin(slots, touched)], matching)
 
 
 def union(many: Iterable[Slots]) -> Slots:
     """Return the slots that are in any of these, ascending. Each of them is ascending, and slots are given densely."""
     # Rules that watch the same have the same array.
     some = list({id(slots): slots for slots in many if len(slots)}.values())
-    there = np.zeros(1 + max((int(slots[-1]) for slots in some), default=-1), np.bool_)
+    present = np.zeros(1 + max((int(slots[-1]) for slots in some), default=-1), np.bool_)
     for slots in some:
-        there[slots] = True
-    return np.flatnonzero(there).astype(np.uint32)
+        present[slots] = True
+    return np.flatnonzero(present).astype(np.uint32)

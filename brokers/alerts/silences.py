@@ -79,9 +79,9 @@ def named(pattern: str) -> str:
     return "" if any(letter in part for part in parts[::2] for letter in "*?[") else "".join(parts)
 
 
-def end(found: Silence) -> None:
+def end(silence: Silence) -> None:
     """End a silence now. What still fires is told then."""
-    Silence.objects.filter(pk=found.pk, ends_ms__gt=now_ms()).update(ends_ms=now_ms())
+    Silence.objects.filter(pk=silence.pk, ends_ms__gt=now_ms()).update(ends_ms=now_ms())
 
 
 def in_force(now: int | None = None) -> QuerySet[Silence]:
@@ -92,17 +92,17 @@ def in_force(now: int | None = None) -> QuerySet[Silence]:
 
 def silenced_by(alert: Alert, silences: Iterable[Silence]) -> Silence | None:
     """Return the first of the silences that covers an alert. Pure; the alert's broker must have been read."""
-    return next((one for one in silences if covers(one, alert)), None)
+    return next((silence for silence in silences if covers(silence, alert)), None)
 
 
-def covers(one: Silence, alert: Alert) -> bool:
+def covers(silence: Silence, alert: Alert) -> bool:
     """Tell whether a silence is about an alert, whatever the time."""
     return (
-        one.rule_id in {None, alert.rule_id}
-        and _matches(one.broker, alert.broker.name)
+        silence.rule_id in {None, alert.rule_id}
+        and _matches(silence.broker, alert.broker.name)
         # A vhost's own alert is about that vhost, too.
-        and _matches(one.vhost, alert.object if alert.kind == Kind.VHOST else alert.vhost)
-        and _matches(one.object, alert.object)
+        and _matches(silence.vhost, alert.object if alert.kind == Kind.VHOST else alert.vhost)
+        and _matches(silence.object, alert.object)
     )
 
 

@@ -70,24 +70,24 @@ class Analysed:
 _analysed: ByBroker[tuple[LatestSnapshot, Analysed]] = ByBroker()
 
 
-def analyse(shown: LatestSnapshot) -> Analysed:
+def analyse(snapshot: LatestSnapshot) -> Analysed:
     """Return what follows from a snapshot, worked out once per snapshot and process."""
-    held = _analysed.get(shown.broker_id)
-    if held is not None and held[0] is shown:
-        return held[1]
-    lost = losing(shown, newest_only(shown.broker_id), {} if held is None else held[1].lost)
-    found = groups(shown, in_trouble(shown), lost)
-    vhosts = shown.table(Kind.VHOST)
-    made = Analysed(
-        nodes=_nodes(shown.table(Kind.NODE)),
-        vhosts=tuple(_vhost(shown, row, found) for row in range(len(vhosts.slots))),
-        queues=found,
-        lost={int(shown.table(Kind.QUEUE).slots[row]): rate for row, rate in lost.items()},
-        dead_letters=dead_letters(shown),
-        totals={name: float(values[0]) for name, values in shown.table(Kind.BROKER).columns.items() if len(values)},
+    cached = _analysed.get(snapshot.broker_id)
+    if cached is not None and cached[0] is snapshot:
+        return cached[1]
+    lost = losing(snapshot, newest_only(snapshot.broker_id), {} if cached is None else cached[1].lost)
+    troubles = groups(snapshot, in_trouble(snapshot), lost)
+    vhosts = snapshot.table(Kind.VHOST)
+    analysis = Analysed(
+        nodes=_nodes(snapshot.table(Kind.NODE)),
+        vhosts=tuple(_vhost(snapshot, row, troubles) for row in range(len(vhosts.slots))),
+        queues=troubles,
+        lost={int(snapshot.table(Kind.QUEUE).slots[row]): rate for row, rate in lost.items()},
+        dead_letters=dead_letters(snapshot),
+        totals={name: float(values[0]) for name, values in snapshot.table(Kind.BROKER).columns.items() if len(values)},
     )
-    _analysed[shown.broker_id] = (shown, made)
-    return made
+    _analysed[snapshot.broker_id] = (snapshot, analysis)
+    return analysis
 
 
 def forget(broker_id: int) -> None:
@@ -97,25 +97,25 @@ def forget(broker_id: int) -> None:
 
 def analysed_last(broker_id: int) -> tuple[int, tuple[DeadLetters, ...]]:
     """Return the dead letters of the last snapshot that this process analysed, and its time; 0 where there was none."""
-    held = _analysed.get(broker_id)
-    return (0, ()) if held is None else (held[0].at_ms, held[1].dead_letters)
+    cached = _analysed.get(broker_id)
+    return (0, ()) if cached is None else (cached[0].at_ms, cached[1].dead_letters)
 
 
 def _nodes(table: PresentTable) -> tuple[NodeFigures, ...]:
-    short = short_names(known.name for known in table.objects)
+    short = short_names(node.name for node in table.objects)
     return tuple(_node(table, row, short) for row in range(len(table.objects)))
 
 
 def _node(table: PresentTable, row: int, short: Callable[[str], str]) -> NodeFigures:
-    known = table.objects[row]
-    detail = decoded(known.detail, NodeDetail)
+    node = table.objects[row]
+    detail = decoded(node.detail, NodeDetail)
     return NodeFigures(
-        slot=known.slot,
-        name=known.name,
+        slot=node.slot,
+        name=node.name,
         partitions=detail.partitions,
         rabbitmq_version=detail.rabbitmq_version or "",
         erlang_version=detail.erlang_version or "",
-        short=short(known.name),
+        short=short(node.name),
         **{name: float(table.column(name)[row]) for name in FIGURES},
     )
 
@@ -129,20 +129,20 @@ _VHOST_FIGURES = (
 _OTHERS = frozenset({ConsumerState.STALLED, ConsumerState.STARVED, ConsumerState.FALLING_BEHIND})
 
 
-def _vhost(shown: LatestSnapshot, row: int, groups_found: Sequence[QueueGroup]) -> VhostFigures:
-    known = shown.table(Kind.VHOST).objects[row]
-    detail = decoded(known.detail, VhostDetail)
-    figures = {name: float(column(shown, Kind.VHOST, name)[row]) for name in _VHOST_FIGURES}
-    mine = [group for group in groups_found if group.vhost == known.name]
-    here = [group for group in mine if not group.broken]
-    others = [(group.state, group.queues) for group in here if group.state in _OTHERS and not group.loses]
+def _vhost(snapshot: LatestSnapshot, row: int, troubles: Sequence[QueueGroup]) -> VhostFigures:
+    vhost = snapshot.table(Kind.VHOST).objects[row]
+    detail = decoded(vhost.detail, VhostDetail)
+    figures = {name: float(column(snapshot, Kind.VHOST, name)[row]) for name in _VHOST_FIGURES}
+    own = [group for group in troubles if group.vhost == vhost.name]
+    running = [group for group in own if not group.broken]
+    others = [(group.state, group.queues) for group in running if group.state in _OTHERS and not group.loses]
     return VhostFigures(
-        known.slot,
-        known.name,
+        vhost.slot,
+        vhost.name,
         detail.readable,
         **figures,
-        unconsumed=sum(group.queues for group in here if group.state is ConsumerState.STOPPED and not group.loses),
-        down=sum(group.queues for group in mine if group.broken),
-        losing=sum(group.queues for group in here if group.loses),
+        unconsumed=sum(group.queues for group in running if group.state is ConsumerState.STOPPED and not group.loses),
+        down=sum(group.queues for group in own if group.broken),
+        losing=sum(group.queues for group in running if group.loses),
         trouble=max(others, default=None),
     )

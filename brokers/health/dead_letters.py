@@ -35,19 +35,19 @@ class DeadLetters:
     fastest: str = ""
 
 
-def dead_letters(shown: LatestSnapshot) -> tuple[DeadLetters, ...]:
+def dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
     """Return what the dead-letter queues of each vhost hold, where that is something or unknown."""
-    table = shown.table(Kind.QUEUE)
+    table = snapshot.table(Kind.QUEUE)
     total = table.column("ready") + np.nan_to_num(table.column("unacked")) + np.nan_to_num(table.column("held_back"))
     filled = np.flatnonzero(~(total <= 0))
     rows = np.array([row for row in filled.tolist() if traits(table.objects[row]).holds_letters], dtype=np.intp)
-    grown, span_s = _grown(shown, rows, total[rows])
+    grown, span_s = _grown(snapshot, rows, total[rows])
     vhosts = np.array([table.objects[row].vhost for row in rows.tolist()], dtype=object)
-    found = []
+    by_vhost = []
     for vhost in dict.fromkeys(vhosts.tolist()):
         here = np.flatnonzero(vhosts == vhost)
         more = grown[here]
-        found.append(
+        by_vhost.append(
             DeadLetters(
                 vhost=vhost,
                 queues=int((total[rows[here]] > 0).sum()),
@@ -59,20 +59,20 @@ def dead_letters(shown: LatestSnapshot) -> tuple[DeadLetters, ...]:
                 fastest=table.objects[rows[here[int(more.argmax())]]].name,
             )
         )
-    return tuple(found)
+    return tuple(by_vhost)
 
 
 def _grown(
-    shown: LatestSnapshot, rows: NDArray[np.intp], now: NDArray[np.float64]
+    snapshot: LatestSnapshot, rows: NDArray[np.intp], now: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], float]:
     """Return by how many letters queues grew, 0 where that is unknown, and over how many seconds."""
-    past = [frame for frame in shown.spark_frames if frame.at_ms <= shown.at_ms - _LEAST_MS]
+    past = [frame for frame in snapshot.spark_frames if frame.at_ms <= snapshot.at_ms - _LEAST_MS]
     if not past or not len(rows):
         return np.zeros(len(rows)), 0.0
-    then = next((frame for frame in reversed(past) if frame.at_ms <= shown.at_ms - _SPAN_MS), past[0])
-    table = shown.table(Kind.QUEUE)
-    held = aligned(then.table(Kind.QUEUE), table.slots[rows], TOTAL)
+    then = next((frame for frame in reversed(past) if frame.at_ms <= snapshot.at_ms - _SPAN_MS), past[0])
+    table = snapshot.table(Kind.QUEUE)
+    before = aligned(then.table(Kind.QUEUE), table.slots[rows], TOTAL)
     born = np.array([table.objects[row].first_seen_ms > then.at_ms for row in rows.tolist()], dtype=np.bool_)
-    held = np.where(np.isnan(held) & born, 0.0, held)
+    before = np.where(np.isnan(before) & born, 0.0, before)
     # The past is kept with seven digits.
-    return np.nan_to_num(now.astype(np.float32) - held), (shown.at_ms - then.at_ms) / 1000
+    return np.nan_to_num(now.astype(np.float32) - before), (snapshot.at_ms - then.at_ms) / 1000

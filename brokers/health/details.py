@@ -34,14 +34,14 @@ _held: dict[bytes, Traits] = {}
 _HELD_AT_MOST = 50_000
 
 
-def traits(known: KnownObject) -> Traits:
+def traits(queue: KnownObject) -> Traits:
     """Return what kind of queue it is. Many queues share one definition."""
-    found = _held.get(known.detail)
-    if found is None:
-        detail = decoded(known.detail, QueueDetail)
+    cached = _held.get(queue.detail)
+    if cached is None:
+        detail = decoded(queue.detail, QueueDetail)
         letters = detail.holds_letters
         limit = limit_of(detail)
-        found = Traits(
+        cached = Traits(
             holds_letters=letters,
             needs_consumer=not letters and detail.type not in {None, "stream"} and not detail.waits,
             loses_above=None if limit is None or limit.dead_letters else limit,
@@ -50,8 +50,8 @@ def traits(known: KnownObject) -> Traits:
         )
         if len(_held) >= _HELD_AT_MOST:
             _held.clear()
-        _held[known.detail] = found
-    return found
+        _held[queue.detail] = cached
+    return cached
 
 
 def decoded(raw: bytes, kind: type[T]) -> T:

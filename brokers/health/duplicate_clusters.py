@@ -20,33 +20,35 @@ class Cluster:
     started_ms: Mapping[str, float]
 
 
-def is_same(one: Cluster, other: Cluster) -> bool:
+def is_same(cluster: Cluster, other: Cluster) -> bool:
     """Tell whether two brokers are one cluster: the same name, the same nodes, started at the same moments.
 
     Names of nodes alone don't tell: many a broker calls its node `rabbit@localhost`. Where no node tells when it
     started, the cluster must have been given a name.
     """
-    if not one.started_ms or one.started_ms.keys() != other.started_ms.keys():
+    if not cluster.started_ms or cluster.started_ms.keys() != other.started_ms.keys():
         return False
-    if not may_be_one_cluster(one.identity, other.identity):
+    if not may_be_one_cluster(cluster.identity, other.identity):
         return False
-    apart = [abs(at_ms - other.started_ms[node]) for node, at_ms in one.started_ms.items()]
-    known = [distance for distance in apart if not math.isnan(distance)]
-    if not known:
+    apart = [abs(at_ms - other.started_ms[node]) for node, at_ms in cluster.started_ms.items()]
+    distances = [distance for distance in apart if not math.isnan(distance)]
+    if not distances:
         return (
-            bool(one.identity.cluster) and one.identity.cluster == other.identity.cluster and not one.identity.unnamed
+            bool(cluster.identity.cluster)
+            and cluster.identity.cluster == other.identity.cluster
+            and not cluster.identity.unnamed
         )
-    return max(known) <= _STARTED_WITHIN_MS
+    return max(distances) <= _STARTED_WITHIN_MS
 
 
 def twins(clusters: Sequence[tuple[int, Cluster]]) -> dict[int, int]:
     """Return the brokers whose cluster another one before them has already: their id, and that one's."""
     firsts: list[tuple[int, Cluster]] = []
-    found: dict[int, int] = {}
+    first_of: dict[int, int] = {}
     for broker_id, cluster in clusters:
-        first = next((known for known, other in firsts if is_same(cluster, other)), None)
+        first = next((other_id for other_id, other in firsts if is_same(cluster, other)), None)
         if first is None:
             firsts.append((broker_id, cluster))
         else:
-            found[broker_id] = first
-    return found
+            first_of[broker_id] = first
+    return first_of

@@ -29,23 +29,23 @@ def problems_of(broker: Broker, now_ms: int) -> list[Problem]:
     Read the row with `select_related("poll_state")` to spare a query.
     """
     state = state_of(broker, now_ms)
-    shown = present(broker.pk)
+    snapshot = present(broker.pk)
     poll = getattr(broker, "poll_state", None)
-    found = Analysed() if shown is None else analyse(shown)
-    known = decode(poll.capabilities) if poll else None
+    analysis = Analysed() if snapshot is None else analyse(snapshot)
+    capabilities = decode(poll.capabilities) if poll else None
     return judge(
         state.condition,
-        found,
+        analysis,
         failures=poll.failures if poll else 0,
         no_room=state.no_room,
         away=away_of(broker),
-        unexposed=known is not None and bool(without_prometheus(known)),
+        unexposed=capabilities is not None and bool(without_prometheus(capabilities)),
     )
 
 
 def judge(
     condition: Condition,
-    found: Analysed,
+    analysis: Analysed,
     *,
     failures: int = 0,
     no_room: bool = False,
@@ -57,7 +57,7 @@ def judge(
 
     `failures` are polls that failed in a row; `no_room`: there is no room to store what the broker answers. `away`: the
     entered management address does not answer, and others do; `unexposed`: a node's Prometheus should be there and
-    can't be used. `blocked`: an alarm blocks publishers, on a node that is not in `found`. Of a broker that does not
+    can't be used. `blocked`: an alarm blocks publishers, on a node that is not in `analysis`. Of a broker that does not
     answer only that is said: its last figures are of the past.
     """
     if condition is Condition.PAUSED:
@@ -66,37 +66,37 @@ def judge(
         return [Problem(Code.NEVER_REACHED, Severity.CRITICAL, weight=100)] if failures else []
     problems = _silence(condition, no_room=no_room)
     if condition is not Condition.UNREACHABLE:
-        problems += _whole(found, away, unexposed=unexposed)
-        for node in found.nodes:
+        problems += _whole(analysis, away, unexposed=unexposed)
+        for node in analysis.nodes:
             problems += _node(node)
         if blocked:
             problems.append(Problem(Code.PUBLISHERS_BLOCKED, Severity.CRITICAL, weight=95))
-        problems += [_queues(group) for group in found.queues]
-        problems += [_letters(group) for group in found.dead_letters if group.growing]
-        closed = tuple(vhost.name for vhost in found.vhosts if vhost.readable is False)
+        problems += [_queues(group) for group in analysis.queues]
+        problems += [_letters(group) for group in analysis.dead_letters if group.growing]
+        closed = tuple(vhost.name for vhost in analysis.vhosts if vhost.readable is False)
         if closed:
             problems.append(Problem(Code.VHOST_CLOSED, Severity.NOTICE, vhosts=closed, value=len(closed)))
     return worst_first(problems)
 
 
-def _whole(found: Analysed, away: Away | None, *, unexposed: bool) -> list[Problem]:
+def _whole(analysis: Analysed, away: Away | None, *, unexposed: bool) -> list[Problem]:
     """Return what is wrong with the broker as a whole."""
     problems = []
     # A node that is known to be down says it all.
-    if away is not None and not any(node.name == away.node and node.running == 0 for node in found.nodes):
+    if away is not None and not any(node.name == away.node and node.running == 0 for node in analysis.nodes):
         problems.append(Problem(Code.ADDRESS_UNREACHABLE, Severity.CRITICAL, weight=85))
-    if found.totals.get("probe_failed") == 1:
+    if analysis.totals.get("probe_failed") == 1:
         problems.append(Problem(Code.PROBE_FAILED, Severity.CRITICAL, weight=80))
     if unexposed:
         problems.append(Problem(Code.PROMETHEUS_UNUSABLE, Severity.NOTICE, weight=20))
-    if any(node.partitions for node in found.nodes):
+    if any(node.partitions for node in analysis.nodes):
         problems.append(Problem(Code.PARTITION, Severity.CRITICAL, weight=90))
     return problems
 
 
 def worst_first(problems: Sequence[Problem]) -> list[Problem]:
     """Order by severity, then by weight."""
-    return sorted(problems, key=lambda one: (rank(one.severity), -one.weight))
+    return sorted(problems, key=lambda problem: (rank(problem.severity), -problem.weight))
 
 
 def rank(severity: Severity) -> int:
@@ -143,15 +143,15 @@ def _disk(node: NodeFigures) -> list[Problem]:
 
 
 def _handles(node: NodeFigures) -> list[Problem]:
-    found = []
+    problems = []
     for code, share, used, limit in (
         (Code.FILE_DESCRIPTORS, node.fd_share, node.fd_used, node.fd_limit),
         (Code.PROCESSES, node.processes_share, node.processes_used, node.processes_limit),
     ):
         severity = level(share)
         if severity is not None and share is not None:
-            found.append(Problem(code, severity, node, value=used, limit=limit, weight=40 + 10 * share))
-    return found
+            problems.append(Problem(code, severity, node, value=used, limit=limit, weight=40 + 10 * share))
+    return problems
 
 
 # Of a state that a queue's consumers are in: its code, how much it presses, and its weight among the like.

@@ -29,7 +29,7 @@ _BEAT_MS = 6_000
 
 
 def losing(
-    shown: LatestSnapshot, intended: Collection[tuple[str, str]] = (), before: Mapping[int, float] | None = None
+    snapshot: LatestSnapshot, intended: Collection[tuple[str, str]] = (), before: Mapping[int, float] | None = None
 ) -> dict[int, float]:
     """Return the queues that are full and lose messages, by their row in the present's queue table: messages a second.
 
@@ -38,13 +38,13 @@ def losing(
     `before`: what was lost by queue slot as far as it was known last; it holds for full queues whose counters are
     unknown now.
     """
-    table = shown.table(Kind.QUEUE)
+    table = snapshot.table(Kind.QUEUE)
     ready, size = table.column("ready"), table.column("message_bytes")
     rows, slack = [], []
     for row in np.flatnonzero(ready > 0).tolist():
-        known = table.objects[row]
-        limit = traits(known).loses_above
-        if limit is None or (known.vhost, known.name) in intended:
+        queue = table.objects[row]
+        limit = traits(queue).loses_above
+        if limit is None or (queue.vhost, queue.name) in intended:
             continue
         room = _slack(limit)
         if (limit.messages is not None and ready[row] >= limit.messages - room) or limit.full_by_size(size[row]):
@@ -52,7 +52,7 @@ def losing(
             slack.append(room)
     if not rows:
         return {}
-    rates = _lost(shown, np.array(rows), np.array(slack, dtype=np.float64))
+    rates = _lost(snapshot, np.array(rows), np.array(slack, dtype=np.float64))
     last = np.array([(before or {}).get(int(slot), 0.0) for slot in table.slots[rows]])
     rates = np.where(np.isnan(rates), last, rates)
     return {row: rate for row, rate in zip(rows, rates.tolist(), strict=True) if rate > 0}
@@ -65,19 +65,19 @@ def _slack(limit: Limit) -> float:
     return min(max(limit.messages * _SLACK, _LEAST_SLACK), limit.messages / 2)
 
 
-def _lost(shown: LatestSnapshot, rows: Rows, slack: Floats) -> Floats:
+def _lost(snapshot: LatestSnapshot, rows: Rows, slack: Floats) -> Floats:
     """Return how many messages a second each full queue has lost since it is full, NaN for *unknown*."""
-    table = shown.table(Kind.QUEUE)
-    counted = [frame for frame in shown.recent if "published" in frame.table(Kind.QUEUE).columns]
+    table = snapshot.table(Kind.QUEUE)
+    counted = [frame for frame in snapshot.recent if "published" in frame.table(Kind.QUEUE).columns]
     # Two readings at least, be they ever so old: nothing newer says that it is over.
     late = [frame for frame in counted if frame.at_ms >= counted[-1].at_ms - _ENOUGH_MS]
     frames = late if len(late) > 1 else counted[-2:]
-    by_rate = _by_rate(shown, table, rows)
+    by_rate = _by_rate(snapshot, table, rows)
     if len(frames) < 2:
         return by_rate
     slots = table.slots[rows]
     times = np.array([frame.at_ms for frame in frames], dtype=np.float64)
-    entered, delivered, again, held = (
+    entered, delivered, again, depth = (
         np.stack([aligned(frame.table(Kind.QUEUE), slots, name) for frame in frames], axis=1)
         for name in ("published", "delivered", "redelivered", TOTAL)
     )
@@ -87,32 +87,32 @@ def _lost(shown: LatestSnapshot, rows: Rows, slack: Floats) -> Floats:
     taken[alone & np.isnan(taken).all(axis=1)] = 0.0
     with np.errstate(invalid="ignore", divide="ignore"):
         # Since when it has not grown: while it fills, what enters is not lost.
-        stands = np.logical_and.accumulate((held >= held[:, -1:] - slack[:, None])[:, ::-1], axis=1)[:, ::-1]
+        stands = np.logical_and.accumulate((depth >= depth[:, -1:] - slack[:, None])[:, ::-1], axis=1)[:, ::-1]
         start = np.argmax(stands & ~np.isnan(entered + taken), axis=1)
         each = np.arange(len(rows))
         span_ms = times[-1] - times[start]
         came, went = entered[:, -1] - entered[each, start], taken[:, -1] - taken[each, start]
         # What it still had room for is not lost.
-        missing = came - went - np.maximum(held[:, -1] - held[each, start], 0.0)
+        missing = came - went - np.maximum(depth[:, -1] - depth[each, start], 0.0)
         # What the counters' beat can make of a flow that is even is no loss.
         sure = np.where(went > 0, (came + went) / 2 * _BEAT_MS / span_ms, 0.0)
         lost = np.where((went >= 0) & (missing > sure), missing / span_ms * 1000.0, 0.0)
         return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, 0.0))
 
 
-def _by_rate(shown: LatestSnapshot, table: PresentTable, rows: Rows) -> Floats:
+def _by_rate(snapshot: LatestSnapshot, table: PresentTable, rows: Rows) -> Floats:
     """Return the same from the last known rates: of queues that nobody consumes, or whose counters are read seldom."""
     delivered, again = table.column("deliver_rate")[rows], table.column("redeliver_rate")[rows]
     alone = table.column("consumers")[rows] == 0
     taken = np.where(alone, np.nan_to_num(delivered), delivered) - np.nan_to_num(again)
     lost = np.maximum(table.column("publish_rate")[rows] - np.maximum(taken, 0.0), 0.0)
-    return np.where(_grows(shown, table, rows), 0.0, lost)
+    return np.where(_grows(snapshot, table, rows), 0.0, lost)
 
 
-def _grows(shown: LatestSnapshot, table: PresentTable, rows: Rows) -> Flags:
+def _grows(snapshot: LatestSnapshot, table: PresentTable, rows: Rows) -> Flags:
     """Tell which queues hold more than at the poll before."""
-    if len(shown.recent) < 2:
+    if len(snapshot.recent) < 2:
         return np.zeros(len(rows), dtype=np.bool_)
-    before, now = (aligned(frame.table(Kind.QUEUE), table.slots[rows], TOTAL) for frame in shown.recent[-2:])
+    before, now = (aligned(frame.table(Kind.QUEUE), table.slots[rows], TOTAL) for frame in snapshot.recent[-2:])
     grows: Flags = now > before
     return grows

@@ -72,7 +72,7 @@ class NodeFigures:
 
 
 # The figures that a node's table has, by name.
-FIGURES = tuple(one.name for one in fields(NodeFigures) if one.default is NAN)
+FIGURES = tuple(field.name for field in fields(NodeFigures) if field.default is NAN)
 
 
 def uneven_leaders(nodes: Sequence[NodeFigures]) -> tuple[float, ...]:
@@ -91,16 +91,16 @@ def short_names(names: Iterable[str]) -> Callable[[str], str]:
 
     `rabbit@one` is `one`, unless another node runs on the same host: then its whole name is needed.
     """
-    known = set(names)
-    shared = Counter(_host(name) for name in known)
-    return lambda name: name if shared[_host(name)] > (name in known) else _host(name)
+    nodes = set(names)
+    shared = Counter(_host(name) for name in nodes)
+    return lambda name: name if shared[_host(name)] > (name in nodes) else _host(name)
 
 
 def _host(name: str) -> str:
     return name.split("@", 1)[-1] or name
 
 
-def _share(part: float, whole: float) -> float | None:
-    if math.isnan(part) or math.isnan(whole) or whole <= 0:
+def _share(part: float, total: float) -> float | None:
+    if math.isnan(part) or math.isnan(total) or total <= 0:
         return None
-    return part / whole
+    return part / total

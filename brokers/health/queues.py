@@ -59,55 +59,57 @@ class QueueGroup:
         return not math.isnan(self.lost_rate)
 
 
-def in_trouble(shown: LatestSnapshot) -> dict[ConsumerState, NDArray[np.intp]]:
+def in_trouble(snapshot: LatestSnapshot) -> dict[ConsumerState, NDArray[np.intp]]:
     """Return, of each state that is a trouble, the rows of the queues that are in it (of the present's queue table).
 
     A queue without a consumer is left out where it needs none: dead-letter queues, streams, and queues in which
     messages only wait for their time.
     """
-    table = shown.table(Kind.QUEUE)
+    table = snapshot.table(Kind.QUEUE)
     named = table.column("consumer_state")
-    found = {state: np.flatnonzero(named == state) for state in TROUBLES}
+    by_state = {state: np.flatnonzero(named == state) for state in TROUBLES}
     # Of a queue that has only just been seen its figures must do.
     stopped = np.where(np.isnan(named), table.column("consumers") == 0, named == ConsumerState.STOPPED)
     with np.errstate(invalid="ignore"):
         rows = np.flatnonzero(stopped & (table.column("ready") > 0))
     needs = [traits(table.objects[row]).needs_consumer for row in rows.tolist()]
-    found[ConsumerState.STOPPED] = rows[np.array(needs, dtype=np.bool_)]
-    paused = {row for rows in found.values() for row in rows.tolist() if traits(table.objects[row]).paused}
-    return {state: rows[~np.isin(rows, list(paused))] for state, rows in found.items()} if paused else found
+    by_state[ConsumerState.STOPPED] = rows[np.array(needs, dtype=np.bool_)]
+    paused = {row for rows in by_state.values() for row in rows.tolist() if traits(table.objects[row]).paused}
+    return {state: rows[~np.isin(rows, list(paused))] for state, rows in by_state.items()} if paused else by_state
 
 
 def groups(
-    shown: LatestSnapshot, states: Mapping[ConsumerState, NDArray[np.intp]], lost: Mapping[int, float]
+    snapshot: LatestSnapshot, states: Mapping[ConsumerState, NDArray[np.intp]], lost: Mapping[int, float]
 ) -> tuple[QueueGroup, ...]:
     """Return the queues of a broker that are in trouble, a group for each kind of trouble and vhost.
 
     `states` comes from `in_trouble`, `lost` from `losing`. A queue is in one group: that it doesn't run says all, and a
     group that loses messages has the state of its consumers too.
     """
-    objects = shown.table(Kind.QUEUE).objects
-    broken = {row for row, known in enumerate(objects) if traits(known).broken}
-    found = [_group(shown, vhost, rows, broken=True) for vhost, rows in by_vhost(shown, sorted(broken)).items()]
+    objects = snapshot.table(Kind.QUEUE).objects
+    broken = {row for row, queue in enumerate(objects) if traits(queue).broken}
+    troubles = [
+        _group(snapshot, vhost, rows, broken=True) for vhost, rows in by_vhost(snapshot, sorted(broken)).items()
+    ]
     lost = {row: rate for row, rate in lost.items() if row not in broken}
-    found += [_group(shown, vhost, rows, lost=lost) for vhost, rows in by_vhost(shown, lost).items()]
+    troubles += [_group(snapshot, vhost, rows, lost=lost) for vhost, rows in by_vhost(snapshot, lost).items()]
     for state, rows in states.items():
-        others = by_vhost(shown, (row for row in rows.tolist() if row not in lost and row not in broken))
-        found += [_group(shown, vhost, own, state=state) for vhost, own in others.items()]
-    return tuple(found)
+        others = by_vhost(snapshot, (row for row in rows.tolist() if row not in lost and row not in broken))
+        troubles += [_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
+    return tuple(troubles)
 
 
-def by_vhost(shown: LatestSnapshot, rows: Iterable[int]) -> dict[str, list[int]]:
+def by_vhost(snapshot: LatestSnapshot, rows: Iterable[int]) -> dict[str, list[int]]:
     """Return rows of the queue table by the vhost that they are in."""
-    objects = shown.table(Kind.QUEUE).objects
-    found: dict[str, list[int]] = {}
+    objects = snapshot.table(Kind.QUEUE).objects
+    grouped: dict[str, list[int]] = {}
     for row in rows:
-        found.setdefault(objects[row].vhost, []).append(row)
-    return found
+        grouped.setdefault(objects[row].vhost, []).append(row)
+    return grouped
 
 
 def _group(
-    shown: LatestSnapshot,
+    snapshot: LatestSnapshot,
     vhost: str,
     rows: list[int],
     *,
@@ -115,29 +117,29 @@ def _group(
     lost: Mapping[int, float] | None = None,
     broken: bool = False,
 ) -> QueueGroup:
-    table = shown.table(Kind.QUEUE)
+    table = snapshot.table(Kind.QUEUE)
     alone = state is ConsumerState.STOPPED
-    held = table.column("ready")[rows] if alone else np.nan_to_num(column(shown, Kind.QUEUE, "total")[rows])
+    depths = table.column("ready")[rows] if alone else np.nan_to_num(column(snapshot, Kind.QUEUE, "total")[rows])
     rates = None if lost is None else np.array([lost[row] for row in rows])
-    order = np.argsort(-(held if rates is None else rates), kind="stable")
+    order = np.argsort(-(depths if rates is None else rates), kind="stable")
     largest = rows[int(order[0])]
     detail = decoded(table.objects[largest].detail, QueueDetail)
-    seen = QueueSigns(
-        **{name: float(column(shown, Kind.QUEUE, name)[largest]) for name in QueueSigns.__dataclass_fields__}
+    signs = QueueSigns(
+        **{name: float(column(snapshot, Kind.QUEUE, name)[largest]) for name in QueueSigns.__dataclass_fields__}
     )
-    before, span_s = _before(shown, table.slots[rows]) if alone else (None, 0.0)
+    before, span_s = _before(snapshot, table.slots[rows]) if alone else (None, 0.0)
     named = table.column("consumer_state")[largest]
     return QueueGroup(
         state=state if state is not None or np.isnan(named) else ConsumerState(int(named)),
         vhost=vhost,
-        vhost_slot=next((known.slot for known in shown.table(Kind.VHOST).objects if known.name == vhost), -1),
+        vhost_slot=next((entry.slot for entry in snapshot.table(Kind.VHOST).objects if entry.name == vhost), -1),
         queues=len(rows),
-        messages=float(held.sum()),
+        messages=float(depths.sum()),
         largest=table.objects[largest].name,
-        largest_messages=float(held[order[0]]),
-        seen=seen,
+        largest_messages=float(depths[order[0]]),
+        seen=signs,
         stream=detail.type == "stream",
-        full=full(detail, seen.ready, float(table.column("message_bytes")[largest]), loses=rates is not None),
+        full=full(detail, signs.ready, float(table.column("message_bytes")[largest]), loses=rates is not None),
         lost_rate=math.nan if rates is None else float(rates.sum()),
         slots=tuple(table.slots[np.array(rows)[order[:SLOTS_KEPT]]].tolist()),
         hour_ago=before,
@@ -146,11 +148,11 @@ def _group(
     )
 
 
-def _before(shown: LatestSnapshot, slots: NDArray[np.uint32]) -> tuple[float | None, float]:
+def _before(snapshot: LatestSnapshot, slots: NDArray[np.uint32]) -> tuple[float | None, float]:
     """Return what queues held when the hour began, and how long ago that is in seconds."""
-    if not shown.spark_frames:
+    if not snapshot.spark_frames:
         return None, 0.0
-    first = shown.spark_frames[0]
-    span_s = (shown.at_ms - first.at_ms) / 1000
-    held = aligned(first.table(Kind.QUEUE), slots, "ready")
-    return (float(np.nansum(held)) if span_s >= _PAST_S and not np.isnan(held).all() else None), span_s
+    first = snapshot.spark_frames[0]
+    span_s = (snapshot.at_ms - first.at_ms) / 1000
+    ready = aligned(first.table(Kind.QUEUE), slots, "ready")
+    return (float(np.nansum(ready)) if span_s >= _PAST_S and not np.isnan(ready).all() else None), span_s

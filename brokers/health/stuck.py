@@ -19,15 +19,15 @@ class HeldMessages:
     ack_rate_lately: float | None = None
 
 
-def stuck(held: HeldMessages, *, stalled: bool) -> bool:
+def stuck(consumer: HeldMessages, *, stalled: bool) -> bool:
     """Tell whether a consumer holds all that it may and acknowledges nothing.
 
     `stalled`: its queue is. In any other queue it takes a minute to say so, and a consumer that takes one message at a
     time may simply work long on each.
     """
-    if not held.messages or held.ack_rate != 0:
+    if not consumer.messages or consumer.ack_rate != 0:
         return False
-    full = not held.limit or held.messages >= held.limit
+    full = not consumer.limit or consumer.messages >= consumer.limit
     if stalled:
         return full
-    return full and held.ack_rate_lately == 0 and (held.limit or 0) > 1
+    return full and consumer.ack_rate_lately == 0 and (consumer.limit or 0) > 1

@@ -142,6 +142,6 @@ class Running:
             moved = self.counts != self.job.counts or self.progress != self.job.progress
             self._lease.renew(counts=self.counts, progress=self.progress, **({"interruptions": 0} if moved else {}))
             self._unsaved = False
-        asked = Job.objects.filter(pk=self.job.pk, claim=self._lease.token).values_list("asked", flat=True).first()
-        self._lost, self._asked = asked is None, asked or ""
+        request = Job.objects.filter(pk=self.job.pk, claim=self._lease.token).values_list("asked", flat=True).first()
+        self._lost, self._asked = request is None, request or ""
         self._sync_at = time.monotonic() + SYNC_S

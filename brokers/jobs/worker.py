@@ -155,15 +155,15 @@ def _settle(job_id: int, lease: Lease, state: JobState, sentence: str, **saved: 
         job.save()
 
 
-def asked_meanwhile(state: JobState, asked: JobRequest) -> JobState:
+def asked_meanwhile(state: JobState, request: JobRequest) -> JobState:
     """Return where a job stands that stopped as `state`, by what a person asked of it since."""
     if state in {JobState.DONE, JobState.FAILED, JobState.CANCELLED}:
         return state
-    if asked is JobRequest.CANCEL:
+    if request is JobRequest.CANCEL:
         return JobState.CANCELLED
-    if state is JobState.PAUSED and asked is JobRequest.NOTHING:
+    if state is JobState.PAUSED and request is JobRequest.NOTHING:
         return JobState.QUEUED
-    return JobState.PAUSED if state is JobState.QUEUED and asked is JobRequest.PAUSE else state
+    return JobState.PAUSED if state is JobState.QUEUED and request is JobRequest.PAUSE else state
 
 
 def _sentence_of(error: Exception) -> str:

@@ -79,8 +79,8 @@ def shown(
         return replace(_binary(body, len(body)), form=BodyForm.AMQP_1_0, remark=remark)
     encodings = re.split(r"[\s,;:]+", content_encoding.decode(errors="replace").lower())
     data, unpacked_from, remark = _unpacked(body, encodings)
-    found = _readable(data, _charset(content_type, encodings), b"json" in content_type.lower())
-    return replace(found, size=len(body), unpacked_from=unpacked_from, remark=remark or found.remark)
+    readable = _readable(data, _charset(content_type, encodings), b"json" in content_type.lower())
+    return replace(readable, size=len(body), unpacked_from=unpacked_from, remark=remark or readable.remark)
 
 
 def _unpacked(body: bytes, encodings: list[str]) -> tuple[bytes, str, str]:
@@ -122,8 +122,8 @@ def _raw_deflate(body: bytes) -> bytes | None:
 
 
 def _charset(content_type: bytes, encodings: list[str]) -> str:
-    told = _CHARSET.search(content_type.decode(errors="replace").lower())
-    names = [told[1]] if told else encodings
+    match = _CHARSET.search(content_type.decode(errors="replace").lower())
+    names = [match[1]] if match else encodings
     return next((name for name in names if name in _CHARSETS), "utf-8")
 
 

@@ -33,7 +33,7 @@ def export(
     broker: Broker,
     vhost: str,
     queue: str,
-    wanted: int,
+    max_count: int,
     spool: Spool,
     by_whom: str,
     *,
@@ -45,15 +45,15 @@ def export(
     Raises what `look` does, and OSError where the disk is full; the letters are back in their queue then.
     """
     try:
-        found = look(broker, vhost, queue, wanted, offset, by_whom=by_whom, each=spool.add)
+        report = look(broker, vhost, queue, max_count, offset, by_whom=by_whom, each=spool.add)
     except LookRefusedError as refused:
         if not take or refused.plan.method is not Method.TAKE:
             raise
-        return _take(broker, vhost, queue, wanted, spool, by_whom)
-    if not take or not found.must_take:
-        return Exported(found.count, found.taken, found.fewer)
-    rest = _take(broker, vhost, queue, wanted - found.count, spool, by_whom)
-    return Exported(found.count + rest.read, found.taken + rest.taken, rest.fewer)
+        return _take(broker, vhost, queue, max_count, spool, by_whom)
+    if not take or not report.must_take:
+        return Exported(report.count, report.taken, report.fewer)
+    rest = _take(broker, vhost, queue, max_count - report.count, spool, by_whom)
+    return Exported(report.count + rest.read, report.taken + rest.taken, rest.fewer)
 
 
 def from_inbox(position: int, row: InboxLetter) -> FoundLetter:
@@ -63,8 +63,8 @@ def from_inbox(position: int, row: InboxLetter) -> FoundLetter:
     return FoundLetter(position, letter, row.redelivered, row.delivery_count, inbox_id=row.pk)
 
 
-def _take(broker: Broker, vhost: str, queue: str, wanted: int, spool: Spool, by_whom: str) -> Exported:
-    taken = inbox.take(broker, vhost, queue, wanted, by_whom)
+def _take(broker: Broker, vhost: str, queue: str, max_count: int, spool: Spool, by_whom: str) -> Exported:
+    taken = inbox.take(broker, vhost, queue, max_count, by_whom)
     for first in range(0, len(taken.ids), 100):
         for row in InboxLetter.objects.filter(pk__in=taken.ids[first : first + 100]).order_by("pk"):
             spool.add(from_inbox(spool.count + 1, row))

@@ -40,7 +40,7 @@ class KnownQueue:
     told: Queue = field(default_factory=Queue)
 
 
-def known(broker: Broker, vhost: str, queue: str, wanted: int) -> KnownQueue:
+def known(broker: Broker, vhost: str, queue: str, max_count: int) -> KnownQueue:
     """Ask the broker for a queue: four calls. Raises BrokerError, NotFoundError where there is no such queue.
 
     Whoever decides by it holds the queue first (`queue_lock.alone`): others may change it until then. Whether policies
@@ -50,44 +50,44 @@ def known(broker: Broker, vhost: str, queue: str, wanted: int) -> KnownQueue:
     management = Management(acting.endpoint, client=management_of(broker).patient)
     overview = management.overview()
     try:
-        told = _queue(management, vhost, queue)
+        reported = _queue(management, vhost, queue)
     except (ForbiddenError, NoPermissionRowError, UnauthorisedError):
         management = Management(acting.endpoint, client=acting)
-        told = _queue(management, vhost, queue)
+        reported = _queue(management, vhost, queue)
     policies = VhostPolicies.read(management, vhost, _version(overview))
-    found = policies.applied(told)
+    record = policies.applied(reported)
     version = _cluster_version(broker, _version(overview))
-    arguments, policy = found.declared, found.effective or {}
-    kind = found.type or str(arguments.get("x-queue-type", "classic"))
+    arguments, policy = record.declared, record.effective or {}
+    kind = record.type or str(arguments.get("x-queue-type", "classic"))
     retry = policy.get("delayed-retry-type", arguments.get("x-delayed-retry-type", ""))
     facts = QueueFacts(
         version=version,
         queue_type=kind,
-        wanted=wanted,
-        ready=found.messages_ready,
-        delivery_limit=_lowest(_limit(kind, version, arguments, policy), _told_limit(told, kind, version)),
-        limit_fixed="x-delivery-limit" in arguments or bool(found.operator_policy or told.operator_policy),
+        wanted=max_count,
+        ready=record.messages_ready,
+        delivery_limit=_lowest(_limit(kind, version, arguments, policy), _told_limit(reported, kind, version)),
+        limit_fixed="x-delivery-limit" in arguments or bool(record.operator_policy or reported.operator_policy),
         sources=_sources(broker, vhost, queue, version, policies) if kind == "quorum" else (),
-        consumers=found.consumers or 0,
-        exclusive_queue=found.exclusive is True,
-        exclusive_consumer=any(one.exclusive for one in found.consumer_details or ()),
+        consumers=record.consumers or 0,
+        exclusive_queue=record.exclusive is True,
+        exclusive_consumer=any(consumer.exclusive for consumer in record.consumer_details or ()),
         single_active_consumer=arguments.get("x-single-active-consumer") is True,
-        state=found.state or "",
+        state=record.state or "",
         expires_ms=_whole(in_effect("message-ttl", arguments, policy, kind)),
         delayed_retry=retry if isinstance(retry, str) else "",
         dead_letter_argument="x-dead-letter-exchange" in arguments,
     )
     size = (
-        found.message_bytes_ready // found.messages_ready
-        if found.message_bytes_ready and found.messages_ready
+        record.message_bytes_ready // record.messages_ready
+        if record.message_bytes_ready and record.messages_ready
         else None
     )
-    return KnownQueue(facts, found.leader or found.node, policies.of(told), size, overview, found)
+    return KnownQueue(facts, record.leader or record.node, policies.of(reported), size, overview, record)
 
 
-def address_of(broker: Broker, vhost: str, known: KnownQueue) -> Address:
+def address_of(broker: Broker, vhost: str, info: KnownQueue) -> Address:
     """Return where to read the queue by AMQP, without another call. Raises BrokerError."""
-    return locate(management_of(broker).endpoint, lambda: known.overview, vhost, known.node)
+    return locate(management_of(broker).endpoint, lambda: info.overview, vhost, info.node)
 
 
 def version_of(broker: Broker) -> str:
@@ -114,9 +114,9 @@ def _queue(management: Management, vhost: str, name: str) -> Queue:
     if name not in UNNAMEABLE and vhost not in UNNAMEABLE:
         return management.queue(vhost, name)
     # No address of the API leads to a queue of such a name.
-    for one in management.queues(vhost):
-        if one.name == name:
-            return one
+    for queue in management.queues(vhost):
+        if queue.name == name:
+            return queue
     raise missing(f"queue {name!r}", vhost, management.endpoint)
 
 
@@ -132,19 +132,19 @@ def _cluster_version(broker: Broker, version: str) -> str:
     details = [msgspec.json.decode(bytes(row), type=NodeDetail) for row in rows]
     if len(details) < 2:
         return version
-    others = {release_of(one.rabbitmq_version) for one in details if one.rabbitmq_version}
+    others = {release_of(node.rabbitmq_version) for node in details if node.rabbitmq_version}
     return version if others <= {release_of(version)} else ""
 
 
-def _told_limit(told: Queue, kind: str, version: str) -> int | None:
+def _told_limit(reported: Queue, kind: str, version: str) -> int | None:
     """Return the limit by the policy that the broker tells. It goes on telling a guard of Warren's own for seconds."""
-    policy = {} if is_guard(told.policy) else told.effective or {}
-    return _limit(kind, version, told.declared, policy)
+    policy = {} if is_guard(reported.policy) else reported.effective or {}
+    return _limit(kind, version, reported.declared, policy)
 
 
 def _lowest(*limits: int | None) -> int | None:
     """Return the limit that surely holds. None: no limit."""
-    return min((one for one in limits if one is not None), default=None)
+    return min((limit for limit in limits if limit is not None), default=None)
 
 
 def _limit(kind: str, version: str, arguments: dict[str, Any], policy: dict[str, Any]) -> int | None:
@@ -171,13 +171,13 @@ def _sources(
     ]
     if len(sources) < len(detail.dead_letters_of):
         return None
-    found = []
-    for name, one in sources:
-        kind = one.type or "quorum"
-        told = Queue(name=name, vhost=vhost, type=kind, policy=one.policy, operator_policy=one.operator_policy)
-        policy = policies.applied(told).effective or {}
-        found.append(FeedingQueue(kind, delivery_limit(version, one.arguments, policy)))
-    return tuple(found)
+    feeding = []
+    for name, source in sources:
+        kind = source.type or "quorum"
+        record = Queue(name=name, vhost=vhost, type=kind, policy=source.policy, operator_policy=source.operator_policy)
+        policy = policies.applied(record).effective or {}
+        feeding.append(FeedingQueue(kind, delivery_limit(version, source.arguments, policy)))
+    return tuple(feeding)
 
 
 def _whole(value: Any) -> int | None:

@@ -31,9 +31,13 @@ def lasting(properties: bytes, body: bytes, queue: str) -> bytes:
     Empty where its headers can't be read.
     """
     try:
-        died = [one for one in deaths(headers_of(properties)) if (one.queue, one.reason) != (queue, "delivery_limit")]
+        died = [
+            death
+            for death in deaths(headers_of(properties))
+            if (death.queue, death.reason) != (queue, "delivery_limit")
+        ]
         kept = edited(properties, drop=frozenset({"expiration"}), drop_headers=DEATH_HEADERS | {b"CC", b"BCC"})
     except CodecError:
         return b""
-    history = repr(sorted((one.queue, one.reason, one.time or 0, one.count) for one in died)).encode()
+    history = repr(sorted((death.queue, death.reason, death.time or 0, death.count) for death in died)).encode()
     return digest(b"", b"", kept, history + body)

@@ -68,19 +68,19 @@ class TakenLetters:
 
 
 def take(
-    broker: Broker, vhost: str, queue: str, wanted: int, by_whom: str, *, at_most_s: float | None = None
+    broker: Broker, vhost: str, queue: str, max_count: int, by_whom: str, *, at_most_s: float | None = None
 ) -> TakenLetters:
     """Take the first letters of a queue into the inbox. What is stored is safe, whatever fails after it.
 
     Raises LookRefusedError where the queue can't be read or is a stream, QueueBusyError, and BrokerError.
     """
     with queue_lock.alone(broker, vhost, queue) as hold:
-        known, plan = look.prepared(broker, vhost, queue, wanted, raise_limit=True)
+        info, plan = look.prepared(broker, vhost, queue, max_count, raise_limit=True)
         if plan.method in {Method.REFUSE, Method.OFFSET}:
-            raise look.LookRefusedError(plan, known.facts, queue)
-        known, plan = look.protected(hold, known, plan)
-        taking = _Taking(broker, vhost, queue, by_whom, known, plan, hold)
-        with connect(facts.address_of(broker, vhost, known), "Warren: inbox") as connection:
+            raise look.LookRefusedError(plan, info.facts, queue)
+        info, plan = look.protected(hold, info, plan)
+        taking = _Taking(broker, vhost, queue, by_whom, info, plan, hold)
+        with connect(facts.address_of(broker, vhost, info), "Warren: inbox") as connection:
             taking.run(connection, at_most_s)
     return taking.taken
 
@@ -95,7 +95,7 @@ def search(
 ) -> QuerySet[InboxLetter]:
     """Narrow letters to those with a text in their body or headers, with a routing key, or of a failure group."""
     if text:
-        holds = [Q(_Holds(column, wanted)) for wanted in forms_of(text) for column in ("body", "properties")]
+        holds = [Q(_Holds(column, needle)) for needle in forms_of(text) for column in ("body", "properties")]
         letters = letters.filter(reduce(or_, holds))
     if routing_key:
         letters = letters.filter(routing_key=routing_key.encode())
@@ -129,30 +129,30 @@ def _letters_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[Inbo
         room = room_in(broker, vhost, queue)
         if room is not None:
             room.check(here)
-        while found := inbox_storage.batch(here.filter(pk__gt=last), _BACK_AT_ONCE):
-            last = found[-1].pk
+        while batch := inbox_storage.batch(here.filter(pk__gt=last), _BACK_AT_ONCE):
+            last = batch[-1].pk
             if room is not None:
                 # Others may have filled it since.
-                room.check(here.filter(pk__in=[one.pk for one in found]))
+                room.check(here.filter(pk__in=[row.pk for row in batch]))
             with durable(), transaction.atomic():
                 # In one transaction, so that nobody else puts them back too.
                 hold.renew()
-                ours = inbox_storage.leaving(found, None)
-            rows = [one for one in found if one.pk in ours]
-            sent = [Letter(b"", b"", _going_back(one), bytes(one.body)) for one in rows]
-            untold = {number: row.pk for number, row in enumerate(rows, 1)}
+                ours = inbox_storage.leaving(batch, None)
+            rows = [row for row in batch if row.pk in ours]
+            sent = [Letter(b"", b"", _going_back(row), bytes(row.body)) for row in rows]
+            unreported = {number: row.pk for number, row in enumerate(rows, 1)}
             try:
-                for one in publish(broker, vhost, "", sent, key=queue):
-                    row = rows[one.number - 1]
-                    del untold[one.number]
-                    if one.fate is not Fate.ROUTED:
-                        out.filter(pk=row.pk).update(place=Place.HERE, note=one.reason)
+                for outcome in publish(broker, vhost, "", sent, key=queue):
+                    row = rows[outcome.number - 1]
+                    del unreported[outcome.number]
+                    if outcome.fate is not Fate.ROUTED:
+                        out.filter(pk=row.pk).update(place=Place.HERE, note=outcome.reason)
                     elif out.filter(pk=row.pk).update(place=Place.PUT_BACK, **_EMPTIED):
                         yield row.pk
                     hold.beat()
             except BrokerError:
                 # The others were never sent.
-                out.filter(pk__in=list(untold.values())).update(place=Place.HERE)
+                out.filter(pk__in=list(unreported.values())).update(place=Place.HERE)
                 raise
 
 
@@ -187,13 +187,13 @@ class _Taking:
         vhost: str,
         queue: str,
         by_whom: str,
-        known: KnownQueue,
+        info: KnownQueue,
         plan: WayToLook,
         hold: queue_lock.QueueLock,
     ) -> None:
-        self.taken = TakenLetters(known.facts, plan)
+        self.taken = TakenLetters(info.facts, plan)
         self._broker, self._vhost, self._queue, self._by_whom = broker, vhost, queue, by_whom
-        self._known = known
+        self._known = info
         self._hold = hold
         self._departures = departures(broker, vhost, queue)
         # Letters that are to be stored, each with its note.
@@ -204,8 +204,8 @@ class _Taking:
         taken, began = self.taken, time.monotonic()
         taken.facts = look.counted(connection, self._queue, self._known).facts
         ready = taken.facts.ready
-        wanted = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
-        reader = Reader(connection, self._queue.encode(), wanted, look.window_of(taken.plan, self._known))
+        count = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
+        reader = Reader(connection, self._queue.encode(), count, look.window_of(taken.plan, self._known))
         while not reader.exhausted:
             came = reader.read()
             if came is None:
@@ -252,10 +252,10 @@ class _Taking:
             while self._ready and self._ready[0][0] is consumer and len(batch) < _BATCH and size < _BATCH_BYTES:
                 batch.append(self._ready.popleft())
                 size += batch[-1][1].size
-            letters, notes = [one for _, one, _ in batch], [note for _, _, note in batch]
+            letters, notes = [letter for _, letter, _ in batch], [note for _, _, note in batch]
             rows = inbox_storage.store(self._broker, self._vhost, self._queue, letters, self._by_whom, notes)
-            self.taken.ids += [one.pk for one in rows]
-            reader.done(consumer, [one.tag for one in letters])
+            self.taken.ids += [row.pk for row in rows]
+            reader.done(consumer, [letter.tag for letter in letters])
 
 
 class _Holds(Func):
@@ -263,8 +263,8 @@ class _Holds(Func):
 
     output_field = BooleanField()
 
-    def __init__(self, column: str, wanted: bytes) -> None:
-        super().__init__(column, Value(wanted, BinaryField()))
+    def __init__(self, column: str, needle: bytes) -> None:
+        super().__init__(column, Value(needle, BinaryField()))
 
     def as_sqlite(self, compiler: Any, connection: Any, **extra: Any) -> tuple[str, Any]:
         """Write it for SQLite."""

@@ -40,18 +40,18 @@ def store(
             queue=queue,
             taken_ms=taken_ms,
             taken_by=by_whom[:150],
-            exchange=one.exchange,
-            routing_key=one.routing_key,
-            properties=one.properties,
-            body=one.body,
-            size=len(one.body),
-            group_key=group(one.properties, one.body).key,
-            digest=digest(one.exchange, one.routing_key, one.properties, one.body),
-            redelivered=one.redelivered,
-            delivery_count=count_of(one),
+            exchange=letter.exchange,
+            routing_key=letter.routing_key,
+            properties=letter.properties,
+            body=letter.body,
+            size=len(letter.body),
+            group_key=group(letter.properties, letter.body).key,
+            digest=digest(letter.exchange, letter.routing_key, letter.properties, letter.body),
+            redelivered=letter.redelivered,
+            delivery_count=count_of(letter),
             note=notes[place] if notes else "",
         )
-        for place, one in enumerate(letters)
+        for place, letter in enumerate(letters)
     ]
     with durable(), transaction.atomic():
         return InboxLetter.objects.bulk_create(rows, batch_size=200)
@@ -71,9 +71,9 @@ def batch(letters: QuerySet[InboxLetter], most: int) -> list[InboxLetter]:
 
 def leaving(rows: Sequence[InboxLetter], job: Job | None) -> set[int]:
     """Note that letters are on their way out, and return the ids of those that nobody else has on theirs."""
-    found = InboxLetter.objects.filter(pk__in=[one.pk for one in rows])
-    found.filter(place=Place.HERE).update(place=Place.LEAVING, job=job)
-    return set(found.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
+    letters = InboxLetter.objects.filter(pk__in=[row.pk for row in rows])
+    letters.filter(place=Place.HERE).update(place=Place.LEAVING, job=job)
+    return set(letters.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 
 
 def unheard(broker: Broker, vhost: str, queue: str) -> QuerySet[InboxLetter]:
@@ -86,10 +86,10 @@ def in_doubt(broker: Broker, vhost: str, queue: str) -> list[InboxLetter]:
 
     Only those that are stored from now on have `read_since` unset.
     """
-    found = unheard(broker, vhost, queue)
-    letters = list(found.defer("properties", "body"))
+    rows = unheard(broker, vhost, queue)
+    letters = list(rows.defer("properties", "body"))
     if letters:
-        found.filter(read_since=None).update(read_since=True)
+        rows.filter(read_since=None).update(read_since=True)
     return letters
 
 

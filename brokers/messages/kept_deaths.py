@@ -13,7 +13,7 @@ DEATHS: Final = b"x-warren-deaths"
 
 def with_deaths(headers: Table | None) -> Table:
     """Return a letter's headers with these deaths in the place of the broker's, where it has not died again since."""
-    told = headers or ()
-    if any(name == DEATH for name, _ in told):
-        return told
-    return tuple((DEATH if name == DEATHS else name, field) for name, field in told)
+    table = headers or ()
+    if any(name == DEATH for name, _ in table):
+        return table
+    return tuple((DEATH if name == DEATHS else name, field) for name, field in table)

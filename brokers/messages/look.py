@@ -61,11 +61,11 @@ class LookRefusedError(Exception):
     """The plan refuses to look, or only letters that are taken could be read. `sentence` and `remedy` say why."""
 
     def __init__(self, plan: WayToLook, facts: QueueFacts, queue: str) -> None:
-        said = words(plan, facts, queue)
-        super().__init__(said.title)
+        wording = words(plan, facts, queue)
+        super().__init__(wording.title)
         self.plan = plan
-        self.sentence = said.title
-        self.remedy = said.detail
+        self.sentence = wording.title
+        self.remedy = wording.detail
 
 
 @dataclass(frozen=True)
@@ -86,8 +86,8 @@ class FoundLetter:
     @cached_property
     def digest(self) -> str:
         """Which letter it is, as a replay's selection names it: the same each time that it is read."""
-        one = self.letter
-        return digest(one.exchange, one.routing_key, one.properties, one.body).hex()
+        letter = self.letter
+        return digest(letter.exchange, letter.routing_key, letter.properties, letter.body).hex()
 
 
 @dataclass(slots=True)
@@ -114,21 +114,21 @@ class Looked:
 
 
 def planned(
-    broker: Broker, vhost: str, queue: str, wanted: int, *, raise_limit: bool = False
+    broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
 ) -> tuple[QueueFacts, WayToLook]:
     """Return how a queue can be looked at now, and the facts that decide it. Reads no letter. Raises BrokerError.
 
     `raise_limit`: a policy may raise the delivery limit for the time of the look, where that makes it harmless.
     """
-    known, plan = prepared(broker, vhost, queue, wanted, raise_limit=raise_limit)
-    return known.facts, plan
+    info, plan = prepared(broker, vhost, queue, max_count, raise_limit=raise_limit)
+    return info.facts, plan
 
 
 def look(
     broker: Broker,
     vhost: str,
     queue: str,
-    wanted: int,
+    max_count: int,
     offset: Start = None,
     *,
     by_whom: str = "",
@@ -144,25 +144,25 @@ def look(
     """
     # Until the queue is held others change what the plan depends on, and so do Warren's own guards.
     with queue_lock.alone(broker, vhost, queue) as hold:
-        known, plan = prepared(broker, vhost, queue, wanted, raise_limit=raise_limit)
+        info, plan = prepared(broker, vhost, queue, max_count, raise_limit=raise_limit)
         if plan.method is not Method.OFFSET:
-            return _look_at_queue(broker, vhost, queue, known, plan, hold, by_whom, each, raise_limit=raise_limit)
-    found = Looked(known.facts, plan)
-    add = each or found.letters.append
+            return _look_at_queue(broker, vhost, queue, info, plan, hold, by_whom, each, raise_limit=raise_limit)
+    report = Looked(info.facts, plan)
+    add = each or report.letters.append
     most, at_most_s = (None, None) if each else (BYTES_AT_MOST, _READ_AT_MOST_S)
-    with connect(facts.address_of(broker, vhost, known), "Warren: look") as connection:
+    with connect(facts.address_of(broker, vhost, info), "Warren: look") as connection:
         # A stream's messages are not held, so that an export may take its time.
-        for at, letter in read_stream(connection, queue.encode(), wanted, offset, most, at_most_s):
-            found.count += 1
-            add(_found(found.count, letter, offset=at))
-    return found
+        for at, letter in read_stream(connection, queue.encode(), max_count, offset, most, at_most_s):
+            report.count += 1
+            add(_found(report.count, letter, offset=at))
+    return report
 
 
 def _look_at_queue(
     broker: Broker,
     vhost: str,
     queue: str,
-    known: facts.KnownQueue,
+    info: facts.KnownQueue,
     plan: WayToLook,
     hold: queue_lock.QueueLock,
     by_whom: str,
@@ -172,65 +172,65 @@ def _look_at_queue(
 ) -> Looked:
     """Look at a classic or quorum queue that is held. Raises LookRefusedError and BrokerError."""
     if plan.method in {Method.REFUSE, Method.TAKE}:
-        raise LookRefusedError(plan, known.facts, queue)
-    with connect(facts.address_of(broker, vhost, known), "Warren: look") as connection:
-        known = counted(connection, queue, known)
-        ready, consumers = known.facts.ready, known.facts.consumers
+        raise LookRefusedError(plan, info.facts, queue)
+    with connect(facts.address_of(broker, vhost, info), "Warren: look") as connection:
+        info = counted(connection, queue, info)
+        ready, consumers = info.facts.ready, info.facts.consumers
         # The letters themselves tell how often they were returned.
-        known = replace(known, facts=replace(known.facts, highest_count=None))
-        known, plan = protected(hold, *_with_policy(broker, known, hold.returned, raise_limit=raise_limit))
+        info = replace(info, facts=replace(info.facts, highest_count=None))
+        info, plan = protected(hold, *_with_policy(broker, info, hold.returned, raise_limit=raise_limit))
         if plan.method is not Method.RETURN:
-            raise LookRefusedError(plan, known.facts, queue)
-        found = Looked(known.facts, plan)
+            raise LookRefusedError(plan, info.facts, queue)
+        report = Looked(info.facts, plan)
         most = None if each else BYTES_AT_MOST
-        _Look(broker, vhost, queue, known, connection, found, each or found.letters.append, by_whom, most, hold).run()
+        _Look(broker, vhost, queue, info, connection, report, each or report.letters.append, by_whom, most, hold).run()
         if ready is not None and not consumers:
-            wait_for_return(connection, queue, ready - found.taken)
-    return found
+            wait_for_return(connection, queue, ready - report.taken)
+    return report
 
 
 def protected(
-    hold: queue_lock.QueueLock, known: facts.KnownQueue, plan: WayToLook
+    hold: queue_lock.QueueLock, info: facts.KnownQueue, plan: WayToLook
 ) -> tuple[facts.KnownQueue, WayToLook]:
     """Set the guard of a plan where it is a policy. Where that is refused, return the plan that does without."""
-    if hold.protect(plan.guard, known.policy):
-        return known, plan
-    known = replace(known, facts=replace(known.facts, may_write_policies=False))
-    return known, plan_of(known.facts)
+    if hold.protect(plan.guard, info.policy):
+        return info, plan
+    info = replace(info, facts=replace(info.facts, may_write_policies=False))
+    return info, plan_of(info.facts)
 
 
-def window_of(plan: WayToLook, known: facts.KnownQueue) -> int:
+def window_of(plan: WayToLook, info: facts.KnownQueue) -> int:
     """Return how many letters a channel may hold, so that a moment's letters fit into memory."""
     if plan.guard in {Guard.ONE_AT_A_TIME, Guard.HEAD_FIRST}:
         return 1
-    return max(1, min(WINDOW, BYTES_AT_MOST // max(1, known.mean_size or 1)))
+    return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))
 
 
 def prepared(
-    broker: Broker, vhost: str, queue: str, wanted: int, *, raise_limit: bool
+    broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool
 ) -> tuple[facts.KnownQueue, WayToLook]:
     """Return what is known of a queue, and the plan to read it. Raises BrokerError."""
-    known = facts.known(broker, vhost, queue, wanted)
+    info = facts.known(broker, vhost, queue, max_count)
     before = queue_lock.left_by_looks(broker, vhost, queue)
     settled = now_ms() - (before.looked_ms or 0) > _COUNTED_AFTER_MS
-    gone = settled and (known.facts.ready or 0) < (before.there or 0)
-    if () < release_of(known.facts.version) <= (4, 0) and not gone:
+    gone = settled and (info.facts.ready or 0) < (before.there or 0)
+    if () < release_of(info.facts.version) <= (4, 0) and not gone:
         # The last look knows how often letters were returned. Where some have gone since, the first one has to be read.
-        known = replace(known, facts=replace(known.facts, highest_count=before.head_count))
-    return _with_policy(broker, known, before.returned, raise_limit=raise_limit)
+        info = replace(info, facts=replace(info.facts, highest_count=before.head_count))
+    return _with_policy(broker, info, before.returned, raise_limit=raise_limit)
 
 
 def _with_policy(
-    broker: Broker, known: facts.KnownQueue, returned: int, *, raise_limit: bool
+    broker: Broker, info: facts.KnownQueue, returned: int, *, raise_limit: bool
 ) -> tuple[facts.KnownQueue, WayToLook]:
     """Plan to read letters behind a policy where that is wanted, or where reading them one at a time takes long."""
-    plan = plan_of(known.facts)
-    if plan.guard is Guard.ONE_AT_A_TIME and not known.facts.may_write_policies:
+    plan = plan_of(info.facts)
+    if plan.guard is Guard.ONE_AT_A_TIME and not info.facts.may_write_policies:
         many = plan.method is Method.TAKE or max(plan.letters, returned) > _FEW
         if (many or raise_limit) and facts.may_write_policies(broker):
-            known = replace(known, facts=replace(known.facts, may_write_policies=True, may_raise_limit=raise_limit))
-            plan = plan_of(known.facts)
-    return known, plan
+            info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=raise_limit))
+            plan = plan_of(info.facts)
+    return info, plan
 
 
 class _Look:
@@ -241,18 +241,18 @@ class _Look:
         broker: Broker,
         vhost: str,
         queue: str,
-        known: facts.KnownQueue,
+        info: facts.KnownQueue,
         connection: Connection,
-        found: Looked,
+        report: Looked,
         add: Callable[[FoundLetter], None],
         by_whom: str,
         most: int | None,
         hold: queue_lock.QueueLock,
     ) -> None:
         self.broker, self.vhost, self.queue = broker, vhost, queue
-        self.known = known
+        self.known = info
         self.connection = connection
-        self.found = found
+        self.found = report
         self.add = add
         self.by_whom = by_whom
         self.most = most
@@ -261,7 +261,7 @@ class _Look:
         self.wanted = 0
         self.held = 0
         self.head_count: int | None = None
-        self.guard = found.plan.guard
+        self.guard = report.plan.guard
         self.bytes = 0
 
     def run(self) -> None:
@@ -283,17 +283,17 @@ class _Look:
             self.found.held_s = time.monotonic() - began
         if self.known.facts.queue_type == "quorum":
             self.found.order_kept = self.held + self.found.taken >= before
-            head_count, there = self.head_count, None if ready is None else ready - self.found.taken
+            head_count, left = self.head_count, None if ready is None else ready - self.found.taken
             if head_count is not None and not self.found.taken:
                 head_count += self.found.plan.changes.delivery_count
-            self.hold.has_returned(max(self.held, before - self.found.taken), head_count, there)
+            self.hold.has_returned(max(self.held, before - self.found.taken), head_count, left)
 
-    def _reader(self, wanted: int) -> Reader:
+    def _reader(self, max_count: int) -> Reader:
         plan, queue = self.found.plan, self.queue.encode()
         one_by_one = plan.guard is Guard.ONE_AT_A_TIME and plan.give_back is GiveBack.NACK
         if one_by_one and not self.known.facts.single_active_consumer:
-            return Picker(self.connection, queue, wanted)
-        return Reader(self.connection, queue, wanted, window_of(plan, self.known))
+            return Picker(self.connection, queue, max_count)
+        return Reader(self.connection, queue, max_count, window_of(plan, self.known))
 
     def _read(self, reader: Reader, began: float) -> None:
         while not reader.exhausted:
@@ -311,10 +311,10 @@ class _Look:
 
     def _take_in(self, reader: Reader, consumer: ConsumerChannel, letter: Delivery) -> None:
         times = inbox_storage.count_of(letter)
-        found = self.found
-        shown = found.count < self.wanted
-        if shown:
-            found.count += 1
+        report = self.found
+        is_shown = report.count < self.wanted
+        if is_shown:
+            report.count += 1
             self.bytes += letter.size
         if self.guard is Guard.HEAD_FIRST:
             self.head_count = times or 0
@@ -328,9 +328,9 @@ class _Look:
             rows = inbox_storage.store(self.broker, self.vhost, self.queue, [letter], self.by_whom, [note])
             reader.done(consumer, [letter.tag])
             inbox_id = rows[0].pk
-            found.taken += 1
-        if shown:
-            self.add(_found(found.count, letter, times, inbox_id))
+            report.taken += 1
+        if is_shown:
+            self.add(_found(report.count, letter, times, inbox_id))
 
     def _replan(self, reader: Reader, times: int | None) -> None:
         """The first letter has come: with its count, see whether those behind it can be read too."""
@@ -357,17 +357,17 @@ class _Look:
         reader.stop()
 
 
-def counted(connection: Connection, queue: str, known: facts.KnownQueue) -> facts.KnownQueue:
+def counted(connection: Connection, queue: str, info: facts.KnownQueue) -> facts.KnownQueue:
     """Return what is known of a queue with its letters and consumers counted now: the management API is late.
 
     Raises LookRefusedError where a consumer has come that leaves no letter to others.
     """
     ready, consumers = count(connection, queue)
-    now = replace(known.facts, ready=ready, consumers=known.facts.consumers if ready is None else consumers)
+    now = replace(info.facts, ready=ready, consumers=info.facts.consumers if ready is None else consumers)
     plan = plan_of(now)
     if plan.method is Method.REFUSE:
         raise LookRefusedError(plan, now, queue)
-    return replace(known, facts=now)
+    return replace(info, facts=now)
 
 
 def count(connection: Connection, queue: str) -> tuple[int | None, int]:

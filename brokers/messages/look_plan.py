@@ -219,12 +219,12 @@ def _refusal(facts: QueueFacts) -> Refusal | None:
 
 
 def _notes(facts: QueueFacts) -> tuple[Note, ...]:
-    found = []
+    notes = []
     if facts.consumers:
-        found.append(Note.CONSUMERS)
+        notes.append(Note.CONSUMERS)
     if facts.expires_ms is not None:
-        found.append(Note.EXPIRES)
-    return tuple(found)
+        notes.append(Note.EXPIRES)
+    return tuple(notes)
 
 
 def _quorum(facts: QueueFacts, letters: int, notes: tuple[Note, ...]) -> WayToLook:
@@ -252,9 +252,16 @@ def _quorum(facts: QueueFacts, letters: int, notes: tuple[Note, ...]) -> WayToLo
         letters, notes = ONE_BY_ONE_AT_MOST, (*notes, Note.FEWER)
     if guard not in (Guard.NONE, Guard.RAISED_LIMIT):
         notes = (*notes, Note.AT_LIMIT_TAKEN)
-    known = facts.highest_count is not None or not nack_counts
+    is_exact = facts.highest_count is not None or not nack_counts
     return WayToLook(
-        Method.RETURN, letters, give_back, guard, changes, returns_left=returns_left, returns_known=known, notes=notes
+        Method.RETURN,
+        letters,
+        give_back,
+        guard,
+        changes,
+        returns_left=returns_left,
+        returns_known=is_exact,
+        notes=notes,
     )
 
 
@@ -274,8 +281,8 @@ def _arrive_over(sources: tuple[FeedingQueue, ...] | None, limit: int) -> bool:
     if sources is None:
         return True
     return any(
-        one.queue_type == "quorum" and one.delivery_limit is not None and one.delivery_limit + 1 > limit
-        for one in sources
+        source.queue_type == "quorum" and source.delivery_limit is not None and source.delivery_limit + 1 > limit
+        for source in sources
     )
 
 

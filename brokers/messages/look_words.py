@@ -68,8 +68,10 @@ def words(plan: WayToLook, facts: QueueFacts, queue: str, *, letters: bool = Tru
     if letters:
         return _words(plan, facts, queue)
     # The queue's name may have the word in it.
-    said = _words(plan, facts, _QUEUE)
-    return Words(*(_of_messages(text).replace(_QUEUE, queue) for text in (said.title, said.detail, said.label)))
+    wording = _words(plan, facts, _QUEUE)
+    return Words(
+        *(_of_messages(text).replace(_QUEUE, queue) for text in (wording.title, wording.detail, wording.label))
+    )
 
 
 def _of_messages(text: str) -> str:
@@ -86,7 +88,7 @@ def _words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
         "letters": f"{plan.letters:,}",
     }
     if plan.refusal is not None:
-        title, detail = (one.format(**values) for one in _REFUSALS[plan.refusal])
+        title, detail = (text.format(**values) for text in _REFUSALS[plan.refusal])
         return Words(title, detail, "Can't be read")
     if plan.method is Method.OFFSET:
         return Words("Looking changes nothing.", f"{queue} is a stream: reading takes nothing out of it.", "Safe")
@@ -110,8 +112,8 @@ def _return(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[s
     if Note.UNTESTED_VERSION in plan.notes:
         label = f"Not proven on {_release(facts)}"
     letters, order = _letters(plan, facts), " in order" if plan.changes.order else ""
-    held = f"Warren reads {letters} from {queue}, holds them for at most {HELD_AT_MOST_S} s and returns them{order}."
-    return title, [held], label
+    detail = f"Warren reads {letters} from {queue}, holds them for at most {HELD_AT_MOST_S} s and returns them{order}."
+    return title, [detail], label
 
 
 def _take(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[str], str]:
@@ -135,10 +137,10 @@ def _letters(plan: WayToLook, facts: QueueFacts) -> str:
     return f"all {plan.letters:,} letters" if plan.letters != 1 else "the only letter"
 
 
-def _one_of(left: int, known: bool) -> str:
-    if left == 1 and known:
+def _one_of(left: int, is_exact: bool) -> str:
+    if left == 1 and is_exact:
         return "the last return they have"
-    return f"one of the {left:,} returns they have" if known else f"one of at most {left:,} returns they have"
+    return f"one of the {left:,} returns they have" if is_exact else f"one of at most {left:,} returns they have"
 
 
 def _broker(facts: QueueFacts) -> str:

@@ -18,10 +18,10 @@ _ON_A_CHANNEL = 30
 class Picker(Reader):
     """Used as a `Reader` is. Not for queues with a single active consumer: they refuse basic.get."""
 
-    def __init__(self, connection: Connection, queue: bytes, wanted: int) -> None:
+    def __init__(self, connection: Connection, queue: bytes, max_count: int) -> None:
         super().__init__(connection, queue, 0)
-        self.left = wanted
-        self.exhausted = wanted <= 0
+        self.left = max_count
+        self.exhausted = max_count <= 0
 
     def read(self) -> tuple[ConsumerChannel, list[Delivery]] | None:
         """Return the next message, None where there is none. Raises BrokerError."""

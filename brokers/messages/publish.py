@@ -170,11 +170,11 @@ class _Publisher:
     def _returned(self, returned: Returned) -> None:
         """Find the message that came back. Only what it holds tells which it is; the broker may rewrite its headers."""
         alike = [
-            one
-            for one in self._in_flight.values()
-            if one.fate is Fate.ROUTED and one.key == returned.routing_key and one.body == returned.body
+            sent
+            for sent in self._in_flight.values()
+            if sent.fate is Fate.ROUTED and sent.key == returned.routing_key and sent.body == returned.body
         ]
-        exact = next((one for one in alike if one.properties == returned.properties), alike[0] if alike else None)
+        exact = next((sent for sent in alike if sent.properties == returned.properties), alike[0] if alike else None)
         if exact is not None:
             exact.fate = Fate.UNROUTABLE
             exact.reason = "No queue takes it."
@@ -206,8 +206,8 @@ class _Publisher:
     def _tell_all(self, fate: Fate, reason: str) -> None:
         if fate is Fate.UNCONFIRMED:
             reason = f"It may have arrived: {reason}"
-        for one in self._in_flight.values():
-            self._known[one.number] = Published(one.number, fate, reason, by_broker=True)
+        for sent in self._in_flight.values():
+            self._known[sent.number] = Published(sent.number, fate, reason, by_broker=True)
         self._in_flight.clear()
         self._bytes = 0
 

@@ -69,8 +69,8 @@ def ready(letter: Letter, rules: Rules) -> Ready:
             if name in _COPIES and value.tag != "A":
                 return Ready(properties, f"Its header {name.decode()} is no array, so RabbitMQ would refuse it.")
         if decoded.expiration is not None and not _EXPIRATION.fullmatch(decoded.expiration):
-            shown = decoded.expiration[:40].decode(errors="replace")
-            return Ready(properties, f"Its expiration is {shown!r}; it must be a number of milliseconds.")
+            text = decoded.expiration[:40].decode(errors="replace")
+            return Ready(properties, f"Its expiration is {text!r}; it must be a number of milliseconds.")
         if decoded.expiration is not None and int(decoded.expiration) > _LONGEST_MS:
             return Ready(properties, "Its expiration is more than ten years, which RabbitMQ refuses.")
         if decoded.delivery_mode not in {None, 1, 2} and release_of(rules.version) < (4, 0):
@@ -98,5 +98,5 @@ def _history(properties: bytes) -> dict[bytes, bytes]:
     """Return the header that keeps a message's deaths, the latest before those that a replay had kept."""
     raw = raw_headers(properties, _HISTORY)
     death, before = raw.get(DEATH, b""), raw.get(DEATHS, b"")
-    members = b"".join(one[5:] for one in (death, before) if one[:1] == b"A")
+    members = b"".join(array[5:] for array in (death, before) if array[:1] == b"A")
     return {DEATHS: b"A" + len(members).to_bytes(4, "big") + members} if members else {}

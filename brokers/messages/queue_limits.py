@@ -30,27 +30,27 @@ class QueueFullError(Exception):
         self.sentence = sentence
 
 
-def limits_of(told: Queue) -> dict[str, int]:
+def limits_of(queue: Queue) -> dict[str, int]:
     """Return the limits by name (`max-length`) over which a queue drops letters; none where it refuses new ones."""
-    arguments, policy, kind = told.declared, told.effective or {}, told.type
-    found = {name: in_effect(name, arguments, policy, kind) for name in (*_COUNTED, "overflow")}
-    overflow = found.pop("overflow")
+    arguments, policy, kind = queue.declared, queue.effective or {}, queue.type
+    settings = {name: in_effect(name, arguments, policy, kind) for name in (*_COUNTED, "overflow")}
+    overflow = settings.pop("overflow")
     # A quorum queue takes `reject-publish-dlx` as drop-head. A classic one refuses a letter then, and dead-letters it.
     dead_letters = kind == "quorum" or in_effect("dead-letter-exchange", arguments, policy, kind) is not None
     if overflow == "reject-publish" or (overflow == "reject-publish-dlx" and not dead_letters):
         return {}
-    return {name: most for name, most in found.items() if isinstance(most, int)}
+    return {name: most for name, most in settings.items() if isinstance(most, int)}
 
 
-def refusal(queue: str, limits: Mapping[str, int], there: Mapping[str, int], more: Mapping[str, int]) -> str:
+def refusal(queue: str, limits: Mapping[str, int], current: Mapping[str, int], more: Mapping[str, int]) -> str:
     """Say why more letters don't fit beside those that are there; empty where they do.
 
-    All are counted by the names of the limits. A count of `there` that is missing is unknown.
+    All are counted by the names of the limits. A count of `current` that is missing is unknown.
     """
     for name, most in limits.items():
-        if name in there and there[name] + more[name] <= most:
+        if name in current and current[name] + more[name] <= most:
             continue
-        has = f" and has {there[name]:,} now" if name in there else ""
+        has = f" and has {current[name]:,} now" if name in current else ""
         return (
             f"{queue} holds at most {most:,} {_COUNTED[name]} ({name}){has}. RabbitMQ would drop or dead-letter "
             f"letters to take {more[name]:,} more. Raise the limit first, or choose fewer letters."
@@ -81,33 +81,33 @@ class QueueRoom:
 
     def _size(self, letters: QuerySet[InboxLetter]) -> int:
         """Return the bytes that the queue will count of letters."""
-        found = letters.aggregate(bodies=Sum("size"), properties=Sum(Length("properties")))
-        known = self.known.facts
+        sizes = letters.aggregate(bodies=Sum("size"), properties=Sum(Length("properties")))
+        facts = self.known.facts
         # Quorum queues count more than bodies since 4.3.
-        whole = known.queue_type == "quorum" and not () < release_of(known.version) < (4, 3)
-        return int(found["bodies"] + (found["properties"] if whole else 0))
+        counts_properties = facts.queue_type == "quorum" and not () < release_of(facts.version) < (4, 3)
+        return int(sizes["bodies"] + (sizes["properties"] if counts_properties else 0))
 
     def _there(self, mean_size: float) -> dict[str, int]:
         """Count what the queue has now; empty where that is unknown. Bytes are an estimate."""
-        told = self.known.told
+        record = self.known.told
         with connect(facts.address_of(self.broker, self.vhost, self.known), "Warren: inbox") as connection:
             ready, consumers = look.count(connection, self.queue)
         if ready is None:
-            ready, consumers = told.messages_ready, told.consumers or 0
+            ready, consumers = record.messages_ready, record.consumers or 0
         if ready is None:
             return {}
         # What consumers hold may come back.
-        count = ready + (told.messages_unacknowledged or 0 if consumers else 0)
-        if told.messages and told.message_bytes is not None:
-            mean_size = told.message_bytes / told.messages
+        count = ready + (record.messages_unacknowledged or 0 if consumers else 0)
+        if record.messages and record.message_bytes is not None:
+            mean_size = record.message_bytes / record.messages
         return {"max-length": count, "max-length-bytes": round(count * mean_size)}
 
 
 def room_in(broker: Broker, vhost: str, queue: str) -> QueueRoom | None:
     """Ask the broker what a queue can take; None where it never drops letters, or is gone. Raises BrokerError."""
     try:
-        known = facts.known(broker, vhost, queue, 0)
+        info = facts.known(broker, vhost, queue, 0)
     except NotFoundError:
         return None
-    limits = limits_of(known.told)
-    return QueueRoom(broker, vhost, queue, known, limits) if limits else None
+    limits = limits_of(info.told)
+    return QueueRoom(broker, vhost, queue, info, limits) if limits else None

@@ -70,19 +70,19 @@ class QueueLock:
         """How many letters at the head of a quorum queue were returned by looks: see `QueueHold`."""
         return self._row.returned
 
-    def has_returned(self, count: int, head_count: int | None = None, there: int | None = None) -> None:
+    def has_returned(self, count: int, head_count: int | None = None, ready: int | None = None) -> None:
         """Note how many letters at the head were returned; those of before are among them, or are gone.
 
-        `head_count`: the delivery count that the first one has since; `there`: how many letters the queue has.
+        `head_count`: the delivery count that the first one has since; `ready`: how many letters the queue has.
         """
-        self._row.returned, self._row.head_count, self._row.there = count, head_count, there
+        self._row.returned, self._row.head_count, self._row.there = count, head_count, ready
         self._row.looked_ms = leases.now_ms()
 
     def note(self, letter: Delivery, why: str) -> str:
         """Return the note of a letter that has to be stored: why, and whether the inbox may have it already."""
-        which = digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
-        known = letter.redelivered and any(bytes(one.digest) == which for one in self.in_doubt)
-        return f"{why} {inbox_storage.MAY_BE_DOUBLE}" if known else why
+        letter_digest = digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
+        is_double = letter.redelivered and any(bytes(row.digest) == letter_digest for row in self.in_doubt)
+        return f"{why} {inbox_storage.MAY_BE_DOUBLE}" if is_double else why
 
     def still_held(self, **changes: object) -> bool:
         """Renew the lease, and write `changes`; return False where another process took the queue over."""
@@ -149,13 +149,13 @@ class QueueLock:
 
     def _rescue(self, letters: Sequence[Delivery]) -> list[int]:
         """Store letters of the safety queue in the inbox; return their ids there."""
-        row, notes = self._row, [self.note(one, _RESCUED) for one in letters]
+        row, notes = self._row, [self.note(letter, _RESCUED) for letter in letters]
         stored = inbox_storage.store(self.broker, row.vhost, row.queue, letters, "", notes)
         rescued.judge(self.broker.pk, row.vhost, row.queue, stored)
-        self.rescued += sum(one.place == Place.HERE for one in stored)
+        self.rescued += sum(letter.place == Place.HERE for letter in stored)
         if time.monotonic() - self._renewed_at > _RENEW_S:
             self.still_held()
-        return [one.pk for one in stored]
+        return [letter.pk for letter in stored]
 
     def end(self) -> None:
         """Remove what was set, and let others read. What can't be removed now is left to `end_abandoned`.
@@ -212,8 +212,8 @@ def letters_read(broker: Broker, vhost: str, queue: str) -> int | None:
 
 def left_by_looks(broker: Broker, vhost: str, queue: str) -> QueueHold:
     """Return what looks left behind in a quorum queue, as the row tells it."""
-    found = QueueHold.objects.filter(broker=broker, vhost=vhost, queue=queue).first()
-    return found or QueueHold(broker=broker, vhost=vhost, queue=queue)
+    row = QueueHold.objects.filter(broker=broker, vhost=vhost, queue=queue).first()
+    return row or QueueHold(broker=broker, vhost=vhost, queue=queue)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,20 +49,20 @@ class Reader:
         self,
         connection: Connection,
         queue: bytes,
-        wanted: int,
+        max_count: int,
         window: int = WINDOW,
         may_go_on: Callable[[], None] | None = None,
     ) -> None:
         self.connection = connection
         self.queue = queue
-        self.left = wanted
+        self.left = max_count
         self.window = max(1, window)
-        self.exhausted = wanted <= 0
+        self.exhausted = max_count <= 0
         self._consumers: list[ConsumerChannel] = []
         self._may_go_on = may_go_on
         self._asking: Channel | None = None
         self._heard_at = time.monotonic()
-        if wanted > 0:
+        if max_count > 0:
             self._open()
 
     def want_more(self, count: int) -> None:
@@ -137,12 +137,12 @@ class Reader:
             if self.connection.error is None:
                 raise
             # Over a connection that has ended no more will come.
-        found = [
+        pending = [
             (consumer, list(consumer.channel.deliveries)) for consumer in self._consumers if consumer.channel.deliveries
         ]
-        for consumer, _ in found:
+        for consumer, _ in pending:
             consumer.channel.deliveries.clear()
-        return found
+        return pending
 
     def give_back(self, *, by_closing: bool = False) -> None:
         """Return what is kept or was not read, in the order in which it came.
@@ -152,7 +152,7 @@ class Reader:
         for consumer in self._consumers:
             self._stop(consumer)
         for consumer in self._consumers:
-            last = max([*consumer.held, *(one.tag for one in consumer.channel.deliveries)], default=0)
+            last = max([*consumer.held, *(letter.tag for letter in consumer.channel.deliveries)], default=0)
             if last and not by_closing:
                 # All that is unacknowledged on this channel: one frame, and the order is kept.
                 consumer.channel.give_back(last, multiple=True)

@@ -49,7 +49,7 @@ def remove(broker: Broker, row: QueueHold, store: Callable[[Sequence[Delivery]],
     client = acting_client(broker)
     management = Management(client.endpoint, client=client)
     try:
-        if any(one.name == row.policy for one in management.policies(row.vhost)):
+        if any(policy.name == row.policy for policy in management.policies(row.vhost)):
             _policy(broker, "DELETE", row, None)
         if not row.safety_queue:
             return
@@ -91,11 +91,11 @@ def _delete(
 def _store(connection: Connection, name: bytes, ready: int, store: Callable[[Sequence[Delivery]], None]) -> None:
     reader, heard_at = Reader(connection, name, ready), time.monotonic()
     while not reader.exhausted:
-        found = reader.read()
-        if found is not None:
-            consumer, letters = found
+        came = reader.read()
+        if came is not None:
+            consumer, letters = came
             store(letters)
-            reader.done(consumer, [one.tag for one in letters])
+            reader.done(consumer, [letter.tag for letter in letters])
             heard_at = time.monotonic()
         elif time.monotonic() - heard_at > _SILENCE_S:
             raise too_slow(connection.where, _SILENCE_S)

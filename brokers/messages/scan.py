@@ -80,12 +80,12 @@ class WantedLetters:
     skip: int = 0
     keep: int = 0
 
-    def has(self, found: FoundLetter) -> bool:
+    def has(self, message: FoundLetter) -> bool:
         """Tell whether a letter is one of them."""
-        letter = found.letter
-        if self.text and not any(one in letter.body or one in letter.properties for one in forms_of(self.text)):
+        letter = message.letter
+        if self.text and not any(text in letter.body or text in letter.properties for text in forms_of(self.text)):
             return False
-        return not self.digest or found.digest == self.digest
+        return not self.digest or message.digest == self.digest
 
 
 @dataclass(slots=True)
@@ -110,9 +110,9 @@ class GroupTally:
 
     def add(self, position: int, properties: bytes, body: bytes) -> str:
         """Count a letter, and return the key of its group."""
-        found = group(properties, body)
-        self.count(found.key, position, properties, lambda: found)
-        return found.key
+        letter_group = group(properties, body)
+        self.count(letter_group.key, position, properties, lambda: letter_group)
+        return letter_group.key
 
     def count(self, key: str, position: int, properties: bytes, load: Callable[[], Group]) -> None:
         """Count a letter whose group is known by its key. `load` returns the group; it is called once for each."""
@@ -135,19 +135,19 @@ class GroupTally:
         """Return the groups, the largest first."""
         begin = (self._first_s or 0) // self._span_s
         spans = range(begin, (self._last_s or 0) // self._span_s + 1)
-        found = sorted(self._counted.values(), key=lambda one: -one.count)
+        entries = sorted(self._counted.values(), key=lambda entry: -entry.count)
         return tuple(
             LetterGroup(
-                one.group.key,
-                one.group.title,
-                one.group.detail,
-                one.count,
-                one.first_s,
-                one.last_s,
-                tuple(one.spans[span] for span in spans) if one.spans else (),
-                one.sample,
+                entry.group.key,
+                entry.group.title,
+                entry.group.detail,
+                entry.count,
+                entry.first_s,
+                entry.last_s,
+                tuple(entry.spans[span] for span in spans) if entry.spans else (),
+                entry.sample,
             )
-            for one in found
+            for entry in entries
         )
 
     def _reach(self, died_s: int) -> None:
@@ -157,18 +157,18 @@ class GroupTally:
         self._first_s, self._last_s = first, last
         while last // self._span_s - first // self._span_s >= SPANS:
             self._span_s *= 2
-            for one in self._counted.values():
+            for entry in self._counted.values():
                 merged: Counter[int] = Counter()
-                for span, count in one.spans.items():
+                for span, count in entry.spans.items():
                     merged[span // 2] += count
-                one.spans = merged
+                entry.spans = merged
 
 
 def scan(
     broker: Broker,
     vhost: str,
     queue: str,
-    wanted: int,
+    max_count: int,
     offset: Start = None,
     *,
     which: WantedLetters | None = None,
@@ -179,25 +179,25 @@ def scan(
 
     Raises what `look` does: LookRefusedError, QueueBusyError, BrokerError.
     """
-    found = _Scanning(which or WantedLetters())
+    scanner = _Scanning(which or WantedLetters())
     sent_by: Counter[str] = Counter()
 
     def add(letter: FoundLetter) -> None:
         sent_by[dead_lettered_again.token_of(letter.letter.properties)] += 1
-        found.add(letter)
+        scanner.add(letter)
 
-    looked = look(broker, vhost, queue, wanted, offset, by_whom=by_whom, raise_limit=raise_limit, each=add)
+    looked = look(broker, vhost, queue, max_count, offset, by_whom=by_whom, raise_limit=raise_limit, each=add)
     # Replays count the letters that died again, and here they are seen.
     dead_lettered_again.note(sent_by, broker.pk, vhost, queue)
-    return found.result(looked)
+    return scanner.result(looked)
 
 
 def grouped(looked: Looked, which: WantedLetters) -> Scan:
     """Return a scan of the letters that a look kept."""
-    found = _Scanning(which)
+    scanner = _Scanning(which)
     for letter in looked.letters:
-        found.add(letter)
-    return found.result(looked)
+        scanner.add(letter)
+    return scanner.result(looked)
 
 
 class _Scanning:
@@ -210,14 +210,14 @@ class _Scanning:
         self._matching = 0
         self._room = _KEPT_BYTES
 
-    def add(self, found: FoundLetter) -> None:
-        letter, which = found.letter, self._which
-        if not which.has(found):
+    def add(self, message: FoundLetter) -> None:
+        letter, which = message.letter, self._which
+        if not which.has(message):
             return
         self._matching += 1
-        self._tally.add(found.position, letter.properties, letter.body)
+        self._tally.add(message.position, letter.properties, letter.body)
         if self._matching > which.skip and len(self._letters) < which.keep and self._room > 0:
-            self._letters.append(found)
+            self._letters.append(message)
             # The first that doesn't fit begins the next page.
             self._room -= len(letter.properties) + len(letter.body)
 
@@ -230,8 +230,8 @@ def last_death(properties: bytes) -> int | None:
     if DEATH not in properties and DEATHS not in properties:
         return None
     try:
-        told = raw_headers(properties, _DEATHS)
-        raw = told.get(DEATH) or told.get(DEATHS)
+        headers = raw_headers(properties, _DEATHS)
+        raw = headers.get(DEATH) or headers.get(DEATHS)
         return None if raw is None else _last_of(raw) if len(raw) <= _LONG_HISTORY else _last_of.__wrapped__(raw)
     except CodecError:
         return None
@@ -240,5 +240,5 @@ def last_death(properties: bytes) -> int | None:
 @lru_cache(maxsize=1024)
 def _last_of(raw: bytes) -> int | None:
     """Letters that died in the same second for the same reason share this header to the byte."""
-    found = deaths(((DEATH, decode_value(raw)),))
-    return max((one.time for one in found if one.time is not None and 0 < one.time < 1 << 40), default=None)
+    history = deaths(((DEATH, decode_value(raw)),))
+    return max((death.time for death in history if death.time is not None and 0 < death.time < 1 << 40), default=None)

@@ -29,9 +29,9 @@ class Spool:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
         self.close()
 
-    def add(self, found: FoundLetter) -> None:
+    def add(self, letter: FoundLetter) -> None:
         """Add a letter. Raises OSError where the disk is full."""
-        data = _encoder.encode(found)
+        data = _encoder.encode(letter)
         self._file.write(len(data).to_bytes(4, "big"))
         self._file.write(data)
         self.count += 1

@@ -41,7 +41,7 @@ def start_of(text: str) -> Start:
 
 
 def read_stream(
-    connection: Connection, stream: bytes, wanted: int, start: Start, most_bytes: int | None, at_most_s: float | None
+    connection: Connection, stream: bytes, max_count: int, start: Start, most_bytes: int | None, at_most_s: float | None
 ) -> Iterator[tuple[int | None, Delivery]]:
     """Return messages with their offsets, until there are no more, or one of the bounds is reached.
 
@@ -52,7 +52,7 @@ def read_stream(
     channel = connection.channel()
     began = time.monotonic()
     came = size = 0
-    with closing(_messages(channel, stream, start, min(_WINDOW, wanted))) as messages:
+    with closing(_messages(channel, stream, start, min(_WINDOW, max_count))) as messages:
         for at, letter in messages:
             if isinstance(start, int) and at is not None and at < start:
                 continue
@@ -61,7 +61,7 @@ def read_stream(
             yield at, letter
             late = at_most_s is not None and time.monotonic() - began > at_most_s
             full = most_bytes is not None and size > most_bytes
-            if came >= wanted or late or full or (end is not None and at is not None and at >= end):
+            if came >= max_count or late or full or (end is not None and at is not None and at >= end):
                 return
 
 

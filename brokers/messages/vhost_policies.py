@@ -36,7 +36,7 @@ class VhostPolicies:
     def read(cls, management: Management, vhost: str, version: str) -> VhostPolicies:
         """Ask the broker: two calls. Raises BrokerError."""
         return cls(
-            tuple(one for one in management.policies(vhost) if not is_guard(one.name)),
+            tuple(policy for policy in management.policies(vhost) if not is_guard(policy.name)),
             tuple(management.operator_policies(vhost)),
             version,
         )
@@ -55,12 +55,12 @@ class VhostPolicies:
             effective_policy_definition=merged(policy.keys if policy else {}, operator.keys if operator else {}),
         )
 
-    def _holds(self, policies: Iterable[Policy], queue: Queue, told: str | None) -> Policy | None:
-        """Return the one of some policies that holds. `told`: the name that the broker tells, perhaps an old one.
+    def _holds(self, policies: Iterable[Policy], queue: Queue, reported: str | None) -> Policy | None:
+        """Return the one of some policies that holds. `reported`: the name that the broker tells, perhaps an old one.
 
         Of several with the same priority any can hold, and some patterns only the broker understands: it is believed.
         """
-        named = tuple(one for one in policies if one.name == told)
+        named = tuple(policy for policy in policies if policy.name == reported)
         best = self._matching(policies, queue)
         if best is None or not named:
             return best or next(iter(named), None)

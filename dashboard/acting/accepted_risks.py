@@ -16,13 +16,13 @@ from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
 
 
-def accept(actor: Actor, broker: Broker, found: Sequence[AccessFinding], reason: str, days: int) -> None:
+def accept(actor: Actor, broker: Broker, findings: Sequence[AccessFinding], reason: str, days: int) -> None:
     """Take findings out of the open ones for some days. Raises RefusedError."""
-    first = found[0]
+    first = findings[0]
     intent = {
         "code": first.code,
         "expression": first.expression,
-        "findings": len(found),
+        "findings": len(findings),
         "reason": reason,
         "days": days,
     }
@@ -34,7 +34,7 @@ def accept(actor: Actor, broker: Broker, found: Sequence[AccessFinding], reason:
             # Two clicks at once accept it once.
             Broker.objects.select_for_update().get(pk=broker.pk)
             AcceptedRisk.objects.filter(broker=broker, until__lte=now).delete()
-            known = set(AcceptedRisk.objects.filter(broker=broker).values_list(*KEY))
+            accepted = set(AcceptedRisk.objects.filter(broker=broker).values_list(*KEY))
             rows = [
                 AcceptedRisk(
                     **dict(zip(KEY, key, strict=True)),
@@ -44,8 +44,8 @@ def accept(actor: Actor, broker: Broker, found: Sequence[AccessFinding], reason:
                     accepted_at=now,
                     until=now + dt.timedelta(days=days),
                 )
-                for key in map(attrgetter(*KEY), found)
-                if key not in known
+                for key in map(attrgetter(*KEY), findings)
+                if key not in accepted
             ]
             AcceptedRisk.objects.bulk_create(rows, batch_size=500)
         done.sentence = f"Accepted for {days} days."

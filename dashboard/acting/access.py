@@ -80,7 +80,8 @@ def confirmation(plan: Plan, *, on_page: bool = False) -> str:
     if len(gone) == 1:
         return gone[0]
     locks = any(
-        one.code in _LOCKS_OUT and one.severity is FindingSeverity.CRITICAL for one in preview_in(plan).warnings
+        warning.code in _LOCKS_OUT and warning.severity is FindingSeverity.CRITICAL
+        for warning in preview_in(plan).warnings
     )
     if gone or locks:
         return plan.broker.name
@@ -109,9 +110,9 @@ def apply(
 
     Raises RefusedError (403), UnconfirmedError, and ActRefusedError where the plan is stale or the broker is away.
     """
-    wanted = confirmation(plan, on_page=on_page)
-    if wanted and confirmed is not None and confirmed.strip() != wanted.strip():
-        raise UnconfirmedError(f"This change needs a confirmation. Type {wanted} to confirm. Nothing changed.")
+    expected = confirmation(plan, on_page=on_page)
+    if expected and confirmed is not None and confirmed.strip() != expected.strip():
+        raise UnconfirmedError(f"This change needs a confirmation. Type {expected} to confirm. Nothing changed.")
     if password and not gets_password(plan):
         raise ActRefusedError("A password can be chosen for one user at a time. Nothing changed.")
     applied = Applied(plan)

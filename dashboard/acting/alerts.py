@@ -47,23 +47,23 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
     return stored
 
 
-def apply_rules(actor: Actor, wanted: Sequence[RuleDocument], *, prune: bool = False) -> Difference:
+def apply_rules(actor: Actor, documents: Sequence[RuleDocument], *, prune: bool = False) -> Difference:
     """Apply a file of rules. Raises ActRefusedError, RefusedError."""
-    planned = applying.compare(wanted)
+    planned = applying.compare(documents)
     with act(
         actor,
         "rule.apply",
         needs=Role.ADMINISTRATOR,
-        subject=f"{len(wanted)} rules",
+        subject=f"{len(documents)} rules",
         intent={**applying.summary(planned), "prune": prune},
     ) as done:
-        missing = applying.missing_channels(wanted)
+        missing = applying.missing_channels(documents)
         if missing:
             raise ActRefusedError(" ".join(f"{name}: {sentence}" for name, sentence in missing.items()))
-        found = applying.apply(wanted, actor.who, prune=prune)
-        deleted = f", {len(found.others)} deleted" if prune and found.others else ""
-        done.sentence = f"{len(found.added)} added, {len(found.changed)} changed{deleted}."
-    return found
+        diff = applying.apply(documents, actor.who, prune=prune)
+        deleted = f", {len(diff.others)} deleted" if prune and diff.others else ""
+        done.sentence = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
+    return diff
 
 
 def switch_rule(actor: Actor, rule: Rule, on: bool) -> None:
@@ -122,40 +122,40 @@ class SilenceDocument:
     known: bool = False
 
 
-def silence(actor: Actor, wanted: SilenceDocument) -> Silence:
+def silence(actor: Actor, document: SilenceDocument) -> Silence:
     """Silence alerts until a moment. Raises SilenceError, RefusedError, Http404 for a broker or vhost not seen."""
-    broker = broker_or_404(actor.rights, wanted.broker_id) if wanted.broker_id is not None else None
-    rule = Rule.objects.filter(pk=wanted.rule_id).first() if wanted.rule_id is not None else None
+    broker = broker_or_404(actor.rights, document.broker_id) if document.broker_id is not None else None
+    rule = Rule.objects.filter(pk=document.rule_id).first() if document.rule_id is not None else None
     problems = {}
-    if wanted.rule_id is not None and rule is None:
+    if document.rule_id is not None and rule is None:
         problems["rule_id"] = "There is no such rule."
-    if wanted.vhost and broker is None:
+    if document.vhost and broker is None:
         problems["vhost"] = "Name the broker, too."
-    if broker is not None and wanted.vhost:
-        check_vhost(actor.rights, broker, wanted.vhost)
-        unknown = "" if wanted.known else unknown_vhost(actor.rights, broker, wanted.vhost)
+    if broker is not None and document.vhost:
+        check_vhost(actor.rights, broker, document.vhost)
+        unknown = "" if document.known else unknown_vhost(actor.rights, broker, document.vhost)
         problems |= {"vhost": unknown} if unknown else {}
     if problems:
         raise silences.SilenceError(problems)
     intent = {
-        "reason": wanted.reason,
-        "ends_ms": wanted.ends_ms,
+        "reason": document.reason,
+        "ends_ms": document.ends_ms,
         "rule": rule.name if rule else "",
-        "object": wanted.object,
+        "object": document.object,
     }
-    subject = wanted.object or wanted.vhost
+    subject = document.object or document.vhost
     with act(
-        actor, "alert.silence", needs=Role.OPERATOR, broker=broker, vhost=wanted.vhost, subject=subject, intent=intent
+        actor, "alert.silence", needs=Role.OPERATOR, broker=broker, vhost=document.vhost, subject=subject, intent=intent
     ):
         return silences.silence(
-            reason=wanted.reason,
-            ends_ms=wanted.ends_ms,
+            reason=document.reason,
+            ends_ms=document.ends_ms,
             by_whom=actor.who,
-            starts_ms=wanted.starts_ms,
+            starts_ms=document.starts_ms,
             rule=rule,
             broker=silences.literally(broker.name) if broker else "",
-            vhost=silences.literally(wanted.vhost),
-            object_=wanted.object,
+            vhost=silences.literally(document.vhost),
+            object_=document.object,
         )
 
 
@@ -163,9 +163,9 @@ def unknown_vhost(rights: Rights, broker: Broker, vhost: str) -> str:
     """Return a sentence where a broker has no such vhost. Only who may silence a vhost learns whether it exists."""
     if not rights.may(Role.OPERATOR, broker.pk, vhost):
         return ""
-    found, known = people.vhosts_matching(broker, silences.literally(vhost))
+    matching, vhosts = people.vhosts_matching(broker, silences.literally(vhost))
     # Of a broker that was never polled no vhost is known. One that was made a moment ago is known to the broker alone.
-    if found or not known or _is_new(broker, vhost):
+    if matching or not vhosts or _is_new(broker, vhost):
         return ""
     return f"{broker.name} has no vhost “{vhost}”. Enter the whole name of one; a pattern is not possible."
 
@@ -176,20 +176,25 @@ def _is_new(broker: Broker, vhost: str) -> bool:
         return False
     try:
         clients = management_of(broker)
-        return any(one.name == vhost for one in Management(clients.endpoint, client=clients.management).vhosts())
+        return any(record.name == vhost for record in Management(clients.endpoint, client=clients.management).vhosts())
     except (BrokerError, SealedError):
         return False
 
 
-def end_silence(actor: Actor, found: Silence) -> None:
+def end_silence(actor: Actor, silence: Silence) -> None:
     """End a silence now; whoever may make one may end it."""
-    name = silences.named(found.broker)
+    name = silences.named(silence.broker)
     broker = Broker.objects.filter(name=name).first() if name else None
-    vhost = silences.named(found.vhost) if broker else ""
+    vhost = silences.named(silence.vhost) if broker else ""
     with act(
-        actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=found.object or found.reason
+        actor,
+        "alert.unsilence",
+        needs=Role.OPERATOR,
+        broker=broker,
+        vhost=vhost,
+        subject=silence.object or silence.reason,
     ):
-        silences.end(found)
+        silences.end(silence)
 
 
 def save_channel(
@@ -220,6 +225,6 @@ def delete_channel(actor: Actor, channel: Channel) -> None:
 def test_channel(actor: Actor, channel: Channel) -> Tried:
     """Send a test now; return what came back, or why it failed."""
     with act(actor, "channel.test", needs=Role.ADMINISTRATOR, subject=channel.name) as done:
-        tried = send_test(channel)
-        done.sentence = tried.sentence
-    return tried
+        receipt = send_test(channel)
+        done.sentence = receipt.sentence
+    return receipt

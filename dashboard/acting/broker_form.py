@@ -49,27 +49,27 @@ class EnteredBroker:
     by_token: bool = False
 
 
-def enter(before: BrokerInput, given: Mapping[str, Any], by_token: bool | None = None) -> EnteredBroker:
+def enter(before: BrokerInput, values: Mapping[str, Any], by_token: bool | None = None) -> EnteredBroker:
     """Lay what was entered over a broker as it is (a new one: BLANK); a secret that is left blank stays.
 
     `by_token` is the way to sign in; None: as what was entered tells.
     """
-    given = {name: _tidy(name, value) for name, value in given.items()}
-    typed = frozenset(name for name in SECRETS if given.get(name))
+    values = {name: _tidy(name, value) for name, value in values.items()}
+    typed = frozenset(name for name in SECRETS if values.get(name))
     if by_token is None:
-        by_token = "token" in typed or (bool(before.token) and not (given.get("username") or "password" in typed))
-    settings: dict[str, Any] = {name: value for name, value in given.items() if name in typed or name in COLUMNS}
-    wanted = replace(before, **settings)
+        by_token = "token" in typed or (bool(before.token) and not (values.get("username") or "password" in typed))
+    settings: dict[str, Any] = {name: value for name, value in values.items() if name in typed or name in COLUMNS}
+    after = replace(before, **settings)
     gone = ["username", "password"] if by_token else ["token"]
-    gone += [secret for secret, owner in _OWNERS.items() if secret not in typed and not getattr(wanted, owner)]
+    gone += [secret for secret, owner in _OWNERS.items() if secret not in typed and not getattr(after, owner)]
     left: dict[str, Any] = dict.fromkeys(gone, "")
-    return EnteredBroker(replace(wanted, **left), typed, by_token)
+    return EnteredBroker(replace(after, **left), typed, by_token)
 
 
 def read(data: Mapping[str, str], before: BrokerInput = BLANK) -> EnteredBroker:
     """Read a posted form. A number that is left blank is the usual one."""
-    given = {name: _value(name, data.get(name, "")) for name in (*COLUMNS, *SECRETS)}
-    return enter(before, given, by_token=data.get("signs_in") == "token")
+    values = {name: _value(name, data.get(name, "")) for name in (*COLUMNS, *SECRETS)}
+    return enter(before, values, by_token=data.get("signs_in") == "token")
 
 
 def shown(broker: BrokerInput) -> dict[str, str]:
@@ -89,59 +89,59 @@ def problems(entered: EnteredBroker, before: BrokerInput | None = None, broker_i
 
     `before` is the broker as it is stored, where one is edited.
     """
-    found = validate(entered.broker, broker_id)
+    errors = validate(entered.broker, broker_id)
     if not entered.broker.name.isprintable():
-        found["name"] = "A name is one line of printable characters."
-    return {**sign_in_problems(entered, before), **found, **_client_problems(entered.broker)}
+        errors["name"] = "A name is one line of printable characters."
+    return {**sign_in_problems(entered, before), **errors, **_client_problems(entered.broker)}
 
 
 def sign_in_problems(entered: EnteredBroker, before: BrokerInput | None) -> dict[str, str]:
     """Say what is missing to sign in, and where a stored secret may not be used for what was entered. Pure."""
-    wanted = entered.broker
-    found: dict[str, str] = {}
-    if not entered.by_token and not wanted.username:
-        found["username"] = "Enter the user name."
+    after = entered.broker
+    errors: dict[str, str] = {}
+    if not entered.by_token and not after.username:
+        errors["username"] = "Enter the user name."
     needed = ["token" if entered.by_token else "password"]
     for name in ("prometheus_password", "acting_password"):
-        if getattr(wanted, _OWNERS[name]):
+        if getattr(after, _OWNERS[name]):
             needed.append(name)
-        elif getattr(wanted, name):
-            found[_OWNERS[name]] = "A password needs its user."
+        elif getattr(after, name):
+            errors[_OWNERS[name]] = "A password needs its user."
     for name in needed:
-        if not getattr(wanted, name):
-            found[name] = _MISSING[name]
-        elif name not in entered.typed and before is not None and (place := moved(before, wanted, name)):
-            found[name] = f"Enter the {name.rpartition('_')[2]} again: {place}"
-    return found
+        if not getattr(after, name):
+            errors[name] = _MISSING[name]
+        elif name not in entered.typed and before is not None and (place := moved(before, after, name)):
+            errors[name] = f"Enter the {name.rpartition('_')[2]} again: {place}"
+    return errors
 
 
-def moved(before: BrokerInput, wanted: BrokerInput, name: str) -> str:
+def moved(before: BrokerInput, after: BrokerInput, name: str) -> str:
     """Say why a stored secret must not be used for what was entered; empty where it may. `name` is the setting's."""
-    if origin(wanted.management_url) != origin(before.management_url):
+    if origin(after.management_url) != origin(before.management_url):
         return "the stored one is not sent to another address."
-    known = {origin(address) for address in (before.management_url, *before.prometheus_urls)}
-    if any(origin(address) not in known for address in wanted.prometheus_urls):
+    origins = {origin(address) for address in (before.management_url, *before.prometheus_urls)}
+    if any(origin(address) not in origins for address in after.prometheus_urls):
         return "the stored one is not sent to a Prometheus address on another host."
-    if set(_amqp_places(wanted, name)) - set(_amqp_places(before, name)):
+    if set(_amqp_places(after, name)) - set(_amqp_places(before, name)):
         return "the stored one is not sent to another AMQP address."
-    if before.verify_tls and not wanted.verify_tls:
+    if before.verify_tls and not after.verify_tls:
         return "the stored one is not sent to a server with an unverified certificate."
-    authorities = ["ca_pem"] if wanted.verify_tls and wanted.ca_pem else []
+    authorities = ["ca_pem"] if after.verify_tls and after.ca_pem else []
     if name == "prometheus_password":
         authorities.append("prometheus_ca_pem")
-    if any(getattr(wanted, one).strip() != getattr(before, one).strip() for one in authorities):
+    if any(getattr(after, field).strip() != getattr(before, field).strip() for field in authorities):
         return "the stored one is not sent to a server with another CA."
     return ""
 
 
-def goes_elsewhere(before: BrokerInput | None, wanted: BrokerInput) -> bool:
+def goes_elsewhere(before: BrokerInput | None, after: BrokerInput) -> bool:
     """Tell whether an address was entered that is not stored: whoever enters one sees what answers there. Pure."""
-    return bool(_addresses(wanted) - (_addresses(before) if before else frozenset()))
+    return bool(_addresses(after) - (_addresses(before) if before else frozenset()))
 
 
 def _addresses(broker: BrokerInput) -> frozenset[str]:
-    given = (broker.management_url, *broker.prometheus_urls, *broker.amqp_urls)
-    return frozenset(f"{origin(one)}{urlsplit(one).path.rstrip('/')}" for one in given)
+    addresses = (broker.management_url, *broker.prometheus_urls, *broker.amqp_urls)
+    return frozenset(f"{origin(url)}{urlsplit(url).path.rstrip('/')}" for url in addresses)
 
 
 def origin(address: str) -> tuple[str, str, int]:

@@ -31,15 +31,15 @@ def stored(broker: Broker) -> tuple[BrokerInput, str]:
 
 def add(actor: Actor, entered: form.EnteredBroker) -> Broker:
     """Add a broker. Raises RefusedError, and InvalidBrokerError where the input can't be taken."""
-    given = entered.broker
+    settings = entered.broker
     with act(
         actor,
         "broker.add",
         needs=Role.ADMINISTRATOR,
-        subject=given.name,
-        intent={"name": given.name, "address": given.management_url, "user": given.username},
+        subject=settings.name,
+        intent={"name": settings.name, "address": settings.management_url, "user": settings.username},
     ) as done:
-        broker = services.add(given)
+        broker = services.add(settings)
         done.sentence = f"{broker.name} is polled every {broker.cadence_s} s."
     return broker
 
@@ -49,19 +49,19 @@ def edit(actor: Actor, broker: Broker, entered: form.EnteredBroker, before: Brok
 
     Raises RefusedError, and InvalidBrokerError.
     """
-    given = entered.broker
-    changed = sorted(name for name in (*COLUMNS, *SECRETS) if getattr(before, name) != getattr(given, name))
+    settings = entered.broker
+    changed = sorted(name for name in (*COLUMNS, *SECRETS) if getattr(before, name) != getattr(settings, name))
     with act(
         actor,
         "broker.edit",
         needs=Role.ADMINISTRATOR,
         broker=broker,
         subject=broker.name,
-        intent={"fields": changed, "address": given.management_url},
-        also=Place() if form.goes_elsewhere(before, given) else None,
+        intent={"fields": changed, "address": settings.management_url},
+        also=Place() if form.goes_elsewhere(before, settings) else None,
     ) as done:
         with transaction.atomic():
-            edited = services.edit(broker.pk, given, broker.revision)
+            edited = services.edit(broker.pk, settings, broker.revision)
             if edited.name != before.name:
                 rules.rename_broker(edited, before.name)
         done.sentence = "Saved." if changed else "Saved without changes."
@@ -100,9 +100,9 @@ def first_answer(actor: Actor, entered: form.EnteredBroker) -> FirstAnswer:
         subject=entered.broker.name,
         intent={"address": entered.broker.management_url},
     ) as done:
-        found = connection.first_answer(entered.broker)
-        done.sentence = "Sign-in failed." if found.errors else "No answer." if found.silence else "Signed in."
-    return found
+        answer = connection.first_answer(entered.broker)
+        done.sentence = "Sign-in failed." if answer.errors else "No answer." if answer.silence else "Signed in."
+    return answer
 
 
 def pause(actor: Actor, broker: Broker) -> None:

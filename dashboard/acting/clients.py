@@ -28,11 +28,11 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str) -> str:
                 raise ActRefusedError(_ENDED)
             # The user for messages may not see connections.
             watching = management_of(broker)
-            found = Management(watching.endpoint, client=watching.management).connection(name)
-            if found.vhost != vhost:
+            connection = Management(watching.endpoint, client=watching.management).connection(name)
+            if connection.vhost != vhost:
                 raise ActRefusedError(f"This is no connection to {vhost}.")
             close_connection(acting_client(broker), name, f"Closed in Warren by {actor.who}")
-            whose = f" of {found.given_name}" if found.given_name else ""
+            whose = f" of {connection.given_name}" if connection.given_name else ""
             done.sentence = f"The connection{whose} was closed."
             return done.sentence
     except NotFoundError as error:

@@ -63,12 +63,12 @@ def first_answer(broker: BrokerInput) -> FirstAnswer:
     failed = next((step for step in steps if step.state == connect_check.Verdict.CRITICAL), None)
     if failed is None:
         return FirstAnswer({})
-    said = f"{failed.sentence} {failed.remedy}".strip()
+    sentence = f"{failed.sentence} {failed.remedy}".strip()
     if failed.kind is None or failed.kind in _PASSING:
-        return FirstAnswer({}, said)
+        return FirstAnswer({}, sentence)
     if failed.kind is ErrorKind.UNAUTHORISED:
-        return FirstAnswer({"token" if broker.token else "password": said})
-    return FirstAnswer({"username" if failed.kind is ErrorKind.FORBIDDEN else "management_url": said})
+        return FirstAnswer({"token" if broker.token else "password": sentence})
+    return FirstAnswer({"username" if failed.kind is ErrorKind.FORBIDDEN else "management_url": sentence})
 
 
 def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str = "") -> list[StepShown]:
@@ -80,13 +80,13 @@ def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str =
         place = endpoint(broker)
     except BrokerError as error:
         return [StepShown("Address", "critical", error.sentence, error.remedy)]
-    told: queue.Queue[StepShown | None] = queue.Queue()
-    threading.Thread(target=_run, args=(place, told, last), name="connect-check", daemon=True).start()
+    outbox: queue.Queue[StepShown | None] = queue.Queue()
+    threading.Thread(target=_run, args=(place, outbox, last), name="connect-check", daemon=True).start()
     end = time.monotonic() + deadline_s
     steps: list[StepShown] = []
     while True:
         try:
-            step = told.get(timeout=max(0.0, end - time.monotonic()))
+            step = outbox.get(timeout=max(0.0, end - time.monotonic()))
         except queue.Empty:
             given_up = f"No complete answer within {formats.duration(deadline_s)}."
             return [*steps, StepShown("Given up", "critical", given_up)]
@@ -106,17 +106,17 @@ def result_of(steps: list[StepShown]) -> tuple[str, str]:
     return ("warning", f"Connected. Warnings: {', '.join(warned)}") if warned else ("ok", "Connected")
 
 
-def _run(place: Endpoint, told: queue.Queue[StepShown | None], last: str) -> None:
+def _run(place: Endpoint, outbox: queue.Queue[StepShown | None], last: str) -> None:
     try:
         for step in connect_check.check(place):
-            told.put(_shown(step))
+            outbox.put(_shown(step))
             if step.name == last:
                 break
     except Exception:
         logger.exception("The check of %s ended by a fault in Warren", place.address)
-        said = "An error in Warren ended the test. See the server's log."
-        told.put(StepShown("Given up", "critical", said))
-    told.put(None)
+        sentence = "An error in Warren ended the test. See the server's log."
+        outbox.put(StepShown("Given up", "critical", sentence))
+    outbox.put(None)
 
 
 def _shown(step: CheckStep) -> StepShown:

@@ -84,10 +84,10 @@ def _for_trail(action: str, body: Mapping[str, Any]) -> dict[str, Any]:
     return dict(body)
 
 
-def look(actor: Actor, broker: Broker, vhost: str, queue: str, wanted: int) -> Looked:
+def look(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> Looked:
     """Look at messages that go back to their queue. Raises RefusedError, and ActRefusedError where they would not."""
-    facts, plan = messages.plan(actor, broker, vhost, queue, wanted)
+    facts, plan = messages.plan(actor, broker, vhost, queue, max_count)
     if plan.method is not Method.RETURN:
-        said = words(plan, facts, queue)
-        raise ActRefusedError(f"{said.title} {said.detail}")
-    return messages.look(actor, broker, vhost, queue, wanted)
+        wording = words(plan, facts, queue)
+        raise ActRefusedError(f"{wording.title} {wording.detail}")
+    return messages.look(actor, broker, vhost, queue, max_count)

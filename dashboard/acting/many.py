@@ -47,21 +47,21 @@ class Tally:
     @property
     def way_back(self) -> list[Step]:
         """The steps that undo what was done."""
-        return [Step(**one) for one in self.undo]
+        return [Step(**step) for step in self.undo]
 
     def report(self, operation: Operation) -> str:
         """Say what was done, what failed, and what was skipped."""
         what = operation.things if self.total != 1 else operation.things.removesuffix("s")
         if self.done == self.total:
             return f"{operation.verb}: {self.total:,} {what}, all done."
-        said = [f"{operation.verb}: {self.done:,} of {self.total:,} {what} done."]
+        sentences = [f"{operation.verb}: {self.done:,} of {self.total:,} {what} done."]
         if self.gone:
-            said.append(f"{self.gone:,} {'was' if self.gone == 1 else 'were'} gone already.")
+            sentences.append(f"{self.gone:,} {'was' if self.gone == 1 else 'were'} gone already.")
         if self.failed:
-            said.append(f"{len(self.failed):,} failed. {' '.join(self.failed[:_SAID])}")
+            sentences.append(f"{len(self.failed):,} failed. {' '.join(self.failed[:_SAID])}")
         if self.tried < self.total:
-            said.append(f"{self.total - self.tried:,} skipped.")
-        return " ".join(said)
+            sentences.append(f"{self.total - self.tried:,} skipped.")
+        return " ".join(sentences)
 
     def do(
         self,
@@ -69,7 +69,7 @@ class Tally:
         calls: Calls,
         operation: Operation,
         values: Mapping[str, Any],
-        told: Callable[[BrokerError], str],
+        explain: Callable[[BrokerError], str],
     ) -> bool:
         """Do one more. One that fails doesn't keep the others; False where the broker can't be reached."""
         try:
@@ -80,8 +80,8 @@ class Tally:
         except NotFoundError:
             self.gone += 1
         except (BrokerError, ActRefusedError) as error:
-            said = told(error) if isinstance(error, BrokerError) else str(error)
-            self.failed.append(f"{values['name']}: {said}")
+            why = explain(error) if isinstance(error, BrokerError) else str(error)
+            self.failed.append(f"{values['name']}: {why}")
             return not isinstance(error, UnreachableError)
         else:
             self.done += 1
@@ -89,14 +89,16 @@ class Tally:
         return True
 
 
-def run_many(actor: Actor, broker: Broker, operation: Operation, given: Sequence[Mapping[str, Any]]) -> ManyDone | Job:
+def run_many(
+    actor: Actor, broker: Broker, operation: Operation, targets: Sequence[Mapping[str, Any]]
+) -> ManyDone | Job:
     """Do an operation to several things of one vhost: one entry in the audit trail, which undoes them together.
 
     Returns the job that does it where there are many. Raises InvalidValuesError, RefusedError (403) and
     ActRefusedError.
     """
-    every = [signed(actor, operation.read(one)) for one in given]
-    names = [one["name"] for one in every]
+    every = [signed(actor, operation.read(target)) for target in targets]
+    names = [values["name"] for values in every]
     place = {"vhost": every[0]["vhost"], "name": names[0] if len(names) == 1 else f"{len(names):,} at once"}
     with audited(actor, broker, operation.name, operation, place, names=names[:IN_TRAIL]) as (done, calls):
         if len(every) > AT_ONCE:
@@ -144,10 +146,10 @@ def run(running: Running) -> None:
             reached = tally.do(
                 broker, calls, operation, values, lambda error: error.sentence if params["whole"] else hidden
             )
-            told = {"done": tally.done, "gone": tally.gone}
+            counts = {"done": tally.done, "gone": tally.gone}
             running.save(
-                counts={**told, "failed": len(tally.failed)},
-                progress={**told, "failed": tally.failed, "undo": tally.undo},
+                counts={**counts, "failed": len(tally.failed)},
+                progress={**counts, "failed": tally.failed, "undo": tally.undo},
             )
             if not reached:
                 break

@@ -42,12 +42,12 @@ from dashboard.acting.replay_asked import LONGEST_NAME, TOO_LONG
 
 
 def plan(
-    actor: Actor, broker: Broker, vhost: str, queue: str, wanted: int, *, raise_limit: bool = False
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
 ) -> tuple[QueueFacts, WayToLook]:
     """Return how a queue can be looked at. No act: nothing is read. Takes the power to look."""
     require_power(actor.rights, Power.LOOK, broker, vhost)
     try:
-        return planned(broker, vhost, queue, wanted, raise_limit=raise_limit)
+        return planned(broker, vhost, queue, max_count, raise_limit=raise_limit)
     except BrokerError as error:
         raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
 
@@ -57,36 +57,36 @@ def look(
     broker: Broker,
     vhost: str,
     queue: str,
-    wanted: int,
+    max_count: int,
     offset: Start = None,
     *,
     raise_limit: bool = False,
 ) -> Looked:
     """Read the first letters of a queue and return them. Takes the power to look. Raises RefusedError."""
-    with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=wanted) as done:
-        found = looking(broker, vhost, queue, wanted, offset, by_whom=actor.who, raise_limit=raise_limit)
-        done.sentence = _read(found.count, found.taken)
-    return found
+    with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+        report = looking(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
+        done.sentence = _read(report.count, report.taken)
+    return report
 
 
 def scan(
-    actor: Actor, broker: Broker, vhost: str, queue: str, wanted: int, which: scanning.WantedLetters
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, which: scanning.WantedLetters
 ) -> scanning.Scan:
     """Read letters, return them, and group those wanted by the cause of their failure. Takes the power to look."""
-    with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=wanted) as done:
+    with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
         # On 4.3 the letters of a quorum queue can go back only behind a policy: the page says so beside the button.
-        found = scanning.scan(broker, vhost, queue, wanted, which=which, by_whom=actor.who, raise_limit=True)
-        done.sentence = _read(found.looked.count, found.looked.taken)
-    return found
+        report = scanning.scan(broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True)
+        done.sentence = _read(report.looked.count, report.looked.taken)
+    return report
 
 
 def take(
-    actor: Actor, broker: Broker, vhost: str, queue: str, wanted: int, *, at_most_s: float | None = None
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
 ) -> inbox.TakenLetters:
     """Take the first letters of a queue into the inbox. Takes the power to look."""
-    with _act(actor, "take", Power.LOOK, broker, vhost, queue, letters=wanted) as done:
+    with _act(actor, "take", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
         refuse_while_replayed(broker, vhost, queue)
-        taken = inbox.take(broker, vhost, queue, wanted, actor.who, at_most_s=at_most_s)
+        taken = inbox.take(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
         done.sentence = f"{_letters(len(taken.ids))} taken into the inbox."
     return taken
 
@@ -96,7 +96,7 @@ def export(
     broker: Broker,
     vhost: str,
     queue: str,
-    wanted: int,
+    max_count: int,
     spool: Spool,
     *,
     offset: Start = None,
@@ -106,9 +106,9 @@ def export(
     with _act(actor, "export", Power.LOOK, broker, vhost, queue, take=take or None) as done:
         if take:
             refuse_while_replayed(broker, vhost, queue)
-        found = exporting(broker, vhost, queue, wanted, spool, actor.who, offset=offset, take=take)
-        done.sentence = _read(found.read, found.taken)
-    return found
+        report = exporting(broker, vhost, queue, max_count, spool, actor.who, offset=offset, take=take)
+        done.sentence = _read(report.read, report.taken)
+    return report
 
 
 def put_back(actor: Actor, broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLetter]) -> int:
@@ -155,7 +155,7 @@ def publish(
     Where the broker fails in the middle, `told` has heard of every message that was sent. Who does not see all of the
     broker is not told its own sentences.
     """
-    whole = actor.rights.sees_whole(broker.pk)
+    sees_all_vhosts = actor.rights.sees_whole(broker.pk)
     if any(len(name.encode()) > LONGEST_NAME for name in (exchange, key or "")):
         raise ActRefusedError(TOO_LONG)
     counts: Counter[Fate] = Counter()
@@ -164,17 +164,17 @@ def publish(
         subject = exchange or key or "(default exchange)"
         with _act(actor, "publish", Power.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key) as done:
             try:
-                for one in publishing.publish(broker, vhost, exchange, letters, key=key):
-                    counts[one.fate] += 1
+                for outcome in publishing.publish(broker, vhost, exchange, letters, key=key):
+                    counts[outcome.fate] += 1
                     if told is not None:
-                        told(one if whole or not one.by_broker else replace(one, reason=""))
+                        told(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))
             except BrokerError as error:
                 # For the audit trail.
                 error.sentence += _before(counts)
                 raise
             done.sentence = f"{_counted(counts) or 'Nothing'}."
     except ActRefusedError as error:
-        if whole:
+        if sees_all_vhosts:
             raise
         # They are not told the broker's own sentence.
         raise ActRefusedError(f"{error}{_before(counts)}") from error.__cause__
@@ -211,10 +211,17 @@ def _act(
     actor: Actor, verb: str, power: Power, broker: Broker, vhost: str, subject: str, **intent: object
 ) -> Iterator[Act]:
     """Run an audited act on a queue or exchange. Raises RefusedError and ActRefusedError."""
-    told = {name: value for name, value in intent.items() if value is not None}
+    details = {name: value for name, value in intent.items() if value is not None}
     try:
         with act(
-            actor, f"letters.{verb}", needs=None, power=power, broker=broker, vhost=vhost, subject=subject, intent=told
+            actor,
+            f"letters.{verb}",
+            needs=None,
+            power=power,
+            broker=broker,
+            vhost=vhost,
+            subject=subject,
+            intent=details,
         ) as done:
             try:
                 yield done

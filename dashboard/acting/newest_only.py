@@ -17,12 +17,12 @@ def mark(actor: Actor, broker: Broker, vhost: str, name: str, *, newest_only: bo
     """
     action = "queue.newest_only" if newest_only else "queue.all_matter"
     with act(actor, action, needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=name) as done:
-        found = NewestOnly.objects.filter(broker=broker, vhost=vhost, name=name)
+        rows = NewestOnly.objects.filter(broker=broker, vhost=vhost, name=name)
         if not newest_only:
-            found.delete()
+            rows.delete()
             done.sentence = "Dropped messages count as lost again."
         else:
-            known = {"who": actor.who[:150], "at_ms": now_ms()}
-            NewestOnly.objects.get_or_create(broker=broker, vhost=vhost, name=name, defaults=known)
+            defaults = {"who": actor.who[:150], "at_ms": now_ms()}
+            NewestOnly.objects.get_or_create(broker=broker, vhost=vhost, name=name, defaults=defaults)
             done.sentence = "Dropped messages no longer count as lost."
         forget(broker.pk)

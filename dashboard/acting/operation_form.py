@@ -35,7 +35,7 @@ class ShownField:
 
 def entered_values(operation: Operation, posted: Mapping[str, str]) -> dict[str, Any]:
     """Return what was entered as the operation takes it. Raises InvalidValuesError."""
-    found: dict[str, Any] = {}
+    values: dict[str, Any] = {}
     errors = {}
     for field in operation.fields:
         text = posted.get(field.name, "").replace("\r\n", "\n")
@@ -45,10 +45,10 @@ def entered_values(operation: Operation, posted: Mapping[str, str]) -> dict[str,
             errors[field.name] = str(error)
             continue
         if value is not None:
-            found[field.name] = value
+            values[field.name] = value
     if errors:
         raise InvalidValuesError(errors)
-    return operation.read(found)
+    return operation.read(values)
 
 
 def _value(field: Field, text: str) -> Any:
@@ -73,22 +73,22 @@ def _value(field: Field, text: str) -> Any:
 
 def fields_shown(
     operation: Operation,
-    given: Mapping[str, str],
+    entered: Mapping[str, str],
     errors: Mapping[str, str],
     choices: Mapping[str, Sequence[str]],
     *,
     posted: bool,
 ) -> list[ShownField]:
     """Return the fields with what was entered, or what the address names. `choices`: vhosts and nodes, by field."""
-    shown = []
+    fields = []
     for field in operation.fields:
         usual = "" if field.required or field.default is None else field.default
         if isinstance(usual, bool):
             usual = "1" if usual else ""
         elif not isinstance(usual, str):
             usual = json.dumps(usual) if usual else ""
-        value = given.get(field.name, "" if posted else usual)
+        value = entered.get(field.name, "" if posted else usual)
         options = choices.get(field.name, field.choices)
-        fixed = operation.deletes and field in operation.named and bool(given.get(field.name))
-        shown.append(ShownField(field, value, errors.get(field.name, ""), () if fixed else options, fixed))
-    return shown
+        fixed = operation.deletes and field in operation.named and bool(entered.get(field.name))
+        fields.append(ShownField(field, value, errors.get(field.name, ""), () if fixed else options, fixed))
+    return fields

@@ -48,12 +48,12 @@ class Done:
     undoable: bool
 
 
-def run(actor: Actor, broker: Broker, operation: Operation, given: Mapping[str, Any]) -> Done:
+def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any]) -> Done:
     """Do an operation. Takes its right on the vhost, or on the broker where it names none.
 
     Raises InvalidValuesError, RefusedError (403) and ActRefusedError.
     """
-    values = signed(actor, operation.read(given))
+    values = signed(actor, operation.read(entered))
     with audited(actor, broker, operation.name, operation, values) as (done, calls):
         if operation.name in EMPTIES:
             refuse_while_replayed(broker, values["vhost"], values["name"])
@@ -83,11 +83,11 @@ def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequ
     if not steps:
         raise ActRefusedError("Nothing was ticked.")
     undo: list[Step] = []
-    names = [f"{one.operation} {subject_of(one.values)}" for one in steps]
+    names = [f"{step.operation} {subject_of(step.values)}" for step in steps]
     problem = ""
     place = {"vhost": vhost, "name": f"{len(steps):,} changes"}
     with audited(actor, broker, action, _widest(steps), place, steps=names[:IN_TRAIL]) as (done, calls):
-        made = 0
+        completed = 0
         for step in steps:
             operation = OPERATIONS[step.operation]
             values = operation.read({**step.values, **({"vhost": vhost} if vhost else {})})
@@ -96,17 +96,17 @@ def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequ
                 before = calls.before(operation, values)
                 calls.do(operation, values, before.record)
             except (BrokerError, ActRefusedError) as error:
-                said = failures.told(actor.rights, broker, error) if isinstance(error, BrokerError) else str(error)
-                problem = f" {operation.title}, {names[made].partition(' ')[2]}: {said}"
+                why = failures.told(actor.rights, broker, error) if isinstance(error, BrokerError) else str(error)
+                problem = f" {operation.title}, {names[completed].partition(' ')[2]}: {why}"
                 break
             # What was done last is undone first. The trail keeps no password, so a user's old one can't come back.
-            undo[:0] = [one for one in before.undo if redacted(one.values) == one.values]
-            made += 1
-        if not made:
+            undo[:0] = [back for back in before.undo if redacted(back.values) == back.values]
+            completed += 1
+        if not completed:
             raise ActRefusedError(problem.strip())
         undoable = keep_way_back(done, undo)
         note_result(done, calls, undo if undoable else ())
-        done.sentence = f"{made:,} of {len(steps):,} changes made.{problem}"
+        done.sentence = f"{completed:,} of {len(steps):,} changes made.{problem}"
     return ManyDone(done.entry_id, done.sentence, undoable, (problem,) if problem else ())
 
 
@@ -118,14 +118,14 @@ def definitions_of(actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
     """
     require(actor.rights, Role.ADMINISTRATOR, broker, vhost)
     try:
-        found = Calls(acting_client(broker)).read("definitions", vhost) if vhost else whole_definitions(broker)
+        definitions = Calls(acting_client(broker)).read("definitions", vhost) if vhost else whole_definitions(broker)
     except BrokerError as error:
         raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
-    if found is None:
+    if definitions is None:
         raise ActRefusedError(f"{broker.name} has no vhost {vhost} now.")
     # URIs of shovels and upstreams have passwords, which may reach beyond the vhost.
-    whole = actor.rights.may(Role.ADMINISTRATOR, broker.pk)
-    return {name: value for name, value in found.items() if whole or name != "parameters"}
+    administers_broker = actor.rights.may(Role.ADMINISTRATOR, broker.pk)
+    return {name: value for name, value in definitions.items() if administers_broker or name != "parameters"}
 
 
 def _refuse_own_user(broker: Broker, operation: Operation, values: Mapping[str, Any]) -> None:
@@ -143,7 +143,7 @@ def undo(actor: Actor, broker: Broker, entry_id: int) -> Done:
     entry = trail.visible(actor.rights).filter(broker=broker, pk=entry_id).first()
     if entry is None:
         raise Http404("There is no such entry, or none that you may see.")
-    steps = [Step(one["operation"], one["values"]) for one in entry.intent.get("undo", ())]
+    steps = [Step(step["operation"], step["values"]) for step in entry.intent.get("undo", ())]
     # One that was cancelled did a part of it.
     if not steps or entry.outcome not in {ActOutcome.DONE, ActOutcome.CANCELLED}:
         raise ActRefusedError("There is nothing to undo.")
@@ -171,7 +171,9 @@ def undo(actor: Actor, broker: Broker, entry_id: int) -> Done:
 
 def _widest(steps: Sequence[Step]) -> Operation:
     """Return the operation that takes the widest right: it decides who may do them all."""
-    return max((OPERATIONS[step.operation] for step in steps), key=lambda one: one.right is Right.MANAGE_BROKER)
+    return max(
+        (OPERATIONS[step.operation] for step in steps), key=lambda operation: operation.right is Right.MANAGE_BROKER
+    )
 
 
 def _refuse_loss(broker: Broker, calls: Calls, step: Step, steps: Sequence[Step]) -> None:
@@ -243,7 +245,7 @@ def signed(actor: Actor, values: dict[str, Any]) -> dict[str, Any]:
 
 def keep_way_back(done: Act, undo: Sequence[Step]) -> bool:
     """Write into the audit trail what would undo the operation, before it is done; tell whether it can be."""
-    steps = [{"operation": one.operation, "values": one.values} for one in undo]
+    steps = [{"operation": step.operation, "values": step.values} for step in undo]
     # The trail keeps no secret and no very long text: without these nothing can be brought back as it was.
     if not steps or redacted(steps) != steps:
         return False

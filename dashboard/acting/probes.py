@@ -19,22 +19,26 @@ from dashboard.accounts.rights import Role
 QUEUE_TYPES = ("quorum", "classic")
 
 
-def probe(actor: Actor, broker: Broker, asked: Probe) -> list[ProbeRound]:
+def probe(actor: Actor, broker: Broker, options: Probe) -> list[ProbeRound]:
     """Send a message through each node, and return how that went. Takes the role operator on the vhost."""
-    with act(actor, "probe.run", needs=Role.OPERATOR, broker=broker, vhost=asked.vhost, intent=asdict(asked)) as done:
-        _check(broker, asked)
-        rounds = services.probe(broker, asked)
-        failed = [one for one in rounds if one.failed]
+    with act(
+        actor, "probe.run", needs=Role.OPERATOR, broker=broker, vhost=options.vhost, intent=asdict(options)
+    ) as done:
+        _check(broker, options)
+        rounds = services.probe(broker, options)
+        failed = [round_ for round_ in rounds if round_.failed]
         done.sentence = f"It ended at the step {failed[0].failed}." if failed else "The message went all the way."
     return rounds
 
 
-def plan(actor: Actor, broker: Broker, asked: Probe) -> None:
+def plan(actor: Actor, broker: Broker, options: Probe) -> None:
     """Probe a broker every minute. Takes the role administrator on the broker."""
-    intent = {**asdict(asked), "every_s": EVERY_MS // 1000}
-    with act(actor, "probe.plan", needs=Role.ADMINISTRATOR, broker=broker, subject=asked.vhost, intent=intent) as done:
-        _check(broker, asked)
-        services.plan(broker, asked)
+    intent = {**asdict(options), "every_s": EVERY_MS // 1000}
+    with act(
+        actor, "probe.plan", needs=Role.ADMINISTRATOR, broker=broker, subject=options.vhost, intent=intent
+    ) as done:
+        _check(broker, options)
+        services.plan(broker, options)
         done.sentence = f"{broker.name} is probed every minute."
 
 
@@ -59,10 +63,10 @@ def protocols(broker: Broker) -> tuple[str, ...]:
     return PROTOCOLS[:1] if release and release < (4,) else PROTOCOLS
 
 
-def _check(broker: Broker, asked: Probe) -> None:
-    if asked.queue_type not in QUEUE_TYPES:
-        raise ActRefusedError(f"A probe goes through a quorum or a classic queue, not through “{asked.queue_type}”.")
-    if asked.protocol not in protocols(broker):
+def _check(broker: Broker, options: Probe) -> None:
+    if options.queue_type not in QUEUE_TYPES:
+        raise ActRefusedError(f"A probe goes through a quorum or a classic queue, not through “{options.queue_type}”.")
+    if options.protocol not in protocols(broker):
         raise ActRefusedError("A probe uses AMQP 0-9-1, or AMQP 1.0 on RabbitMQ 4.0 and later.")
-    if not asked.vhost.isprintable() or not 0 < len(asked.vhost.encode()) <= 255:
+    if not options.vhost.isprintable() or not 0 < len(options.vhost.encode()) <= 255:
         raise ActRefusedError("A vhost's name has 1 to 255 bytes of printable characters.")

@@ -71,14 +71,14 @@ class EnteredMessage:
         return f"\n{self.body}" if self.body.startswith("\n") else self.body
 
 
-def read(given: Posted, *, posted: bool) -> EnteredMessage:
+def read(form: Posted, *, posted: bool) -> EnteredMessage:
     """Return the fields of a form that was posted, or of the address that leads to it."""
 
     def text(name: str) -> str:
         # Browsers send each line end of a text area as CR LF.
-        return (given.get(name, "") or "").replace("\r\n", "\n")
+        return (form.get(name, "") or "").replace("\r\n", "\n")
 
-    to = text("to") or ("exchange" if "exchange" in given and not text("queue") else "queue")
+    to = text("to") or ("exchange" if "exchange" in form and not text("queue") else "queue")
     return EnteredMessage(
         to="exchange" if to == "exchange" else "queue",
         queue=text("queue"),
@@ -86,7 +86,7 @@ def read(given: Posted, *, posted: bool) -> EnteredMessage:
         key=text("key"),
         body=text("body"),
         content_type=text("content_type").strip(),
-        persistent="persistent" in given or not posted,
+        persistent="persistent" in form or not posted,
         headers=text("headers"),
         properties={name: text(name).strip() for name, _, _ in PROPERTIES},
     )
@@ -98,25 +98,25 @@ def of_letter(letter: Letter) -> EnteredMessage | None:
     Left out are the headers that a replay leaves out too.
     """
     try:
-        told, headers = to_json(letter), decode(letter.properties).headers
+        message, headers = to_json(letter), decode(letter.properties).headers
     except CodecError:
         return None
-    if told["body_encoding"] != "utf-8":
+    if message["body_encoding"] != "utf-8":
         return None
     origin = came_from(with_deaths(headers))
     kept = {
         # Text needs no type beside it.
         name: value["value"] if value["type"] == "string" else value
-        for name, value in told["headers"].items()
+        for name, value in message["headers"].items()
         if name.encode() not in DROPPED_HEADERS and not name.startswith("x-warren-")
     }
-    properties = told["properties"]
+    properties = message["properties"]
     return EnteredMessage(
         to="exchange" if origin and not origin.queue else "queue",
         queue=origin.queue if origin else "",
         exchange=origin.exchange.decode(errors="replace") if origin else "",
         key=origin.routing_key.decode(errors="replace") if origin else "",
-        body=told["body"],
+        body=message["body"],
         content_type=str(properties.get("content_type", "")),
         persistent=properties.get("delivery_mode") == _PERSISTENT,
         headers=json.dumps(kept, indent=2, ensure_ascii=False) if kept else "",
@@ -143,12 +143,12 @@ def check(entered: EnteredMessage) -> tuple[Letter, dict[str, str]]:
         errors["expiration"] = "Enter a whole number of milliseconds."
     if errors:
         properties, priority = {}, ""
-    found: dict[str, Any] = {name: value for name, value in properties.items() if value}
-    found["delivery_mode"] = 2 if entered.persistent else 1
+    fields: dict[str, Any] = {name: value for name, value in properties.items() if value}
+    fields["delivery_mode"] = 2 if entered.persistent else 1
     if priority:
-        found["priority"] = int(priority)
+        fields["priority"] = int(priority)
     try:
-        letter = from_json({"properties": found, "headers": _headers(entered.headers), "body": entered.body})
+        letter = from_json({"properties": fields, "headers": _headers(entered.headers), "body": entered.body})
     except (LetterError, CodecError) as error:
         return Letter(b"", b""), errors | {"headers": str(error)}
     if len(letter.properties) > _MOST_PROPERTIES:
@@ -177,12 +177,12 @@ def _headers(text: str) -> dict[str, Any]:
 
 def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Return a JSON object. Raises LetterError where it has a name twice: one of the two values would be lost."""
-    found: dict[str, Any] = {}
+    members: dict[str, Any] = {}
     for name, value in pairs:
-        if name in found:
+        if name in members:
             raise LetterError(f"“{name}” is there twice. Remove one.")
-        found[name] = value
-    return found
+        members[name] = value
+    return members
 
 
 def _is_whole(text: str) -> bool:

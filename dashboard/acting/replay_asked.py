@@ -127,26 +127,26 @@ class ReplayRequest:
         return replace(self, to_broker=to_broker, to_vhost=to_vhost)
 
 
-def check_names(rights: Rights, broker: Broker, asked: ReplayRequest) -> int | None:
+def check_names(rights: Rights, broker: Broker, request: ReplayRequest) -> int | None:
     """Ask the brokers for the vhosts, queues and exchange that a replay names. Raises NotThereError.
 
     Returns how many letters are ready, None where the broker doesn't tell. They are asked by AMQP as the acting user,
     as the replay itself does it.
     """
-    if asked.inbox:
-        ready: int | None = letters_of(broker, asked.vhost, asked.queue).count()
+    if request.inbox:
+        ready: int | None = letters_of(broker, request.vhost, request.queue).count()
         if not ready:
-            raise NotThereError("queue", f"The inbox has no letters of {asked.queue}.")
+            raise NotThereError("queue", f"The inbox has no letters of {request.queue}.")
     else:
-        with _opened(rights, broker, asked.vhost, "vhost") as source:
-            ready = _count(rights, source, broker, asked.vhost, asked.queue, "queue")
-    target, vhost = asked.to_broker or broker, asked.vhost if asked.to_vhost is None else asked.to_vhost
-    if asked.to_queue is not None or asked.to_exchange is not None or (target, vhost) != (broker, asked.vhost):
-        with _opened(rights, target, vhost, "to_broker" if asked.to_vhost is None else "to_vhost") as there:
-            if asked.to_queue is not None:
-                _count(rights, there, target, vhost, asked.to_queue, "to_queue")
-            elif asked.to_exchange:
-                _check_exchange(rights, there, target, vhost, asked.to_exchange)
+        with _opened(rights, broker, request.vhost, "vhost") as source:
+            ready = _count(rights, source, broker, request.vhost, request.queue, "queue")
+    target, vhost = request.to_broker or broker, request.vhost if request.to_vhost is None else request.to_vhost
+    if request.to_queue is not None or request.to_exchange is not None or (target, vhost) != (broker, request.vhost):
+        with _opened(rights, target, vhost, "to_broker" if request.to_vhost is None else "to_vhost") as connection:
+            if request.to_queue is not None:
+                _count(rights, connection, target, vhost, request.to_queue, "to_queue")
+            elif request.to_exchange:
+                _check_exchange(rights, connection, target, vhost, request.to_exchange)
     return ready
 
 

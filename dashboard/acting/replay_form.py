@@ -106,9 +106,9 @@ def rate_of(text: str) -> float | None:
 def read(posted: Posted) -> EnteredReplay:
     """Return the fields of a form, or of the address that leads to it (`group`, `digest` several times)."""
     texts = {
-        one.name: (posted.get(one.name, "") or "").replace("\x00", "")
-        for one in fields(EnteredReplay)
-        if one.name not in {"groups", "digests"}
+        field.name: (posted.get(field.name, "") or "").replace("\x00", "")
+        for field in fields(EnteredReplay)
+        if field.name not in {"groups", "digests"}
     }
     numbers = {name: texts[name].strip() for name in ("first", "rate", "canary", "stop_after", "to_broker")}
     to = texts["to"] if texts["to"] in _TARGETS else "own_queue"
@@ -127,9 +127,9 @@ def ask(entered: EnteredReplay, to_broker: Broker | None) -> tuple[ReplayRequest
         reading.errors["to_queue"] = "Enter the queue's name."
     if entered.header_value and not entered.header:
         reading.errors["header"] = "Enter the header's name."
-    if any(len(one) != _DIGEST_LENGTH or not set(one) <= set("0123456789abcdef") for one in entered.digests):
+    if any(len(digest) != _DIGEST_LENGTH or not set(digest) <= set("0123456789abcdef") for digest in entered.digests):
         reading.errors["digests"] = "These letters can no longer be identified. Select them again."
-    asked = ReplayRequest(
+    request = ReplayRequest(
         vhost=entered.vhost,
         queue=entered.queue,
         to_queue=entered.to_queue if entered.to == "queue" else None,
@@ -155,4 +155,4 @@ def ask(entered: EnteredReplay, to_broker: Broker | None) -> tuple[ReplayRequest
         inbox=bool(entered.inbox),
         often=bool(entered.often),
     )
-    return asked, reading.errors
+    return request, reading.errors

@@ -38,9 +38,9 @@ VERBS: tuple[Verb, ...] = ("pause", "resume", "cancel")
 _STOPPING_S = 3.0
 
 
-def try_out(actor: Actor, broker: Broker, asked: ReplayRequest) -> DryRun:
+def try_out(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
     """Say what a replay would do, and send nothing. Takes the same rights, and raises the same errors, as `replay`."""
-    asked = _checked(actor, broker, asked)
+    request = _checked(actor, broker, request)
     try:
         with act(
             actor,
@@ -48,66 +48,68 @@ def try_out(actor: Actor, broker: Broker, asked: ReplayRequest) -> DryRun:
             needs=None,
             power=Power.REPLAY,
             broker=broker,
-            vhost=asked.vhost,
-            subject=asked.queue,
-            intent=_to(broker, asked),
+            vhost=request.vhost,
+            subject=request.queue,
+            intent=_to(broker, request),
         ) as done:
-            ready = check_names(actor.rights, broker, asked)
+            ready = check_names(actor.rights, broker, request)
             try:
-                found = (
-                    _try_inbox(broker, asked)
-                    if asked.inbox
-                    else dry_run(broker, asked.spec, asked.to_broker, actor.who)
+                report = (
+                    _try_inbox(broker, request)
+                    if request.inbox
+                    else dry_run(broker, request.spec, request.to_broker, actor.who)
                 )
             except (LookRefusedError, QueueBusyError, ReplayError) as error:
                 raise ActRefusedError(f"{error.sentence} {getattr(error, 'remedy', '')}".strip()) from error
-            done.sentence = f"{found.examined} letters were read, and none was sent." if found.examined else found.why
+            done.sentence = (
+                f"{report.examined} letters were read, and none was sent." if report.examined else report.why
+            )
     except BrokerError as error:
         # The trail has its own sentence, for those who see the whole broker.
-        raise ActRefusedError(failures.told(actor.rights, asked.to_broker or broker, error)) from error
+        raise ActRefusedError(failures.told(actor.rights, request.to_broker or broker, error)) from error
     # The management API counts messages with a delay.
-    return found if ready is None else replace(found, total=max(ready, found.examined))
+    return report if ready is None else replace(report, total=max(ready, report.examined))
 
 
-def _try_inbox(broker: Broker, asked: ReplayRequest) -> DryRun:
-    rows = letters_of(broker, asked.vhost, asked.queue)
-    vhost = asked.vhost if asked.to_vhost is None else asked.to_vhost
-    most = EXAMINED_AT_MOST if asked.select.all else SEARCHED_AT_MOST
+def _try_inbox(broker: Broker, request: ReplayRequest) -> DryRun:
+    rows = letters_of(broker, request.vhost, request.queue)
+    vhost = request.vhost if request.to_vhost is None else request.to_vhost
+    most = EXAMINED_AT_MOST if request.select.all else SEARCHED_AT_MOST
     letters = (letter_of(row) for row in rows[:most].iterator())
-    return examined(letters, asked.spec, broker, (asked.to_broker or broker, vhost), rows.count())
+    return examined(letters, request.spec, broker, (request.to_broker or broker, vhost), rows.count())
 
 
-def replay(actor: Actor, broker: Broker, asked: ReplayRequest, tried: Tried | None = None) -> Job:
+def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: Tried | None = None) -> Job:
     """Start a replay as a job; its entry in the audit trail is closed when it ends.
 
     Takes the power to replay on the vhost of the source and on that of the target. Raises RefusedError, ActRefusedError
     with a sentence (NotThereError where a name is wrong), and BusyError where the queue is being replayed already.
-    `tried` is kept with it: what a dry run said before.
+    `forecast` is kept with it: what a dry run said before.
     """
-    asked = _checked(actor, broker, asked)
+    request = _checked(actor, broker, request)
     with act(
         actor,
         "letters.replay",
         needs=None,
         power=Power.REPLAY,
         broker=broker,
-        vhost=asked.vhost,
-        subject=asked.queue,
+        vhost=request.vhost,
+        subject=request.queue,
         intent={
-            **_to(broker, asked),
-            "first": asked.first,
-            "rate": asked.rate,
-            "canary": asked.canary or None,
-            "chosen": not asked.select.all,
-            "also_replayed_often": asked.often or None,
+            **_to(broker, request),
+            "first": request.first,
+            "rate": request.rate,
+            "canary": request.canary or None,
+            "chosen": not request.select.all,
+            "also_replayed_often": request.often or None,
         },
     ) as done:
-        check_names(actor.rights, broker, asked)
+        check_names(actor.rights, broker, request)
         with transaction.atomic():
-            job = start(broker, asked.spec, actor.who, asked.to_broker)
-            if tried is not None:
-                named = [title for title in map(titles.title_of, asked.select.groups) if title]
-                job.progress = {"dry_run": msgspec.to_builtins(tried), "groups": named}
+            job = start(broker, request.spec, actor.who, request.to_broker)
+            if forecast is not None:
+                named = [title for title in map(titles.title_of, request.select.groups) if title]
+                job.progress = {"dry_run": msgspec.to_builtins(forecast), "groups": named}
                 job.save(update_fields=["progress"])
             done.goes_on_in(job)
     return job
@@ -133,11 +135,11 @@ def settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, a
     ) as done:
         try:
             with transaction.atomic():
-                made = decide(job, lines, actor.who, again=again)
-                done.goes_on_in(made)
+                settling_job = decide(job, lines, actor.who, again=again)
+                done.goes_on_in(settling_job)
         except ReplayError as error:
             raise ActRefusedError(error.sentence) from error
-    return made
+    return settling_job
 
 
 def set_rate(actor: Actor, job: Job, rate: float | None) -> None:
@@ -161,27 +163,29 @@ def set_rate(actor: Actor, job: Job, rate: float | None) -> None:
         ),
         transaction.atomic(),
     ):
-        held = Job.objects.select_for_update().get(pk=job.pk)
-        if held.state == JobState.RUNNING:
+        locked = Job.objects.select_for_update().get(pk=job.pk)
+        if locked.state == JobState.RUNNING:
             raise ActRefusedError("The replay is running. Pause it to change its rate.")
-        if not held.is_live:
+        if not locked.is_live:
             raise ActRefusedError("The replay has ended.")
-        held.params = {**held.params, "rate": rate}
-        held.save(update_fields=["params"])
+        locked.params = {**locked.params, "rate": rate}
+        locked.save(update_fields=["params"])
 
 
-def _checked(actor: Actor, broker: Broker, asked: ReplayRequest) -> ReplayRequest:
+def _checked(actor: Actor, broker: Broker, request: ReplayRequest) -> ReplayRequest:
     """Return what is asked for as one of this broker. Raises ActRefusedError, and RefusedError for the target."""
-    asked = asked.of(broker)
-    problem = asked.problem()
+    request = request.of(broker)
+    problem = request.problem()
     if problem:
         raise ActRefusedError(problem)
-    if asked.away == "nowhere":
-        require_power(actor.rights, Power.PURGE, broker, asked.vhost)
-    if asked.to_broker is not None or asked.to_vhost is not None:
-        there = asked.to_broker or broker
-        require_power(actor.rights, Power.REPLAY, there, asked.vhost if asked.to_vhost is None else asked.to_vhost)
-    return asked
+    if request.away == "nowhere":
+        require_power(actor.rights, Power.PURGE, broker, request.vhost)
+    if request.to_broker is not None or request.to_vhost is not None:
+        target = request.to_broker or broker
+        require_power(
+            actor.rights, Power.REPLAY, target, request.vhost if request.to_vhost is None else request.to_vhost
+        )
+    return request
 
 
 def steer(actor: Actor, job: Job, verb: Verb) -> Job:
@@ -219,10 +223,10 @@ def _target(job: Job) -> Place:
     return Place(broker, vhost if broker else "")
 
 
-def _to(broker: Broker, asked: ReplayRequest) -> dict[str, object]:
+def _to(broker: Broker, request: ReplayRequest) -> dict[str, object]:
     """Return where letters are to go, as the audit trail has it."""
     return {
-        "to": target_words(asked.target, asked.to_broker),
-        "to_broker_id": (asked.to_broker or broker).pk,
-        "to_vhost": asked.vhost if asked.to_vhost is None else asked.to_vhost,
+        "to": target_words(request.target, request.to_broker),
+        "to_broker_id": (request.to_broker or broker).pk,
+        "to_vhost": request.vhost if request.to_vhost is None else request.to_vhost,
     }

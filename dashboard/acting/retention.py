@@ -52,4 +52,4 @@ def loss(kept: Kept) -> str:
 
 
 def _deleted(plan: RetentionPlan) -> int:
-    return sum(one.deleted_bytes for one in plan.deleted)
+    return sum(level.deleted_bytes for level in plan.deleted)

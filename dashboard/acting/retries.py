@@ -24,7 +24,7 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> Done:
     *declared, last = retry.steps
     policy = OPERATIONS[last.operation]
     values = policy.read(last.values)
-    intent = {"steps": [{"operation": one.operation, "values": one.values} for one in retry.steps]}
+    intent = {"steps": [{"operation": step.operation, "values": step.values} for step in retry.steps]}
     vhost = values["vhost"]
     try:
         with act(
@@ -35,7 +35,7 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> Done:
                 operation = OPERATIONS[step.operation]
                 calls.do(operation, operation.read(step.values), None)
             before = calls.before(policy, values)
-            done.note(undo=[{"operation": one.operation, "values": one.values} for one in before.undo])
+            done.note(undo=[{"operation": step.operation, "values": step.values} for step in before.undo])
             calls.do(policy, values, before.record)
             note_result(done, calls, before.undo)
             done.sentence = f"{retry.queue} tries rejected messages again, {len(retry.waits_ms)} times at most."

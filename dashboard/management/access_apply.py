@@ -28,8 +28,8 @@ def apply_file(command: BaseCommand, options: dict[str, Any]) -> None:
     broker, edits, actor = broker_named(options["broker"]), _edits(options["plan"]), by_command()
     try:
         plan = plan_edits(actor, broker, edits)
-        for one in preview_in(plan).warnings:
-            command.stderr.write(f"{one.severity.capitalize()}: {one.says}", str)
+        for warning in preview_in(plan).warnings:
+            command.stderr.write(f"{warning.severity.capitalize()}: {warning.says}", str)
         passwords: dict[str, str] = {}
         if not options["dry_run"]:
             # Whoever can run commands confirmed by the file's content.

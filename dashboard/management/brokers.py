@@ -15,6 +15,6 @@ def broker_named(name: str) -> Broker:
     if broker is None:
         names = list(Broker.objects.order_by("name").values_list("name", flat=True)[: _MOST_NAMED + 1])
         more = ", …" if len(names) > _MOST_NAMED else ""
-        there = f"There are: {', '.join(names[:_MOST_NAMED])}{more}." if names else "Warren has no broker yet."
-        raise CommandError(f"There is no broker named {name}. {there}")
+        hint = f"There are: {', '.join(names[:_MOST_NAMED])}{more}." if names else "Warren has no broker yet."
+        raise CommandError(f"There is no broker named {name}. {hint}")
     return broker

@@ -83,9 +83,11 @@ def _tell_firing(now: int) -> int:
         to = receivers(rule, channels)
         if not to:
             continue
-        firing = {one.pk: one for rows in (untold(), to_tell_again()) for one in read_group(rows, rule, broker_id)}
-        alerts = [one for one in firing.values() if held_back.lets_pass(one)]
-        fired = [one.fired_ms or now for one in alerts]
+        firing = {
+            alert.pk: alert for rows in (untold(), to_tell_again()) for alert in read_group(rows, rule, broker_id)
+        }
+        alerts = [alert for alert in firing.values() if held_back.lets_pass(alert)]
+        fired = [alert.fired_ms or now for alert in alerts]
         if alerts and is_time(min(fired), max(fired), told_ms.get((rule_id, broker_id)), now):
             update_values(alerts, now)
             message = messages.firing(alerts, now, figures(alerts))
@@ -102,7 +104,7 @@ def _look_at_silences(now: int) -> None:
             if silence.ends_ms <= silence.starts_ms:  # taken back before it began
                 continue
             alerts = told().filter(state__in=OPEN, told_ms__lt=silence.ends_ms).select_related("rule", "broker")
-            ids = [one.pk for one in alerts if silences.covers(silence, one)]
+            ids = [alert.pk for alert in alerts if silences.covers(silence, alert)]
             for first in range(0, len(ids), _BATCH):
                 Alert.objects.filter(pk__in=ids[first : first + _BATCH]).update(tell_again=True)
 
@@ -143,7 +145,7 @@ def _tell_failures(now: int) -> int:
         if not others:
             continue
         waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE).order_by("-pk")
-        titles = [one.message["title"] for one in waiting[: messages.MOST_LINES]]
+        titles = [row.message["title"] for row in waiting[: messages.MOST_LINES]]
         message = messages.channel_fails(channel, titles, waiting.count(), now)
         with transaction.atomic():
             if failing(now).filter(pk=channel.pk).update(failure_told_ms=now):
@@ -163,7 +165,9 @@ def beginnings(alerts: Sequence[Alert]) -> QuerySet[Notification]:
         rule=alerts[0].rule_id,
         broker=alerts[0].broker_id,
         # An alert that was told before it fired was told after our clock had been set back.
-        created_ms__gte=min(moment for one in alerts for moment in (one.fired_ms, one.told_ms) if moment is not None),
+        created_ms__gte=min(
+            moment for alert in alerts for moment in (alert.fired_ms, alert.told_ms) if moment is not None
+        ),
     )
 
 
@@ -199,11 +203,11 @@ def _write(kind: Notification.Kind, message: Message, alerts: Sequence[Alert], t
     if kind == Notification.Kind.FIRING:
         open_yet &= Q(told_ms=None) | Q(tell_again=True)
         now_told = {"told_ms": now, "tell_again": False}
-    ids, channels = [one.pk for one in alerts], list(to)
+    ids, channels = [alert.pk for alert in alerts], list(to)
     try:
         with transaction.atomic():
             # One that is switched off meanwhile would never send it, and no other channel would hear of it.
-            on = Channel.objects.select_for_update().filter(pk__in=[one.pk for one in channels], enabled=True)
+            on = Channel.objects.select_for_update().filter(pk__in=[channel.pk for channel in channels], enabled=True)
             if len(on) != len(channels):
                 raise _OvertakenError
             for first in range(0, len(ids), _BATCH):

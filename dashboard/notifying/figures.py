@@ -23,12 +23,12 @@ def figures(alerts: Sequence[Alert]) -> dict[int, str]:
     if first.rule.measure == STALENESS:
         state = PollState.objects.filter(broker=first.broker_id).first()
         return {first.pk: clipped(state.error_sentence.rstrip("."), 300)} if state and state.error_sentence else {}
-    shown = present(first.broker_id) if first.kind == Kind.QUEUE else None
-    if shown is None:
+    snapshot = present(first.broker_id) if first.kind == Kind.QUEUE else None
+    if snapshot is None:
         return {}
 
     def said(alert: Alert) -> str:
-        ready, consumers = (value_now(shown, Kind.QUEUE, alert.slot, name) for name in ("ready", "consumers"))
+        ready, consumers = (value_now(snapshot, Kind.QUEUE, alert.slot, name) for name in ("ready", "consumers"))
         parts = (
             "" if first.rule.measure in {"ready", "total"} else _ready(ready),
             "" if first.rule.dead_letters else _consumers(consumers),

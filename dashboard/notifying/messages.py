@@ -95,13 +95,13 @@ def _message(
                 kind=alert.kind,
                 vhost=alert.vhost,
                 name=alert.object,
-                line=said,
+                line=text,
                 value=alert.value,
                 fired_ms=alert.fired_ms,
                 ended_ms=alert.ended_ms,
                 severity="" if alert.severity == worst else alert.severity,
             )
-            for alert, said in zip(named, lines, strict=True)
+            for alert, text in zip(named, lines, strict=True)
         ),
     )
 

@@ -36,46 +36,52 @@ class Field:
 def fields_of(kind: ChannelKind) -> tuple[Field, ...]:
     """Return the fields of a kind, in the order of a form."""
     hints = get_type_hints(kind.settings, include_extras=True)
-    return tuple(_field(one, hints[one.name]) for one in msgspec.structs.fields(kind.settings))
+    return tuple(_field(field, hints[field.name]) for field in msgspec.structs.fields(kind.settings))
 
 
 def enter(
-    kind: ChannelKind, given: Mapping[str, object], before: Settings | None = None
+    kind: ChannelKind, entered: Mapping[str, object], before: Settings | None = None
 ) -> tuple[Settings, dict[str, str]]:
     """Return settings as they were entered, and a sentence for each field that can't be used.
 
     `before` are the settings as stored, where a channel is changed: what is not given stays. Numbers and lists may be
     texts, as forms have them. Raises FormError where no settings can be made of it at all.
     """
-    fields = {one.name: one for one in fields_of(kind)}
-    unknown = {name: f"A channel of the kind {kind.name} has no such setting." for name in given if name not in fields}
+    fields = {field.name: field for field in fields_of(kind)}
+    unknown = {
+        name: f"A channel of the kind {kind.name} has no such setting." for name in entered if name not in fields
+    }
     if unknown:
         raise FormError(unknown)
     # What `visible` shows of a secret is None: it stays as well.
-    typed = {name: value for name, value in given.items() if value not in ("", None) or fields[name].input != "secret"}
-    removed = [one for one in fields.values() if one.of and one.name not in typed and given.get(one.of) == ""]
-    typed |= {one.name: "" for one in removed}
+    typed = {
+        name: value for name, value in entered.items() if value not in ("", None) or fields[name].input != "secret"
+    }
+    removed = [
+        field for field in fields.values() if field.of and field.name not in typed and entered.get(field.of) == ""
+    ]
+    typed |= {field.name: "" for field in removed}
     stored: dict[str, Any] = msgspec.to_builtins(before) if before is not None else {}
-    wanted: dict[str, Any] = {**stored, **{name: _tidy(fields[name], value) for name, value in typed.items()}}
-    missing = {name: "Enter it." for name, one in fields.items() if one.required and not wanted.get(name)}
+    values: dict[str, Any] = {**stored, **{name: _tidy(fields[name], value) for name, value in typed.items()}}
+    missing = {name: "Enter it." for name, field in fields.items() if field.required and not values.get(name)}
     try:
-        found = msgspec.convert({**dict.fromkeys(missing, ""), **wanted}, kind.settings, strict=False)
+        settings = msgspec.convert({**dict.fromkeys(missing, ""), **values}, kind.settings, strict=False)
     except msgspec.ValidationError as error:
         raise FormError({**missing, **_explained(str(error), fields)}) from None
-    problems = {**kind.problems(found), **missing}
-    if before is not None and kind.place(found) != kind.place(_without(before, removed)):
-        kept = [one for one in fields.values() if one.input == "secret" and stored.get(one.name)]
-        for one in kept:
-            if one.name not in typed and wanted[one.name]:
-                problems[one.name] = (
-                    f"Enter the {one.label.lower()} again: the stored one is not sent to another place."
+    problems = {**kind.problems(settings), **missing}
+    if before is not None and kind.place(settings) != kind.place(_without(before, removed)):
+        kept = [field for field in fields.values() if field.input == "secret" and stored.get(field.name)]
+        for field in kept:
+            if field.name not in typed and values[field.name]:
+                problems[field.name] = (
+                    f"Enter the {field.label.lower()} again: the stored one is not sent to another place."
                 )
-    return found, problems
+    return settings, problems
 
 
 def _without(settings: Settings, removed: Iterable[Field]) -> Settings:
     """Return settings without some secrets and the fields that they belonged to: these lead nowhere."""
-    return msgspec.structs.replace(settings, **{name: "" for one in removed for name in (one.name, one.of)})
+    return msgspec.structs.replace(settings, **{name: "" for field in removed for name in (field.name, field.of)})
 
 
 class FormError(Exception):
@@ -89,11 +95,11 @@ class FormError(Exception):
 def visible(kind: ChannelKind, settings: Settings) -> dict[str, Any]:
     """Return the settings for a page or an API answer: a secret is None, where there is one, else empty."""
     stored: dict[str, Any] = msgspec.to_builtins(settings)
-    secrets = {one.name for one in fields_of(kind) if one.input == "secret"}
+    secrets = {field.name for field in fields_of(kind) if field.input == "secret"}
     return {name: None if name in secrets and value else value for name, value in stored.items()}
 
 
-def _field(one: msgspec.structs.FieldInfo, hint: Any) -> Field:
+def _field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
     plain, meta = get_args(hint)[:2] if get_origin(hint) is Annotated else (hint, msgspec.Meta())
     extra = meta.extra or {}
     choices = tuple(get_args(plain)) if get_origin(plain) is Literal else ()
@@ -109,13 +115,13 @@ def _field(one: msgspec.structs.FieldInfo, hint: Any) -> Field:
         else "text"
     )
     listed = get_origin(plain) in {tuple, list}
-    usual = "" if one.default is msgspec.NODEFAULT else str(one.default)
+    usual = "" if info.default is msgspec.NODEFAULT else str(info.default)
     return Field(
-        one.encode_name,
+        info.encode_name,
         meta.title or "",
         meta.description or "",
         shape,
-        one.required,
+        info.required,
         usual,
         choices,
         listed,
@@ -128,21 +134,21 @@ def _tidy(field: Field, value: object) -> object:
     if not isinstance(value, str) or field.input == "secret":
         return value
     if field.listed:
-        return [one for one in re.split(r"[\s,;]+", value) if one]
+        return [part for part in re.split(r"[\s,;]+", value) if part]
     return value.replace("\r\n", "\n").strip() or (field.usual if field.input in {"number", "choice"} else "")
 
 
-def _explained(said: str, fields: Mapping[str, Field]) -> dict[str, str]:
+def _explained(error: str, fields: Mapping[str, Field]) -> dict[str, str]:
     """Say what msgspec found: `Expected `int` <= 65535 - at `$.port``."""
-    what, _, where = said.partition(" - at `$.")
+    what, _, where = error.partition(" - at `$.")
     name = re.split(r"[.\[`]", where)[0]
     if name not in fields:
-        return {"settings": f"These settings can't be read: {said}."}
-    one = fields[name]
-    if one.choices:
-        return {name: f"Enter one of {', '.join(one.choices)}."}
+        return {"settings": f"These settings can't be read: {error}."}
+    field = fields[name]
+    if field.choices:
+        return {name: f"Enter one of {', '.join(field.choices)}."}
     if longest := re.search(r"length <= (\d+)", what):
         return {name: f"Enter at most {int(longest[1]):,} characters."}
     if bound := re.search(r"(<=|>=) (\d+)", what):
         return {name: f"Enter a number {'up to' if bound[1] == '<=' else 'from'} {bound[2]}."}
-    return {name: "Enter a whole number." if one.input == "number" else "Enter a text."}
+    return {name: "Enter a whole number." if field.input == "number" else "Enter a text."}

@@ -5,4 +5,6 @@ from __future__ import annotations
 from brokers.alerts.channels import alertmanager, apprise, email, webhook
 from brokers.alerts.channels.kind import ChannelKind
 
-KINDS: dict[str, ChannelKind] = {one.name: one for one in (email.KIND, webhook.KIND, apprise.KIND, alertmanager.KIND)}
+KINDS: dict[str, ChannelKind] = {
+    kind.name: kind for kind in (email.KIND, webhook.KIND, apprise.KIND, alertmanager.KIND)
+}

@@ -91,9 +91,9 @@ def open_socket(host: str, port: int) -> socket.socket:
 
 def context(ca_pem: str = "") -> ssl.SSLContext:
     """Return the TLS context for receivers: certificates are always checked. Raises ssl.SSLError for a bad `ca_pem`."""
-    made = ssl.create_default_context(cadata=ca_pem or None)
-    made.sslsocket_class = _TLSSocket
-    return made
+    tls = ssl.create_default_context(cadata=ca_pem or None)
+    tls.sslsocket_class = _TLSSocket
+    return tls
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,23 +117,23 @@ def post(url: str, body: bytes, headers: Mapping[str, str], ca_pem: str = "") ->
             connection.request("POST", path, body, {"User-Agent": "Warren", **headers, "Connection": "close"})
             response = connection.getresponse()
             text = b"" if response.status < 300 else _beginning(response)
-            said = clipped(text.decode(errors="replace"), 200)
+            excerpt = clipped(text.decode(errors="replace"), 200)
             location, retry_after = response.getheader("Location", ""), response.getheader("Retry-After", "")
-            return Answer(response.status, clipped(response.reason, 60), said, location, retry_after)
+            return Answer(response.status, clipped(response.reason, 60), excerpt, location, retry_after)
         finally:
             connection.close()
 
 
 def check(url: str, answer: Answer) -> str:
     """Return what a receiver that took a message said. Raises DeliveryError where it did not take it."""
-    said = f"{address_of(url)} answered {f'{answer.status} {answer.reason}'.strip()}"
+    summary = f"{address_of(url)} answered {f'{answer.status} {answer.reason}'.strip()}"
     if answer.status < 300:
-        return f"{said}."
+        return f"{summary}."
     if answer.status < 400:
-        there = urlsplit(answer.location)
-        place = f" to {clipped(f'{there.scheme}://{there.netloc}', 100)}" if there.netloc else ""
-        raise DeliveryError(f"{said}: it redirects{place}. Enter the address that it leads to.", refused=True)
-    sentence = f"{said}{f': {answer.text}' if answer.text else '.'}"
+        target = urlsplit(answer.location)
+        place = f" to {clipped(f'{target.scheme}://{target.netloc}', 100)}" if target.netloc else ""
+        raise DeliveryError(f"{summary}: it redirects{place}. Enter the address that it leads to.", refused=True)
+    sentence = f"{summary}{f': {answer.text}' if answer.text else '.'}"
     raise DeliveryError(sentence, refused=is_refusal(answer.status), again_ms=pause_ms(answer.retry_after))
 
 
@@ -156,10 +156,10 @@ def pause_ms(retry_after: str) -> int:
 
 def _beginning(response: Any) -> bytes:
     try:
-        found: bytes = response.read1(_REASON_BYTES)
+        excerpt: bytes = response.read1(_REASON_BYTES)
     except (OSError, HTTPException, DeliveryError):
         return b""  # the status alone says enough
-    return found
+    return excerpt
 
 
 class _Connection(HTTPConnection):

@@ -94,10 +94,10 @@ def tell_undelivered(channel_id: int, told_by_ms: int | None = None) -> None:
         created_ms=OuterRef("told_ms"),
     )
     delivered_or_due = about.exclude(outcome=Notification.Outcome.GIVEN_UP)
-    told = Alert.objects.filter(state__in=OPEN, told_ms__isnull=False, end_told_ms=None)
+    alerts = Alert.objects.filter(state__in=OPEN, told_ms__isnull=False, end_told_ms=None)
     if told_by_ms is not None:
-        told = told.filter(told_ms__lte=told_by_ms)
-    told.filter(Exists(about.filter(channel=channel_id)), ~Exists(delivered_or_due)).update(
+        alerts = alerts.filter(told_ms__lte=told_by_ms)
+    alerts.filter(Exists(about.filter(channel=channel_id)), ~Exists(delivered_or_due)).update(
         told_ms=None, tell_again=False
     )
 
@@ -125,7 +125,7 @@ def _rename(before: str, now: str) -> None:
     """Let the rules that name a channel follow it."""
     for rule in Rule.objects.select_for_update().exclude(notify=[]):
         if before in rule.notify:
-            Rule.objects.filter(pk=rule.pk).update(notify=[now if one == before else one for one in rule.notify])
+            Rule.objects.filter(pk=rule.pk).update(notify=[now if name == before else name for name in rule.notify])
 
 
 def _kind(channel: Channel) -> ChannelKind:
@@ -136,7 +136,7 @@ def _save(
     channel: Channel, columns: Mapping[str, object], settings: Mapping[str, object] | None, by_whom: str
 ) -> Channel:
     problems: dict[str, str] = {}
-    named = channel.name
+    old_name = channel.name
     for name, value in columns.items():
         setattr(channel, name, value.strip() if isinstance(value, str) else value)
     if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
@@ -149,9 +149,9 @@ def _save(
         except DeliveryError:
             # Its key is lost, and who was told so enters them again.
             before = None
-        found, wrong = enter(_kind(channel), settings, before)
+        entered, wrong = enter(_kind(channel), settings, before)
         problems |= wrong
-        channel.sealed = fernet().encrypt(msgspec.json.encode(found))
+        channel.sealed = fernet().encrypt(msgspec.json.encode(entered))
         # What failed before says nothing of these settings.
         channel.last_error, channel.failing_since_ms, channel.failure_told_ms = "", None, None
     if problems:
@@ -159,10 +159,10 @@ def _save(
     channel.changed_ms, channel.changed_by = now_ms(), by_whom[:150]
     try:
         with transaction.atomic():
-            is_renamed = channel.pk is not None and named != channel.name
+            is_renamed = channel.pk is not None and old_name != channel.name
             channel.save()
             if is_renamed:
-                _rename(named, channel.name)
+                _rename(old_name, channel.name)
             if not channel.enabled:
                 _give_up(channel)
             _try_now(channel)

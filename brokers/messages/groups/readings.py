@@ -27,7 +27,7 @@ def note_reading(
     with transaction.atomic():
         before = known_groups(broker, vhost, queue)
         rows = _of(broker, vhost, queue)
-        rows.filter(note="", silenced=False).exclude(key__in=[one.key for one in groups]).delete()
+        rows.filter(note="", silenced=False).exclude(key__in=[group.key for group in groups]).delete()
         rows.update(count=0, read_ms=at_ms)
         FailureGroup.objects.bulk_create(
             [
@@ -35,13 +35,13 @@ def note_reading(
                     broker=broker,
                     vhost=vhost,
                     queue=queue,
-                    key=one.key,
+                    key=group.key,
                     # PostgreSQL stores no NUL.
-                    title=one.title.replace("\x00", ""),
-                    count=one.count,
+                    title=group.title.replace("\x00", ""),
+                    count=group.count,
                     read_ms=at_ms,
                 )
-                for one in groups
+                for group in groups
             ],
             update_conflicts=True,
             unique_fields=["broker", "vhost", "queue", "key"],

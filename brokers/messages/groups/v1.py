@@ -33,7 +33,7 @@ _BETWEEN: Final = re.compile(r"([\s()\[\]{},;=]+)")
 # Words that differ from letter to letter: with a digit (ids, numbers, dates, UUIDs, hex), addresses, paths.
 _VARIABLE: Final = re.compile(r"\d|@\w|://|[\\/][^\\/]+[\\/]|^[\\/]\w")
 _REPEATED: Final = re.compile(r"…(?:[\s,;=]*…)+")
-_JSON_BEGINS: Final = frozenset(bytes((one,)) for one in b'{["-0123456789tfn \t\r\n')
+_JSON_BEGINS: Final = frozenset(bytes((byte,)) for byte in b'{["-0123456789tfn \t\r\n')
 _DIED: Final = {
     "rejected": "Rejected",
     "expired": "Expired",
@@ -66,19 +66,19 @@ def group(properties: bytes, body: bytes) -> Group:
     Never raises: what can't be read tells nothing.
     """
     try:
-        found = raw_headers(properties, _WANTED)
+        headers = raw_headers(properties, _WANTED)
         kind = raw_text(properties, "type") or b""
     except CodecError:
         return _group("", "", "", "", "", ())
-    queue, reason = found.get(_QUEUE), found.get(_REASON)
+    queue, reason = headers.get(_QUEUE), headers.get(_REASON)
     if queue is None and b"x-death" in properties:
         origin = came_from(headers_of(properties))
         if origin is not None:
             queue, reason = _PREFIX + origin.queue.encode(), _PREFIX + origin.reason.encode()
     cause = None
-    if found.keys().isdisjoint(_FAILURES):
+    if headers.keys().isdisjoint(_FAILURES):
         cause = _from_body(properties, body)
-    short = tuple((name, _bounded(name, value)) for name, value in found.items() if name not in (_QUEUE, _REASON))
+    short = tuple((name, _bounded(name, value)) for name, value in headers.items() if name not in (_QUEUE, _REASON))
     return _of(queue, reason, kind[:_LONGEST], short, cause)
 
 
@@ -129,13 +129,13 @@ def _from_headers(texts: dict[bytes, str]) -> Cause:
     if not exception:
         document_name, document = _first(texts, causes.DOCUMENT)
         if document:
-            exception, told = causes.from_document(document.encode())
+            exception, text = causes.from_document(document.encode())
             evidence.append(document_name)
-            message = message or told
+            message = message or text
         elif trace:
-            exception, told = causes.raised(causes.headline(trace.encode()).decode(errors="replace"))
+            exception, text = causes.raised(causes.headline(trace.encode()).decode(errors="replace"))
             evidence.append(trace_name)
-            message = message or told
+            message = message or text
         elif message:
             exception, message = causes.raised(message)
     return Cause(exception, message, tuple(evidence))
@@ -167,14 +167,14 @@ def _type_name(text: str) -> str:
 def _group(
     source_queue: str, reason: str, message_type: str, exception: str, message: str, evidence: tuple[str, ...]
 ) -> Group:
-    told = "\0".join((str(VERSION), source_queue, reason, message_type, exception, message))
+    fingerprint = "\0".join((str(VERSION), source_queue, reason, message_type, exception, message))
     short = re.split(r"[.\\+]", exception)[-1]
-    title = ": ".join(one for one in (short, message) if one)
+    title = ": ".join(part for part in (short, message) if part)
     died = _DIED.get(reason, "Published by a client")
     if not title:
         title = f"{died}; the headers don't say why"
-    detail = " · ".join(one for one in (source_queue, message_type, died.lower()) if one)
-    key = blake2b(told.encode(errors="replace"), digest_size=16).hexdigest()
+    detail = " · ".join(part for part in (source_queue, message_type, died.lower()) if part)
+    key = blake2b(fingerprint.encode(errors="replace"), digest_size=16).hexdigest()
     return Group(key, title, detail, source_queue, reason, message_type, exception, evidence)
 
 

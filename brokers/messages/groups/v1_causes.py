@@ -131,44 +131,44 @@ def headline(trace: bytes) -> bytes:
 
 def raised(text: str) -> tuple[str, str]:
     """Return an exception's type and text from a line that names it; the type is empty where it names none."""
-    found = _RAISED.search(text) or _NAMED.match(text)
-    if found:
-        return found[1], (found[2] or "").strip()
+    match = _RAISED.search(text) or _NAMED.match(text)
+    if match:
+        return match[1], (match[2] or "").strip()
     return "", text.strip().split("\n", 1)[0]
 
 
 def from_document(text: bytes) -> tuple[str, str]:
     """Return an exception's type and text from a header that is JSON (Symfony's stamps, Sneakers)."""
     try:
-        found = _decode_body(text.strip().removeprefix(b"[").removesuffix(b"]"))
+        fields = _decode_body(text.strip().removeprefix(b"[").removesuffix(b"]"))
     except msgspec.MsgspecError:
         return "", ""
-    kind = found.exception_class or found.error_class
-    return _text(kind), _text(found.exception_message or found.error_message)
+    kind = fields.exception_class or fields.error_class
+    return _text(kind), _text(fields.exception_message or fields.error_message)
 
 
 def from_body(body: bytes) -> Cause | None:
     """Return what a JSON body tells of a failure, None where it tells nothing or is no JSON object."""
     try:
-        found = _decode_body(body)
+        fields = _decode_body(body)
     except (msgspec.MsgspecError, RecursionError):
         return None
-    if isinstance(found.easynetq, str):
-        kind, message = raised(headline(found.easynetq.encode()).decode(errors="replace"))
-        properties = found.basic_properties if isinstance(found.basic_properties, dict) else {}
-        return Cause(kind, message, ("body: Exception",), _text(found.easynetq_queue), _text(properties.get("Type")))
-    options = found.options if isinstance(found.options, dict) else {}
-    for name, trace in (("options.traceback", options.get("traceback")), ("traceback", found.traceback)):
+    if isinstance(fields.easynetq, str):
+        kind, message = raised(headline(fields.easynetq.encode()).decode(errors="replace"))
+        properties = fields.basic_properties if isinstance(fields.basic_properties, dict) else {}
+        return Cause(kind, message, ("body: Exception",), _text(fields.easynetq_queue), _text(properties.get("Type")))
+    options = fields.options if isinstance(fields.options, dict) else {}
+    for name, trace in (("options.traceback", options.get("traceback")), ("traceback", fields.traceback)):
         if isinstance(trace, str) and trace:
             kind, message = raised(headline(trace.encode()).decode(errors="replace"))
-            return Cause(kind, message, (f"body: {name}",), message_type=_text(found.actor_name))
+            return Cause(kind, message, (f"body: {name}",), message_type=_text(fields.actor_name))
     kind, message = (
-        _text(found.error_class or found.exception_class),
-        _text(found.error_message or found.exception_message),
+        _text(fields.error_class or fields.exception_class),
+        _text(fields.error_message or fields.exception_message),
     )
     if kind or message:
         return Cause(kind, message, ("body: error_class, error_message",))
-    for name, value in (("exception", found.exception), ("error", found.error)):
+    for name, value in (("exception", fields.exception), ("error", fields.error)):
         kind, message = _plain(value)
         if kind or message:
             return Cause(kind, message, (f"body: {name}",))

@@ -47,14 +47,14 @@ def recognise(job_id: int, token: str, target: Broker, vhost: str) -> int:
 
 def _by_queue(doubts: list[LedgerLine], target: Broker, vhost: str) -> dict[str, list[LedgerLine]]:
     """Return letters by the queue that they went to; those that went to several are left out."""
-    found: defaultdict[str, list[LedgerLine]] = defaultdict(list)
+    by_queue: defaultdict[str, list[LedgerLine]] = defaultdict(list)
     router = read_topology(target, vhost).router if any(line.entry.exchange for line in doubts) else None
     for line in doubts:
         exchange, key = line.entry.exchange.decode(errors="replace"), line.entry.routing_key.decode(errors="replace")
         queues = list(router.route(exchange, key)) if router and exchange in router else [key]
         if len(queues) == 1 and queues[0]:
-            found[queues[0]].append(line)
-    return found
+            by_queue[queues[0]].append(line)
+    return by_queue
 
 
 def _found_in(queue: str, lines: list[LedgerLine], token: str, target: Broker, vhost: str) -> list[tuple[int, int]]:
@@ -65,15 +65,15 @@ def _found_in(queue: str, lines: list[LedgerLine], token: str, target: Broker, v
     places: defaultdict[bytes, list[tuple[int, int]]] = defaultdict(list)
     for line in lines:
         places[line.entry.key].append((line.page, line.place))
-    found: list[tuple[int, int]] = []
+    arrived: list[tuple[int, int]] = []
 
-    def check(one: FoundLetter) -> None:
-        properties = one.letter.properties
+    def check(message: FoundLetter) -> None:
+        properties = message.letter.properties
         if token_of(properties) == token and places.get(key_of(properties)):
-            found.append(places[key_of(properties)].pop())
+            arrived.append(places[key_of(properties)].pop())
 
     look.look(target, vhost, queue, _READ_AT_MOST, each=check)
-    return found
+    return arrived
 
 
 def _is_harmless(facts: QueueFacts, plan: WayToLook) -> bool:

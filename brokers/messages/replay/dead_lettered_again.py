@@ -51,7 +51,7 @@ def count(connection: Connection, source: QueueSource, token: str, kept: int, se
     if ready > (_MOST_OF_QUORUM if source.known.facts.queue_type == "quorum" else _MOST):
         return None
     reader = Reader(connection, queue, ready, source.window)
-    found, end, in_time = 0, time.monotonic() + _READ_WITHIN_S, True
+    died_again, end, in_time = 0, time.monotonic() + _READ_WITHIN_S, True
     while not reader.exhausted:
         if in_time and time.monotonic() > end:
             in_time = False
@@ -61,23 +61,23 @@ def count(connection: Connection, source: QueueSource, token: str, kept: int, se
             connection.pump(0.02)
             continue
         consumer, letters = came
-        found += sum(token_of(one.properties) == token for one in letters)
-        reader.hold(consumer, [one.tag for one in letters])
+        died_again += sum(token_of(letter.properties) == token for letter in letters)
+        reader.hold(consumer, [letter.tag for letter in letters])
     reader.give_back(by_closing=source.by_closing)
-    return found if found or in_time else None
+    return died_again if died_again or in_time else None
 
 
 def question(counts: Mapping[str, int]) -> str:
     """Say what became of the letters that a replay sent to try it, as far as that is known, and ask for a yes."""
     sent, died = counts["sent"], counts.get("came_back")
-    tried = "1 letter was sent to try it" if sent == 1 else f"{sent} letters were sent to try it"
+    opening = "1 letter was sent to try it" if sent == 1 else f"{sent} letters were sent to try it"
     if died is None:
-        return f"{tried}. Say whether the rest follows."
+        return f"{opening}. Say whether the rest follows."
     if sent == 1:
         back = "it died again" if died else "it has not died again so far"
     else:
         back = f"{died} of them died again so far" if died else "none of them has died again so far"
-    return f"{tried}; {back}. Say whether the rest follows."
+    return f"{opening}; {back}. Say whether the rest follows."
 
 
 def result(counts: Mapping[str, int]) -> str:

@@ -107,7 +107,7 @@ def departures(
     `job_id`: the replay that reads the queue; `counted_ms`: when an earlier pass of it counted the letters, if one did.
     `only_own`: it sends or deletes just what earlier ones have in doubt.
     """
-    found = Departures()
+    departed = Departures()
     restarted_ms = last_restart(broker)
     jobs = Job.objects.filter(kind=REPLAY, source=source_of(broker.pk, vhost, queue)).order_by("pk")
     if restarted_ms is not None and any(job.progress.get("read_whole_ms", 0) > restarted_ms for job in jobs):
@@ -119,25 +119,25 @@ def departures(
         if job.params.get("inbox") or (only_own and job.pk != job_id):
             continue  # of a letter that went to the inbox first, its row there tells
         for line in _may_come_again(job, restarted_ms):
-            found.add(line.entry.digest, _COMES_AGAIN if later or job.pk == job_id else _sent_by(job))
+            departed.add(line.entry.digest, _COMES_AGAIN if later or job.pk == job_id else _sent_by(job))
     for line in ledger.lines(job_id, ledger.STANDS):
-        found.standing[line.entry.digest].append(line)
+        departed.standing[line.entry.digest].append(line)
     if not only_own:
-        found.doubted = open_doubts(broker, vhost, queue, job_id)
+        departed.doubted = open_doubts(broker, vhost, queue, job_id)
         for digest, verdict in _taken(broker, vhost, queue, restarted_ms, later=later):
-            found.add(digest, verdict)
-    return found
+            departed.add(digest, verdict)
+    return departed
 
 
 def open_doubts(broker: Broker, vhost: str, queue: str, job_id: int = 0) -> dict[bytes, deque[str]]:
     """Return the letters of a queue that other replays than `job_id` may have sent, by digest, each with the reason."""
-    found: dict[bytes, deque[str]] = {}
+    doubts: dict[bytes, deque[str]] = {}
     jobs = Job.objects.filter(kind=REPLAY, source=source_of(broker.pk, vhost, queue), counts__in_doubt__gt=0)
     for other in jobs.exclude(pk=job_id).order_by("pk").values_list("pk", flat=True):
         why = f"Replay {other} may have sent it. Decide on that replay's page first."
         for line in ledger.lines(other, {LetterOutcome.DOUBT}):
-            found.setdefault(line.entry.digest, deque()).append(why)
-    return found
+            doubts.setdefault(line.entry.digest, deque()).append(why)
+    return doubts
 
 
 def last_restart(broker: Broker) -> int | None:

@@ -88,8 +88,8 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
     Where the plan is to take letters out of the queue, none is read. A single one that turns out to be at its delivery
     limit goes to the inbox, as in each look.
     """
-    wanted = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.all else EXAMINED_AT_MOST
-    facts, plan = look.planned(broker, spec.vhost, spec.queue, wanted)
+    max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.all else EXAMINED_AT_MOST
+    facts, plan = look.planned(broker, spec.vhost, spec.queue, max_count)
     total = facts.ready or 0
     refusal = refused(plan, facts, spec.queue)
     if refusal:
@@ -101,25 +101,25 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
         return DryRun(total, 0, why=why, lost_if_rejected=lost)
     if facts.queue_type == "classic" and not spec.select.all:
         # Reading a classic queue changes nothing, however many letters it has.
-        wanted = SEARCHED_AT_MOST
+        max_count = SEARCHED_AT_MOST
     judging = _judging(spec, broker, where)
     taken = 0
 
-    def add(one: look.FoundLetter) -> None:
+    def add(message: look.FoundLetter) -> None:
         nonlocal taken
-        if one.inbox_id is not None:
+        if message.inbox_id is not None:
             taken += 1
             return
-        letter = one.letter
+        letter = message.letter
         judging.add(
-            Delivery(0, one.redelivered, letter.exchange, letter.routing_key, letter.properties, letter.body),
+            Delivery(0, message.redelivered, letter.exchange, letter.routing_key, letter.properties, letter.body),
         )
 
-    look.look(broker, spec.vhost, spec.queue, wanted, by_whom=by_whom, each=add)
-    found = judging.result(total, *where)
+    look.look(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add)
+    report = judging.result(total, *where)
     if not taken:
-        return found
-    return replace(found, examined=found.examined + taken, stay=(*found.stay, Stay(_IN_INBOX, taken)))
+        return report
+    return replace(report, examined=report.examined + taken, stay=(*report.stay, Stay(_IN_INBOX, taken)))
 
 
 def examined(letters: Iterable[Delivery], spec: Spec, source: Broker, where: tuple[Broker, str], total: int) -> DryRun:
@@ -132,15 +132,15 @@ def examined(letters: Iterable[Delivery], spec: Spec, source: Broker, where: tup
 
 def _judging(spec: Spec, source: Broker, where: tuple[Broker, str]) -> _Judging:
     queue = source, spec.vhost, spec.queue
-    known = Departures(doubted=open_doubts(*queue)) if spec.inbox else departures(*queue)
-    return _Judging(spec, read_topology(*where), known)
+    departed = Departures(doubted=open_doubts(*queue)) if spec.inbox else departures(*queue)
+    return _Judging(spec, read_topology(*where), departed)
 
 
 class _Judging:
     """Says of letters, one by one, where they would go. `known` tells which have left the queue before, or may have."""
 
-    def __init__(self, spec: Spec, topology: Topology, known: Departures) -> None:
-        self._spec, self._topology, self._known = spec, topology, known
+    def __init__(self, spec: Spec, topology: Topology, departed: Departures) -> None:
+        self._spec, self._topology, self._known = spec, topology, departed
         self._preparer = Preparer(spec.target, "dry", hold_after=spec.hold_after, impersonates=True)
         self._filter = LetterFilter(spec.select)
         self._ways: Counter[tuple[str, str, tuple[str, ...]]] = Counter()
@@ -161,16 +161,16 @@ class _Judging:
         self._size += len(letter.body)
         outgoing = self._preparer.prepare(letter, "")
         which = digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
-        held = self._known.judge(letter, which).note or outgoing.held
-        if held:
-            self._stays[held] += 1
+        why_held = self._known.judge(letter, which).note or outgoing.held
+        if why_held:
+            self._stays[why_held] += 1
         elif not self._preparer.deletes:
             self._route(letter, outgoing)
 
     def result(self, total: int, broker: Broker, vhost: str) -> DryRun:
         """Return what was found; `total` letters are in the queue, if not more were read. Raises BrokerError."""
         spec, topology, ways = self._spec, self._topology, self._ways
-        found = DryRun(
+        report = DryRun(
             max(total, self._examined),
             self._examined,
             self._chosen,
@@ -179,11 +179,11 @@ class _Judging:
             left_off=tuple(sorted(self._left_off)),
             lost_if_rejected=_lost(ways, topology) if spec.target.kind in {"queue", "own_queue"} else "",
             size=self._size / max(1, self._chosen),
-            duplicates=tuple(Duplicates(*one) for one in self._duplicates.most_common(50)),
+            duplicates=tuple(Duplicates(*pair) for pair in self._duplicates.most_common(50)),
             died_in=tuple(sorted(self._died_in - {""})),
             gone=tuple(sorted(self._gone)),
         )
-        return _with_room(found, spec, topology, broker, vhost)
+        return _with_room(report, spec, topology, broker, vhost)
 
     def _route(self, letter: Delivery, outgoing: Outgoing) -> None:
         """Count the way that a letter would go."""
@@ -219,21 +219,21 @@ def _lost(ways: Iterable[tuple[str, str, tuple[str, ...]]], topology: Topology) 
     return next((why for why in (lost_if_rejected(queue, topology) for queue in queues) if why), "")
 
 
-def _with_room(found: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
+def _with_room(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
     """Add which queues have no room for the letters that would reach them. Raises BrokerError."""
     # Those that were not examined are taken to go the same ways.
-    scale = found.total / found.examined if found.examined else 1
+    scale = report.total / report.examined if report.examined else 1
     for most in (spec.first, len(spec.select.digests)):
-        if most and found.chosen:
-            scale = min(scale, most / found.chosen)
+        if most and report.chosen:
+            scale = min(scale, most / report.chosen)
     reached = [
         (topology.queues[name], round(way.count * max(1, scale)))
-        for way in found.go
+        for way in report.go
         for name in way.queues
         if name in topology.queues
     ]
     client = acting_client(broker)
-    return replace(found, full=overfull(Management(client.endpoint, client=client), vhost, reached, found.size))
+    return replace(report, full=overfull(Management(client.endpoint, client=client), vhost, reached, report.size))
 
 
 def lost_if_rejected(name: str, topology: Topology) -> str:

@@ -17,10 +17,10 @@ class Exchanges:
 
     def exist(self, exchange: bytes) -> bool:
         """Tell whether a message may be published there."""
-        known = self._known.get(exchange)
-        if known is None:
-            known = self._known[exchange] = self._ask(exchange)
-        return known
+        exists = self._known.get(exchange)
+        if exists is None:
+            exists = self._known[exchange] = self._ask(exchange)
+        return exists
 
     def _ask(self, exchange: bytes) -> bool:
         if self._channel is None or self._channel.error is not None:

@@ -24,15 +24,15 @@ def overfull(management: Management, vhost: str, reached: Iterable[tuple[Queue, 
     for queue, count in reached:
         if queue.type != "stream" and (queue.declared or queue.policy or queue.operator_policy):
             more[queue.name] += count
-    found = []
+    sentences = []
     for name, count in more.most_common(_ASKED_AT_MOST):
         try:
-            told = management.queue(vhost, name)
+            record = management.queue(vhost, name)
         except (ForbiddenError, NotFoundError):
             continue
-        limits = limits_of(told)
+        limits = limits_of(record)
         # A queue that is seconds old tells no figures yet.
-        there = {"max-length": told.messages or 0, "max-length-bytes": told.message_bytes or 0}
-        sentence = refusal(name, limits, there, {"max-length": count, "max-length-bytes": math.ceil(count * size)})
-        found += [sentence] if sentence else []
-    return tuple(found)
+        current = {"max-length": record.messages or 0, "max-length-bytes": record.message_bytes or 0}
+        sentence = refusal(name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)})
+        sentences += [sentence] if sentence else []
+    return tuple(sentences)

@@ -30,11 +30,13 @@ class Flight:
 
         Where it raises BrokerError, none of them has left.
         """
-        going = [one for one in page.letters if one.outcome is LetterOutcome.INTENT]
-        for one in going:
-            out = one.outgoing
-            page.last_tag = self.channel.publish(out.exchange, out.routing_key, out.properties, one.source.letter.body)
-            self._under_way[page.last_tag] = one
+        going = [letter for letter in page.letters if letter.outcome is LetterOutcome.INTENT]
+        for letter in going:
+            out = letter.outgoing
+            page.last_tag = self.channel.publish(
+                out.exchange, out.routing_key, out.properties, letter.source.letter.body
+            )
+            self._under_way[page.last_tag] = letter
         page.published = True
         return len(going)
 
@@ -57,27 +59,27 @@ class Flight:
     def give_up(self) -> None:
         """Wait for nothing any more: letters without a confirm are in doubt, unless none of them can have arrived."""
         letters = list(self._under_way.values())
-        error, outgoing = self.channel.error, [one.outgoing for one in letters]
+        error, outgoing = self.channel.error, [letter.outgoing for letter in letters]
         refused = _one_refused(error, outgoing) or (not self.proved and _all_refused(error, outgoing))
-        for one in letters:
-            if one.outcome is LetterOutcome.INTENT:
-                one.outcome = LetterOutcome.REFUSED if refused else LetterOutcome.DOUBT
+        for letter in letters:
+            if letter.outcome is LetterOutcome.INTENT:
+                letter.outcome = LetterOutcome.REFUSED if refused else LetterOutcome.DOUBT
         self._under_way.clear()
 
     def _returned(self, returned: Returned) -> None:
         key = key_of(returned.properties)
-        for one in self._under_way.values():
-            if one.outgoing.key == key and one.outcome is LetterOutcome.INTENT:
-                one.outcome = LetterOutcome.UNROUTABLE
+        for letter in self._under_way.values():
+            if letter.outgoing.key == key and letter.outcome is LetterOutcome.INTENT:
+                letter.outcome = LetterOutcome.UNROUTABLE
                 return
 
     def _confirmed(self, tag: int, *, ok: bool) -> None:
-        one = self._under_way.pop(tag, None)
-        if one is None:
+        letter = self._under_way.pop(tag, None)
+        if letter is None:
             return
         self.proved = True
-        if one.outcome is LetterOutcome.INTENT:
-            one.outcome = LetterOutcome.SENT if ok else LetterOutcome.REFUSED
+        if letter.outcome is LetterOutcome.INTENT:
+            letter.outcome = LetterOutcome.SENT if ok else LetterOutcome.REFUSED
 
 
 def _all_refused(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bool:
@@ -85,7 +87,7 @@ def _all_refused(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bo
     return (
         isinstance(error, ForbiddenError)
         and "access to exchange" in error.sentence
-        and len({one.exchange for one in under_way}) == 1
+        and len({outgoing.exchange for outgoing in under_way}) == 1
     )
 
 

@@ -58,22 +58,24 @@ class InboxSource:
 
     def claim(self, letters: list[Moving]) -> list[Moving]:
         """Return those that nobody else has: somebody may be putting letters back into their queue."""
-        ours = inbox_storage.leaving([one.source.row for one in letters if one.source.row is not None], self._job)
-        return [one for one in letters if one.source.row is not None and one.source.row.pk in ours]
+        ours = inbox_storage.leaving(
+            [letter.source.row for letter in letters if letter.source.row is not None], self._job
+        )
+        return [letter for letter in letters if letter.source.row is not None and letter.source.row.pk in ours]
 
     def settle(self, page: Page) -> None:
         """Write into the rows what became of their letters. What has left keeps its row, without the body."""
         rows = []
-        for one in page.letters:
-            row = one.source.row
+        for letter in page.letters:
+            row = letter.source.row
             if row is None:
                 continue
-            row.place, row.job = _PLACES.get(one.outcome, Place.HERE), self._job
+            row.place, row.job = _PLACES.get(letter.outcome, Place.HERE), self._job
             left = row.place != Place.HERE
-            if one.outcome is LetterOutcome.INTENT:
+            if letter.outcome is LetterOutcome.INTENT:
                 row.job = None  # it was not published, and can go another time
             else:
-                row.note = "" if left else one.entry.note or one.outcome.words
+                row.note = "" if left else letter.entry.note or letter.outcome.words
             row.body = b"" if left else row.body
             rows.append(row)
         InboxLetter.objects.bulk_update(rows, ["place", "job", "note", "body"], batch_size=200)

@@ -162,10 +162,10 @@ def highest_count(job_id: int) -> int | None:
 
 def counts(job_id: int) -> Counter[LetterOutcome]:
     """Count a replay's letters by outcome."""
-    found: Counter[int] = Counter()
+    by_code: Counter[int] = Counter()
     for outcomes in LedgerPage.objects.filter(job_id=job_id).values_list("outcomes", flat=True).iterator():
-        found.update(bytes(outcomes))
-    return Counter({LetterOutcome(code): number for code, number in found.items()})
+        by_code.update(bytes(outcomes))
+    return Counter({LetterOutcome(code): number for code, number in by_code.items()})
 
 
 def doubt_what_was_not_confirmed(job_id: int) -> bool:
@@ -188,15 +188,15 @@ def lines(
     newest_first: bool = False,
 ) -> Iterator[LedgerLine]:
     """Return a replay's letters in the order in which they were read; `outcomes` and `which` pages narrow them."""
-    wanted = None if outcomes is None else frozenset(outcomes)
+    chosen = None if outcomes is None else frozenset(outcomes)
     pages = LedgerPage.objects.filter(which or Q(), job_id=job_id).order_by("-number" if newest_first else "number")
     for page in pages.iterator(chunk_size=50):
         codes = bytes(page.outcomes)
-        if wanted is not None and wanted.isdisjoint(codes):
+        if chosen is not None and chosen.isdisjoint(codes):
             continue
         entries = _decoder.decode(bytes(page.entries))
         places = range(len(entries) - 1, -1, -1) if newest_first else range(len(entries))
         for place in places:
             outcome = LetterOutcome(codes[place])
-            if wanted is None or outcome in wanted:
+            if chosen is None or outcome in chosen:
                 yield LedgerLine(page.number, place, entries[place], outcome, page.written_ms, page.settled_ms)

@@ -21,7 +21,7 @@ class LetterFilter:
 
     def __init__(self, selection: ChosenLetters) -> None:
         self._selection = selection
-        self._digests = Counter(bytes.fromhex(one) for one in selection.digests)
+        self._digests = Counter(bytes.fromhex(text) for text in selection.digests)
         self._left = Counter(self._digests)
         self._texts = forms_of(selection.text)
 
@@ -42,7 +42,7 @@ class LetterFilter:
             return True
         if chosen.digests and not self._asked_for(letter):
             return False
-        if chosen.text and not any(one in letter.body or one in letter.properties for one in self._texts):
+        if chosen.text and not any(text in letter.body or text in letter.properties for text in self._texts):
             return False
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
         if any((chosen.headers, chosen.routing_key, *by_death)) and not self._by_headers(letter):

@@ -160,8 +160,8 @@ class Mover:
             came = self.source.read()
             if not came:
                 break
-            for one in came:
-                self._take_up(one)
+            for letter in came:
+                self._take_up(letter)
         letters: list[Moving] = []
         while self._ready and len(letters) < room:
             if self._ready[0].is_large and letters:
@@ -185,38 +185,38 @@ class Mover:
             room = min(room, self._limits.may_fail - self.failed - sum(len(page.letters) for page in self._pages))
         return max(0, room)
 
-    def _take_up(self, one: SourceLetter) -> None:
+    def _take_up(self, incoming: SourceLetter) -> None:
         """Prepare a letter that is to go, and keep the others."""
-        if not self._chooser.takes(one.letter):
+        if not self._chooser.takes(incoming.letter):
             self.examined += 1
-            self.source.keep((one,), NOT_CHOSEN)
+            self.source.keep((incoming,), NOT_CHOSEN)
             return
-        verdict = self._departures.judge(one.letter, one.digest)
+        verdict = self._departures.judge(incoming.letter, incoming.digest)
         outcome, note = verdict.outcome, verdict.note
         if verdict.line is not None:
             # It stands in the ledger as what it is: in doubt, not delivered, held back.
             if outcome is LetterOutcome.FOUND:
-                self._found[verdict.line] = one
+                self._found[verdict.line] = incoming
             else:
-                self.source.keep((one,), note or f"Replay {self._job_id}: {LetterOutcome(outcome or 0).words}")
+                self.source.keep((incoming,), note or f"Replay {self._job_id}: {LetterOutcome(outcome or 0).words}")
             return
         if outcome is LetterOutcome.SENT:
             # Only its acknowledgement was missing.
-            self.source.forget((one,))
+            self.source.forget((incoming,))
             return
         if note == CAME_AGAIN:
             self.came_again += 1
-        elif not self._is_wanted(one):
+        elif not self._is_wanted(incoming):
             return
-        if outcome is None and one.doubt:
-            outcome, note = LetterOutcome.DOUBT, one.doubt
-        self._ready.append(self._prepared(one, outcome, note))
+        if outcome is None and incoming.doubt:
+            outcome, note = LetterOutcome.DOUBT, incoming.doubt
+        self._ready.append(self._prepared(incoming, outcome, note))
 
-    def _is_wanted(self, one: SourceLetter) -> bool:
+    def _is_wanted(self, incoming: SourceLetter) -> bool:
         """Count a new letter; keep it where enough were taken up, or where its copy was the one that was chosen."""
         self.examined += 1
-        if self.taken >= self._limits.wanted or not self._chooser.spend(one.digest):
-            self.source.keep((one,), NOT_CHOSEN)
+        if self.taken >= self._limits.wanted or not self._chooser.spend(incoming.digest):
+            self.source.keep((incoming,), NOT_CHOSEN)
             return False
         self.taken += 1
         if self.taken == self._limits.wanted and not self._limits.reads_all:
@@ -224,33 +224,33 @@ class Mover:
             self.source.stop()
         return True
 
-    def _prepared(self, one: SourceLetter, outcome: LetterOutcome | None, note: str) -> Moving:
+    def _prepared(self, incoming: SourceLetter, outcome: LetterOutcome | None, note: str) -> Moving:
         self._keys_made += 1
-        key = self._keys.take(one.digest)
-        outgoing = self._preparer.prepare(one.letter, f"{self._first}-{self._keys_made}", key)
+        key = self._keys.take(incoming.digest)
+        outgoing = self._preparer.prepare(incoming.letter, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
             outcome, note = self._outcome(outgoing.held, outgoing.exchange, outgoing.properties)
         entry = Entry(
-            one.digest,
+            incoming.digest,
             outgoing.exchange,
             outgoing.routing_key,
-            len(one.letter.body),
-            one.letter.redelivered,
+            len(incoming.letter.body),
+            incoming.letter.redelivered,
             outgoing.delivery_count,
             outgoing.replays,
             note=note,
             key=outgoing.key,
             message_id=outgoing.message_id,
-            lasting=self.source.lasting(one),
+            lasting=self.source.lasting(incoming),
         )
-        return Moving(one, entry, outgoing, outcome)
+        return Moving(incoming, entry, outgoing, outcome)
 
-    def _outcome(self, held: str, exchange: bytes, properties: bytes) -> tuple[LetterOutcome, str]:
+    def _outcome(self, why_held: str, exchange: bytes, properties: bytes) -> tuple[LetterOutcome, str]:
         """Return what becomes of a new letter, as far as that is known before it is published."""
         if self._preparer.deletes:
             return LetterOutcome.DELETED, ""
-        if held:
-            return LetterOutcome.HELD, held
+        if why_held:
+            return LetterOutcome.HELD, why_held
         if not self.flight.channel.fits(properties):
             return LetterOutcome.HELD, "Its headers are too large for RabbitMQ once those of a replay are added."
         if not self._exists(exchange):
@@ -278,23 +278,23 @@ class Mover:
 
     def _turn(self, coming: list[Moving]) -> None:
         """Commit what became of confirmed pages together with the next page; then let go of them, and publish it."""
-        done, found = [page for page in self._pages if not self.flight.awaits(page)], self._found
-        if not done and not coming and not found:
+        done, arrived = [page for page in self._pages if not self.flight.awaits(page)], self._found
+        if not done and not coming and not arrived:
             return
         with self.running.transaction():
             coming = self.source.claim(coming)
             following = Page(self._number, coming)
             if coming:
-                ledger.write(self._job_id, following.number, [one.entry for one in coming], following.outcomes)
+                ledger.write(self._job_id, following.number, [letter.entry for letter in coming], following.outcomes)
             for page in done:
                 self.source.settle(page)
                 ledger.settle(self._job_id, page.number, page.outcomes)
-            ledger.mark(self._job_id, dict.fromkeys(found, LetterOutcome.SENT))
+            ledger.mark(self._job_id, dict.fromkeys(arrived, LetterOutcome.SENT))
         self._pages, self._found = deque(page for page in self._pages if page not in done), {}
         if coming:
             self._pages.append(following)
             self._number += 1
-        self.source.forget(tuple(found.values()))
+        self.source.forget(tuple(arrived.values()))
         for page in done:
             self._let_go(page)
         if coming:
@@ -304,15 +304,17 @@ class Mover:
         self._saved()
 
     def _let_go(self, page: Page) -> None:
-        for one in page.letters:
-            self.counts[one.outcome] += 1
+        for letter in page.letters:
+            self.counts[letter.outcome] += 1
         gone = page.with_outcome(GONE)
         if gone:
             self.sent_at = time.monotonic()
-            self.source.forget([one.source for one in gone])
-        for one in page.letters:
-            if one.outcome not in GONE:
-                self.source.keep((one.source,), one.entry.note or f"Replay {self._job_id}: {one.outcome.words}")
+            self.source.forget([letter.source for letter in gone])
+        for letter in page.letters:
+            if letter.outcome not in GONE:
+                self.source.keep(
+                    (letter.source,), letter.entry.note or f"Replay {self._job_id}: {letter.outcome.words}"
+                )
 
     def _end(self) -> None:
         """Write down what the target has confirmed, and return what stays. Raises BrokerError."""
@@ -326,7 +328,7 @@ class Mover:
             self._withdraw(self._pages.pop())
         if self._pages:
             self._turn([])
-        self.source.keep([one.source for one in self._ready], NOT_SENT)
+        self.source.keep([letter.source for letter in self._ready], NOT_SENT)
         self._ready.clear()
         self.source.finish()
 
@@ -335,4 +337,4 @@ class Mover:
         with self.running.transaction():
             self.source.settle(page)
             ledger.remove(self._job_id, page.number)
-        self.source.keep([one.source for one in page.letters], NOT_SENT)
+        self.source.keep([letter.source for letter in page.letters], NOT_SENT)

@@ -76,7 +76,7 @@ class Preparer:
             raw = raw_headers(letter.properties, _READ)
             replays = _number(raw.get(REPLAYS)) or 0
             count = _number(raw.get(b"x-delivery-count"))
-            exchange, routing_key, held = self._place(letter, raw)
+            exchange, routing_key, why_held = self._place(letter, raw)
             own = raw.get(REPLAY_KEY)
             if key or own is None:
                 own = encode_value(Field("S", (key or f"{self._token}-{number}").encode()))
@@ -98,10 +98,10 @@ class Preparer:
             message_id = raw_text(letter.properties, "message_id") or b""
         except CodecError as error:
             return Outgoing(b"", b"", letter.properties, b"", 0, None, f"Its headers can't be read: {error}")
-        if replays >= self._hold_after and died and not held:
-            held = f"It was replayed {replays} times before and died again each time."
+        if replays >= self._hold_after and died and not why_held:
+            why_held = f"It was replayed {replays} times before and died again each time."
         died_in = origin.queue if origin else ""
-        return Outgoing(exchange, routing_key, properties, own[5:], replays, count, held, message_id, died_in)
+        return Outgoing(exchange, routing_key, properties, own[5:], replays, count, why_held, message_id, died_in)
 
     def _place(self, letter: Delivery, raw: dict[bytes, bytes]) -> tuple[bytes, bytes, str]:
         target = self._target
@@ -125,10 +125,10 @@ class Preparer:
 
 def _origin_in(raw: dict[bytes, bytes]) -> Origin | None:
     """Return where a letter came from. One that was put back from the inbox has its deaths under our name."""
-    told = {name: value for name, value in raw.items() if name in ORIGIN_HEADERS}
-    if DEATH not in told and DEATHS in raw:
-        told[DEATH] = raw[DEATHS]
-    return _origin(tuple(told.items()))
+    headers = {name: value for name, value in raw.items() if name in ORIGIN_HEADERS}
+    if DEATH not in headers and DEATHS in raw:
+        headers[DEATH] = raw[DEATHS]
+    return _origin(tuple(headers.items()))
 
 
 def key_of(properties: bytes) -> bytes:
@@ -137,9 +137,9 @@ def key_of(properties: bytes) -> bytes:
 
 
 @lru_cache(maxsize=4096)
-def _origin(told: tuple[tuple[bytes, bytes], ...]) -> Origin | None:
+def _origin(headers: tuple[tuple[bytes, bytes], ...]) -> Origin | None:
     """Letters that died in the same second for the same reason share these headers to the byte."""
-    return came_from(tuple((name, decode_value(raw)) for name, raw in told))
+    return came_from(tuple((name, decode_value(raw)) for name, raw in headers))
 
 
 @lru_cache(maxsize=64)

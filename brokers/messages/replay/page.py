@@ -65,11 +65,11 @@ class Page:
     @property
     def outcomes(self) -> bytes:
         """One byte a letter."""
-        return bytes([one.outcome for one in self.letters])
+        return bytes([letter.outcome for letter in self.letters])
 
     def with_outcome(self, outcomes: frozenset[LetterOutcome]) -> list[Moving]:
         """Return the letters with one of these outcomes."""
-        return [one for one in self.letters if one.outcome in outcomes]
+        return [letter for letter in self.letters if letter.outcome in outcomes]
 
 
 class LetterSource(Protocol):

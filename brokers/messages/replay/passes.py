@@ -72,7 +72,7 @@ class _Pass:
         self,
         source: LetterSource,
         connections: tuple[Connection, Connection],
-        known: Departures,
+        departed: Departures,
         total: int,
         limits: PassLimits,
     ) -> Mover:
@@ -92,7 +92,7 @@ class _Pass:
             connections[0],
             Preparer(spec.target, spec.token, hold_after=spec.hold_after, impersonates=_impersonates(self.target)),
             (chooser, keys),
-            known,
+            departed,
             limits,
             self.pace,
             Exchanges(publishing).exist,
@@ -154,22 +154,22 @@ class InboxPass(_Pass):
         _refuse_alarm(self.target)
         here = InboxLetter.objects.filter(broker=self.source, vhost=spec.vhost, queue=spec.queue, place=Place.HERE)
         if "total" not in running.progress:
-            there = here.aggregate(count=Count("pk"), last=Max("pk"))
+            summary = here.aggregate(count=Count("pk"), last=Max("pk"))
             # Those that are taken into the inbox later stay.
-            self.note({"total": min(there["count"], spec.first or there["count"]), "last": there["last"] or 0})
+            self.note({"total": min(summary["count"], spec.first or summary["count"]), "last": summary["last"] or 0})
         total = running.progress["total"]
         written = ledger.counts(running.job.pk).total()
         canary = spec.canary and not running.job.confirmed
-        wanted = (min(total, spec.canary) if canary else total) - written
+        to_send = (min(total, spec.canary) if canary else total) - written
         source = InboxSource(
             running, spec.vhost, spec.queue, running.progress.get("last"), settles=spec.settles is not None
         )
-        known, limits = Departures(), PassLimits(max(0, wanted), spec.stop_after)
+        departed, limits = Departures(), PassLimits(max(0, to_send), spec.stop_after)
         if spec.settles is None:
-            known.doubted = open_doubts(self.source, spec.vhost, spec.queue, running.job.pk)
+            departed.doubted = open_doubts(self.source, spec.vhost, spec.queue, running.job.pk)
         with connect(amqp_address(self.target, self.target_vhost), f"{self._name}, publishing") as publishing:
             try:
-                mover = self._move(source, (publishing, publishing), known, total, limits)
+                mover = self._move(source, (publishing, publishing), departed, total, limits)
             finally:
                 running.save(counts={"left": here.count()})
         self._stop_after(mover)
@@ -204,11 +204,11 @@ class QueuePass(_Pass):
         letters, were, are = f"{self._missing:,} letters are", "they were", "are"
         if self._missing == 1:
             letters, were, are = "1 letter is", "it was", "is"
-        said = f"{letters} missing: {were} in the queue at the start, and {are} no longer there"
+        sentence = f"{letters} missing: {were} in the queue at the start, and {are} no longer there"
         if self._copies:
             # Nobody can tell a letter that came again from one that looks the same and was never sent.
-            said = f"Up to {said}, or {are} among those in doubt"
-        return " ".join(["", f"{said}.", *self._reasons])
+            sentence = f"Up to {sentence}, or {are} among those in doubt"
+        return " ".join(["", f"{sentence}.", *self._reasons])
 
     def run(self) -> bool:
         """Run one pass; tell whether all is done."""
@@ -255,35 +255,35 @@ class QueuePass(_Pass):
         self._pass_began_ms, self._all_ran = now_ms(), last_restart(self.source) is not None
         counted_ms = running.progress.get("counted_ms", running.job.started_ms) if "there" in running.progress else None
         if "there" not in running.progress:
-            there = self._count_once_written(source, reading)
-            total = there if spec.first is None or not spec.select.all else min(there, spec.first)
-            self.note({"total": total, "there": there, "counted_ms": now_ms()})
-        there, total = running.progress["there"], running.progress["total"]
+            at_start = self._count_once_written(source, reading)
+            total = at_start if spec.first is None or not spec.select.all else min(at_start, spec.first)
+            self.note({"total": total, "there": at_start, "counted_ms": now_ms()})
+        at_start, total = running.progress["there"], running.progress["total"]
         written = sum(line.entry.note != CAME_AGAIN for line in ledger.lines(job_id))
         # With a choice, all that were there have to be read.
-        to_come = (total if spec.select.all else there) - written
+        to_come = (total if spec.select.all else at_start) - written
         canary = bool(spec.canary) and not running.job.confirmed
-        wanted = min(to_come, (spec.first or there) - written)
+        to_send = min(to_come, (spec.first or at_start) - written)
         if canary:
-            wanted = min(wanted, spec.canary - written)
+            to_send = min(to_send, spec.canary - written)
         # Letters are held for some minutes only: those of a slow replay are read as they may go.
-        at_once = min(wanted, self.pace.within(PASS_AT_MOST_S / 2))
-        known = departures(
+        at_once = min(to_send, self.pace.within(PASS_AT_MOST_S / 2))
+        departed = departures(
             self.source, spec.vhost, spec.queue, job_id, counted_ms=counted_ms, only_own=spec.settles is not None
         )
-        to_read = (at_once if spec.select.all else to_come) + known.again
+        to_read = (at_once if spec.select.all else to_come) + departed.again
         source.open(reading, to_read, self._refuse_restart)
-        limits = PassLimits(max(0, at_once), spec.stop_after, reads_all=known.again > 0)
+        limits = PassLimits(max(0, at_once), spec.stop_after, reads_all=departed.again > 0)
         self._all_heard = running.progress.get("heard", 0) == ledger.next_number(job_id)
         broke_lately = time.monotonic() - max(self._broke_at, self._began_at) < _HELD_AT_MOST_S
-        mover = self._drive(source, (reading, publishing), known, total, limits)
+        mover = self._drive(source, (reading, publishing), departed, total, limits)
         self._stop_after(mover)
         if mover.too_long and not source.read_count:
             raise QueueBusyError(f"{spec.queue} sends no letters: another consumer may have it for itself.")
         if not broke_lately and not mover.too_long:
             # What a broken connection had held was in the queue again, and was read.
             self._note_heard()
-        if mover.too_long or at_once <= mover.taken < wanted:
+        if mover.too_long or at_once <= mover.taken < to_send:
             return not mover.examined
         if source.read_count < to_read and self._has_more(source, reading):
             return False
@@ -302,13 +302,13 @@ class QueuePass(_Pass):
         self,
         source: QueueSource,
         connections: tuple[Connection, Connection],
-        known: Departures,
+        departed: Departures,
         total: int,
         limits: PassLimits,
     ) -> Mover:
         """Move letters, and note what that left in the queue. Raises Stop, ReplayError and BrokerError."""
         try:
-            mover = self._move(source, connections, known, total, limits)
+            mover = self._move(source, connections, departed, total, limits)
         except BrokerError:
             # All that was held is on its way back, and nobody can count it yet.
             source.note_return(None)
@@ -333,12 +333,12 @@ class QueuePass(_Pass):
     def _count_left(self, source: QueueSource, reading: Connection) -> None:
         """Count what the queue has after letters went back in order: it has heard of all that left it."""
         gone = ledger.counts(self.running.job.pk)
-        there = self.running.progress["there"] - sum(gone[outcome] for outcome in ledger.LEFT)
-        left = left_in(reading, source.queue.encode(), max(source.kept, there))
+        expected = self.running.progress["there"] - sum(gone[outcome] for outcome in ledger.LEFT)
+        left = left_in(reading, source.queue.encode(), max(source.kept, expected))
         source.note_return(left)
         self.running.save(counts={"left": left})
-        told = source.known.told.messages
-        if told is not None and told <= source.read_count and left <= source.kept:
+        reported = source.known.told.messages
+        if reported is not None and reported <= source.read_count and left <= source.kept:
             self.running.save(progress={"read_whole_ms": self._pass_began_ms})
         restarted_ms = last_restart(self.source)
         if self._all_heard and (restarted_ms or 0) <= self._pass_began_ms:
@@ -359,11 +359,11 @@ class QueuePass(_Pass):
             return source.known.facts.ready or 0
         if source.known.facts.queue_type != "classic":
             return ready
-        told, end = source.known.told, time.monotonic() + IDLE_WITHIN_S
-        while (not told.idle_since or (told.messages_ready or 0) < ready) and time.monotonic() < end:
+        record, end = source.known.told, time.monotonic() + IDLE_WITHIN_S
+        while (not record.idle_since or (record.messages_ready or 0) < ready) and time.monotonic() < end:
             # Even a question over AMQP would keep it busy.
             self._rest(_ASKED_AGAIN_AFTER_S / 2, reading)
-            told = facts.known(self.source, self.spec.vhost, self.spec.queue, 0).told
+            record = facts.known(self.source, self.spec.vhost, self.spec.queue, 0).told
         return look.count(reading, source.queue)[0] or ready
 
     def _rest(self, seconds: float, connection: Connection) -> None:
@@ -381,10 +381,10 @@ class QueuePass(_Pass):
             ready, _ = look.count(reading, source.queue)
             if (ready or 0) > source.kept:
                 return True
-            told = facts.known(self.source, self.spec.vhost, self.spec.queue, 0).told
+            record = facts.known(self.source, self.spec.vhost, self.spec.queue, 0).told
             # A broker that has just started has no figures yet. That doesn't mean that the queue is empty.
-            unknown = told.messages is None and self._broke_at > self._began_at
-            if not unknown and (told.messages or 0) <= source.kept:
+            unknown = record.messages is None and self._broke_at > self._began_at
+            if not unknown and (record.messages or 0) <= source.kept:
                 return False
             self.running.save(progress={"waits_for": "The queue has letters that it does not send now."})
             self._rest(_ASKED_AGAIN_AFTER_S, reading)

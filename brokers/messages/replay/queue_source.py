@@ -36,14 +36,14 @@ class QueueSource:
         vhost: str,
         queue: str,
         by_whom: str,
-        known: facts.KnownQueue,
+        info: facts.KnownQueue,
         plan: WayToLook,
         hold: queue_lock.QueueLock,
         *,
         archives: bool = False,
     ) -> None:
         self.queue = queue
-        self.known = known
+        self.known = info
         self.plan = plan
         self.hold = hold
         # How many letters were read and how many of them went back, left the queue, or went to the inbox.
@@ -55,12 +55,12 @@ class QueueSource:
         self._archives = archives
         self._archived: dict[int, InboxLetter] = {}
 
-    def open(self, connection: Connection, wanted: int, may_go_on: Callable[[], None]) -> None:
+    def open(self, connection: Connection, max_count: int, may_go_on: Callable[[], None]) -> None:
         """Read so many letters, from the head of the queue on. Raises BrokerError.
 
         `may_go_on` is called before each further channel opens, and raises where the queue may begin anew there.
         """
-        self._reader = Reader(connection, self.queue.encode(), wanted, self.window, may_go_on)
+        self._reader = Reader(connection, self.queue.encode(), max_count, self.window, may_go_on)
 
     @property
     def reader(self) -> Reader:
@@ -114,24 +114,24 @@ class QueueSource:
         if self.plan.guard is Guard.HEAD_FIRST:
             self._plan_by(letters[0])
         return [
-            SourceLetter(one, digest(one.exchange, one.routing_key, one.properties, one.body), consumer)
-            for one in letters
+            SourceLetter(letter, digest(letter.exchange, letter.routing_key, letter.properties, letter.body), consumer)
+            for letter in letters
         ]
 
     def claim(self, letters: list[Moving]) -> list[Moving]:
         """Return all: whoever holds the queue has them. Those for the inbox are stored together with their ledger."""
-        leaving = [one.source for one in letters if self._archives and one.outcome is LetterOutcome.DELETED]
+        leaving = [letter.source for letter in letters if self._archives and letter.outcome is LetterOutcome.DELETED]
         if leaving:
             rows = inbox_storage.store(
-                self._broker, self._vhost, self.queue, [one.letter for one in leaving], self._by_whom
+                self._broker, self._vhost, self.queue, [incoming.letter for incoming in leaving], self._by_whom
             )
-            self._archived |= {id(one): row for one, row in zip(leaving, rows, strict=True)}
+            self._archived |= {id(incoming): row for incoming, row in zip(leaving, rows, strict=True)}
             self.stored += len(rows)
         return letters
 
     def settle(self, page: Page) -> None:
         """The queue hears of it by `forget`. Letters of a page that is withdrawn leave the inbox again."""
-        rows = [self._archived.pop(id(one.source), None) for one in page.letters]
+        rows = [self._archived.pop(id(letter.source), None) for letter in page.letters]
         ids = [row.pk for row in rows if row is not None and not page.published]
         if ids:
             InboxLetter.objects.filter(pk__in=ids).delete()
@@ -141,17 +141,17 @@ class QueueSource:
         """Acknowledge letters."""
         self.gone += len(letters)
         consumers: dict[int, tuple[ConsumerChannel, list[int]]] = {}
-        for one in letters:
-            if one.consumer is not None:
-                consumers.setdefault(id(one.consumer), (one.consumer, []))[1].append(one.letter.tag)
+        for incoming in letters:
+            if incoming.consumer is not None:
+                consumers.setdefault(id(incoming.consumer), (incoming.consumer, []))[1].append(incoming.letter.tag)
         for consumer, tags in consumers.values():
             self.reader.done(consumer, tags)
 
     def keep(self, letters: Sequence[SourceLetter], why: str) -> None:
         """Hold letters until `finish` returns them; one that would not survive its return goes to the inbox."""
-        for one in letters:
-            if one.consumer is not None:
-                self._keep(one.consumer, one.letter, why)
+        for incoming in letters:
+            if incoming.consumer is not None:
+                self._keep(incoming.consumer, incoming.letter, why)
 
     def lasting(self, letter: SourceLetter) -> bytes:
         """Return what tells which letter it is after its return has destroyed it; empty where that can't happen."""
@@ -172,21 +172,21 @@ class QueueSource:
         self.kept = self.reader.holding
         self.reader.give_back(by_closing=self.by_closing)
 
-    def note_return(self, there: int | None) -> None:
-        """Note for the next look how many letters went back, and how many are `there` now, None where nobody knows.
+    def note_return(self, ready: int | None) -> None:
+        """Note for the next look how many letters went back, and how many are `ready` now, None where nobody knows.
 
         A quorum queue delivers returned letters first: who returns only some of them puts those behind the others.
         """
         if self.known.facts.queue_type != "quorum":
             return
-        kept, gone = (self.read_count - self.gone, self.gone) if there is None else (self.kept, self.gone)
-        count = self._highest_count + self.plan.changes.delivery_count if kept and there is not None else None
-        self.hold.has_returned(max(kept, self.hold.returned - gone), count, there)
+        kept, gone = (self.read_count - self.gone, self.gone) if ready is None else (self.kept, self.gone)
+        count = self._highest_count + self.plan.changes.delivery_count if kept and ready is not None else None
+        self.hold.has_returned(max(kept, self.hold.returned - gone), count, ready)
 
     def _plan_by(self, letter: Delivery) -> None:
         """Plan anew with the delivery count of the first letter, which was the only one to be read by then."""
-        known = replace(self.known, facts=replace(self.known.facts, highest_count=inbox_storage.count_of(letter) or 0))
-        self.known, self.plan = look.protected(self.hold, *_planned(self._broker, known))
+        info = replace(self.known, facts=replace(self.known.facts, highest_count=inbox_storage.count_of(letter) or 0))
+        self.known, self.plan = look.protected(self.hold, *_planned(self._broker, info))
         self.reader.widen(self.window)
 
     def _keep_all(self, consumer: ConsumerChannel, letters: Sequence[Delivery], why: str) -> None:
@@ -207,13 +207,13 @@ class QueueSource:
 
     def _survives(self, letter: Delivery) -> bool:
         """Tell whether a letter can go back."""
-        known, guard = self.known.facts, self.plan.guard
-        if known.queue_type != "quorum":
+        facts, guard = self.known.facts, self.plan.guard
+        if facts.queue_type != "quorum":
             return True
         times = inbox_storage.count_of(letter)
         by = GiveBack.CLOSE if guard is Guard.ONE_AT_A_TIME else self.plan.give_back
         if guard in {Guard.RAISED_LIMIT, Guard.SAFETY_QUEUE} or may_return(
-            known.version, known.queue_type, known.delivery_limit, times, by
+            facts.version, facts.queue_type, facts.delivery_limit, times, by
         ):
             self._highest_count = max(self._highest_count, times or 0)
             return True
@@ -253,32 +253,32 @@ def held(
     """
     with queue_lock.alone(broker, vhost, queue, job_id=job_id) as hold:
         # What the plan stands on is read once nobody else can change the queue's letters.
-        known = facts.known(broker, vhost, queue, 1_000_000_000)
-        if () < release_of(known.facts.version) <= (4, 0):
+        info = facts.known(broker, vhost, queue, 1_000_000_000)
+        if () < release_of(info.facts.version) <= (4, 0):
             # Up to there no letter behind the first was returned more often.
-            known = replace(known, facts=replace(known.facts, highest_count=highest_count))
-        known, plan = _planned(broker, known)
-        refusal = refused(plan, known.facts, queue)
+            info = replace(info, facts=replace(info.facts, highest_count=highest_count))
+        info, plan = _planned(broker, info)
+        refusal = refused(plan, info.facts, queue)
         if refusal:
             raise ReplayError(refusal)
-        known, plan = look.protected(hold, known, plan)
-        yield QueueSource(broker, vhost, queue, by_whom, known, plan, hold, archives=archives)
+        info, plan = look.protected(hold, info, plan)
+        yield QueueSource(broker, vhost, queue, by_whom, info, plan, hold, archives=archives)
 
 
-def refused(plan: WayToLook, known: QueueFacts, queue: str) -> str:
+def refused(plan: WayToLook, queue_facts: QueueFacts, queue: str) -> str:
     """Say why no replay can read a queue; empty where one can."""
     if plan.method is Method.REFUSE:
-        said = words(plan, known, queue)
-        return f"{said.title} {said.detail}"
+        wording = words(plan, queue_facts, queue)
+        return f"{wording.title} {wording.detail}"
     if plan.method is Method.OFFSET:
         return f"{queue} is a stream, which keeps its letters. Export them and publish the export instead."
     return ""
 
 
-def _planned(broker: Broker, known: facts.KnownQueue) -> tuple[facts.KnownQueue, WayToLook]:
+def _planned(broker: Broker, info: facts.KnownQueue) -> tuple[facts.KnownQueue, WayToLook]:
     """Return the plan to read a queue, behind a policy where that is needed and the acting user may write one."""
-    plan = plan_of(known.facts)
+    plan = plan_of(info.facts)
     if plan.guard not in {Guard.NONE, Guard.HEAD_FIRST} and facts.may_write_policies(broker):
-        known = replace(known, facts=replace(known.facts, may_write_policies=True, may_raise_limit=True))
-        plan = plan_of(known.facts)
-    return known, plan
+        info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=True))
+        plan = plan_of(info.facts)
+    return info, plan

@@ -38,17 +38,17 @@ def judge(broker_id: int, vhost: str, queue: str, rows: Sequence[InboxLetter]) -
     if job is None:
         return
     ledger.doubt_what_was_not_confirmed(job.pk)
-    known: defaultdict[bytes, list[LedgerLine]] = defaultdict(list)
+    by_digest: defaultdict[bytes, list[LedgerLine]] = defaultdict(list)
     for line in ledger.lines(job.pk, _ORDER):
         if line.entry.lasting:
-            known[line.entry.lasting].append(line)
+            by_digest[line.entry.lasting].append(line)
     outcomes: dict[tuple[int, int], LetterOutcome] = {}
     with transaction.atomic():
         for row in rows:
-            lines = known[lasting(bytes(row.properties), bytes(row.body), queue)]
+            lines = by_digest[lasting(bytes(row.properties), bytes(row.body), queue)]
             if not lines:
                 continue
-            line = min(lines, key=lambda one: _ORDER.index(one.outcome))
+            line = min(lines, key=lambda line: _ORDER.index(line.outcome))
             lines.remove(line)
             outcomes[line.page, line.place] = _BECOMES[line.outcome]
             if line.outcome is LetterOutcome.FOUND:

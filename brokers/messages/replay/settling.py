@@ -32,46 +32,46 @@ def decide(job: Job, lines: Iterable[tuple[int, int]] | None, by_whom: str, *, a
     spec = spec_of(job.params)
     if again and not spec.target.publishes:
         raise ReplayError("This job has no target to send letters to. Start a new replay for them.")
-    wanted = None if lines is None else set(lines)
-    found = [
+    places = None if lines is None else set(lines)
+    doubts = [
         line
         for line in ledger.lines(job.pk, {LetterOutcome.DOUBT})
-        if wanted is None or (line.page, line.place) in wanted
+        if places is None or (line.page, line.place) in places
     ]
-    if not found:
+    if not doubts:
         raise ReplayError("None of these letters is in doubt any more.")
     keys: defaultdict[str, list[str]] = defaultdict(list)
-    for line in found if again else ():
+    for line in doubts if again else ():
         keys[line.entry.digest.hex()].append(line.entry.key.decode(errors="replace"))
     spec = msgspec.structs.replace(
         spec,
         target=spec.target if again else Target("nowhere"),
-        select=ChosenLetters(digests=tuple(line.entry.digest.hex() for line in found)),
+        select=ChosenLetters(digests=tuple(line.entry.digest.hex() for line in doubts)),
         keys={which: tuple(those) for which, those in keys.items()},
-        first=len(found),
+        first=len(doubts),
         canary=0,
         hold_after=1_000_000,
-        settles=Settles(job.pk, tuple((line.page, line.place) for line in found)),
+        settles=Settles(job.pk, tuple((line.page, line.place) for line in doubts)),
     )
     target = Broker.objects.filter(pk=spec.target.broker_id).first() if spec.target.broker_id else None
     return start(job.broker, spec, by_whom, target)
 
 
-def finish(made: Job) -> None:
+def finish(settling_job: Job) -> None:
     """Write into the ledger of a replay what became of its letters in doubt, once the job that settled them has ended.
 
     Does nothing for other jobs. To be called within the transaction that ends the job.
     """
-    spec = spec_of(made.params)
+    spec = spec_of(settling_job.params)
     job = Job.objects.select_for_update().filter(pk=spec.settles.job_id).first() if spec.settles else None
     if spec.settles is None or job is None:
         return
     became: defaultdict[bytes, list[LetterOutcome]] = defaultdict(list)
-    for line in ledger.lines(made.pk):
+    for line in ledger.lines(settling_job.pk):
         became[line.entry.digest].append(line.outcome)
-    wanted, decided = set(spec.settles.lines), {}
+    places, decided = set(spec.settles.lines), {}
     for line in ledger.lines(job.pk, {LetterOutcome.DOUBT}):
-        if (line.page, line.place) not in wanted:
+        if (line.page, line.place) not in places:
             continue
         outcome = became[line.entry.digest].pop() if became[line.entry.digest] else None
         if outcome is LetterOutcome.DOUBT and not spec.target.publishes:
@@ -79,12 +79,12 @@ def finish(made: Job) -> None:
             decided[line.page, line.place] = LetterOutcome.ARRIVED
         elif outcome in _DECIDED:
             decided[line.page, line.place] = _DECIDED[outcome]
-        elif outcome is None and made.state == JobState.DONE:
+        elif outcome is None and settling_job.state == JobState.DONE:
             # The whole queue was read, and it was not there.
             decided[line.page, line.place] = LetterOutcome.MISSING
     ledger.mark(job.pk, decided)
     counts = ledger.counts(job.pk)
-    job.counts |= {"in_doubt": counts[LetterOutcome.DOUBT], "sent": sum(counts[one] for one in ledger.ARRIVED)}
+    job.counts |= {"in_doubt": counts[LetterOutcome.DOUBT], "sent": sum(counts[outcome] for outcome in ledger.ARRIVED)}
     job.save(update_fields=["counts"])
 
 

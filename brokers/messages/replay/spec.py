@@ -98,5 +98,5 @@ def spec_of(params: Mapping[str, Any]) -> Spec:
 
 def params_of(spec: Spec) -> dict[str, Any]:
     """Return a replay as a job's parameters."""
-    made: dict[str, Any] = msgspec.to_builtins(spec)
-    return made
+    params: dict[str, Any] = msgspec.to_builtins(spec)
+    return params

@@ -74,14 +74,14 @@ class Command(WarrenCommand):
         may.add_argument("operation", help=", ".join(OPERATIONS))
         may.add_argument("arguments", nargs="*", metavar="NAME=VALUE", help="such as queue=orders routing_key=eu")
         ask = verbs.add_parser("ask", help="answer questions that come by stdin, one JSON object a line")
-        found = verbs.add_parser("findings", help="list what is wrong with the permissions")
-        found.add_argument(
+        findings = verbs.add_parser("findings", help="list what is wrong with the permissions")
+        findings.add_argument(
             "--fail-on",
-            choices=[one.value for one in FindingSeverity],
+            choices=[severity.value for severity in FindingSeverity],
             help="exit with 1 where a finding is this severe or worse",
         )
-        found.add_argument("--json", action="store_true", help="one JSON object a line")
-        for verb in (may, ask, found):
+        findings.add_argument("--json", action="store_true", help="one JSON object a line")
+        for verb in (may, ask, findings):
             where = verb.add_mutually_exclusive_group(required=True)
             where.add_argument("--broker", help="a broker's name in Warren")
             where.add_argument("--definitions", metavar="FILE", help="a definitions file")
@@ -122,10 +122,10 @@ class Command(WarrenCommand):
         if options["verb"] == "ask":
             self._ask(access)
         elif options["verb"] == "findings":
-            found = self._found(access, options["broker"])
+            findings = self._found(access, options["broker"])
             if options["definitions"]:
-                found += file_findings(reading.in_utf8(Path(options["definitions"]).read_bytes()))
-            self._findings(found, options["fail_on"], as_json=options["json"])
+                findings += file_findings(reading.in_utf8(Path(options["definitions"]).read_bytes()))
+            self._findings(findings, options["fail_on"], as_json=options["json"])
         else:
             fields = {"user": options["user"], "vhost": options["vhost"], "operation": options["operation"]}
             try:
@@ -148,8 +148,8 @@ class Command(WarrenCommand):
                 self.stderr.write(f"Line {number}: {error}")
             except (msgspec.DecodeError, UnicodeDecodeError) as error:
                 wrong += 1
-                said = "it is not in UTF-8" if isinstance(error, UnicodeDecodeError) else error
-                self.stderr.write(f"Line {number} is not a JSON object: {said}.")
+                why = "it is not in UTF-8" if isinstance(error, UnicodeDecodeError) else error
+                self.stderr.write(f"Line {number} is not a JSON object: {why}.")
         if wrong:
             raise SystemExit(_NO_ANSWER)
 
@@ -157,40 +157,42 @@ class Command(WarrenCommand):
         return decided(access, question_of(fields), self.external)
 
     def _print(self, fields: dict[str, Any], answer: Answer) -> None:
-        told = {**fields, "allowed": answer.allowed, "why": " ".join(answer.why)}
-        self.stdout.write(json.dumps(told, ensure_ascii=False))
+        line = {**fields, "allowed": answer.allowed, "why": " ".join(answer.why)}
+        self.stdout.write(json.dumps(line, ensure_ascii=False))
 
     def _found(self, access: Access, broker: str | None) -> list[AccessFinding]:
         """Return the findings that nobody accepted."""
-        found = all_findings(Index(access))
+        findings = all_findings(Index(access))
         if not broker:
-            return found
-        still, accepted = open_findings(broker_named(broker), found, timezone.now())
+            return findings
+        still, accepted = open_findings(broker_named(broker), findings, timezone.now())
         if accepted:
             self.stderr.write(f"{counted(len(accepted), 'accepted risk')} left out.", str)
         return still
 
-    def _findings(self, found: list[AccessFinding], fail_on: str | None, *, as_json: bool) -> None:
-        for one in found:
+    def _findings(self, findings: list[AccessFinding], fail_on: str | None, *, as_json: bool) -> None:
+        for finding in findings:
             self.stdout.write(
-                msgspec.json.encode(one).decode() if as_json else f"{one.severity.capitalize()}: {one.says}"
+                msgspec.json.encode(finding).decode() if as_json else f"{finding.severity.capitalize()}: {finding.says}"
             )
-        if not found:
+        if not findings:
             self.stderr.write("Nothing is wrong with these permissions.", str)
         order = list(FindingSeverity)
-        if fail_on and any(order.index(one.severity) >= order.index(FindingSeverity(fail_on)) for one in found):
+        if fail_on and any(
+            order.index(finding.severity) >= order.index(FindingSeverity(fail_on)) for finding in findings
+        ):
             raise SystemExit(1)
 
 
-def _lines(given: BinaryIO) -> Iterator[bytes]:
+def _lines(stream: BinaryIO) -> Iterator[bytes]:
     """Yield lines as they come, in UTF-8; what was saved in UTF-16 is read whole."""
-    first = given.readline()
+    first = stream.readline()
     encoding = encoding_of(first[:4])
     if encoding.startswith("utf-8"):
         yield first
-        yield from given
+        yield from stream
     else:
-        yield from (first + given.read()).decode(encoding, "replace").encode().splitlines()
+        yield from (first + stream.read()).decode(encoding, "replace").encode().splitlines()
 
 
 def _access(options: dict[str, Any]) -> Access:
@@ -227,11 +229,11 @@ def _version(text: str) -> str:
     return text
 
 
-def _arguments(given: list[str]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
-    for one in given:
-        name, equals, value = one.partition("=")
+def _arguments(pairs: list[str]) -> dict[str, Any]:
+    arguments: dict[str, Any] = {}
+    for pair in pairs:
+        name, equals, value = pair.partition("=")
         if not equals:
-            raise CommandError(f"Write {one!r} as NAME=VALUE, such as queue={one}.")
-        found[name if name in OF_DECLARATIONS else name.replace("-", "_")] = value
-    return found
+            raise CommandError(f"Write {pair!r} as NAME=VALUE, such as queue={pair}.")
+        arguments[name if name in OF_DECLARATIONS else name.replace("-", "_")] = value
+    return arguments

@@ -44,7 +44,7 @@ class Command(Up):
         """Go to the demo's data folder, then start as `up` does."""
         folder, shared = data_dir(), [name for name in _SHARED if os.environ.pop(name, "")]
         marks = (folder / _SIGN_IN, folder / "rabbitmq")
-        is_own = any(one.exists() for one in marks) or not (folder / DATABASE).exists()
+        is_own = any(mark.exists() for mark in marks) or not (folder / DATABASE).exists()
         if shared or "WARREN_DATA_DIR" not in os.environ or not is_own:
             is_named = "WARREN_DATA_DIR" in os.environ and is_own
             os.environ["WARREN_DATA_DIR"] = str(folder if is_named else folder / "demo")
@@ -70,13 +70,13 @@ class Command(Up):
         if broker is None:
             return
         before, _lost = acting.stored(broker)
-        given = {
+        values = {
             "acting_username": ACTOR,
             "acting_password": password_of(self.broker, ACTOR),
             # A container tells the port that it listens at inside.
             "amqp_urls": (f"amqp://127.0.0.1:{self.broker.amqp_port}",),
         }
-        entered = enter(before, given)
+        entered = enter(before, values)
         if entered.broker != before:
             acting.edit(by_start(), broker, entered, before)
 
@@ -92,7 +92,7 @@ class Command(Up):
         """Return what says that the shop is open: until then beat sends nothing, and nobody is told to come."""
         return str(self.folder / OPEN_FILE)
 
-    def sign_in(self, _made: list[str]) -> list[str]:
+    def sign_in(self, _first_admin: list[str]) -> list[str]:
         """Say how to sign in and what to try, at every start."""
         self.let_act()
         user = User.objects.filter(username=USERNAME).first()

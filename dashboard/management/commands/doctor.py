@@ -26,12 +26,12 @@ class Command(WarrenCommand):
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Write a line as soon as something was looked at."""
         wrong = 0
-        for found in _look():
-            wrong += bool(found.remedy)
-            mark = self.style.ERROR("wrong") if found.remedy else self.style.SUCCESS("ok   ")
-            self.stdout.write(f"{mark}  {found.subject}: {found.sentence}")
-            if found.remedy:
-                self.stdout.write(f"       → {found.remedy}")
+        for finding in _look():
+            wrong += bool(finding.remedy)
+            mark = self.style.ERROR("wrong") if finding.remedy else self.style.SUCCESS("ok   ")
+            self.stdout.write(f"{mark}  {finding.subject}: {finding.sentence}")
+            if finding.remedy:
+                self.stdout.write(f"       → {finding.remedy}")
             self.stdout.flush()
         if wrong:
             self.stdout.write(f"\n{'1 thing is' if wrong == 1 else f'{wrong} things are'} wrong.")

@@ -20,10 +20,10 @@ class Command(WarrenCommand):
     @on_prepared_tables()
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Make and print."""
-        made = first_admin.ensure()
-        if made is None:
+        admin = first_admin.ensure()
+        if admin is None:
             self.stderr.write(f"There are people already; nothing was changed. `{COMMAND} user list` names them.")
-        elif made.password is None:
-            self.stdout.write(f"Sign in as {made.username} with the password of WARREN_ADMIN_PASSWORD.")
+        elif admin.password is None:
+            self.stdout.write(f"Sign in as {admin.username} with the password of WARREN_ADMIN_PASSWORD.")
         else:
-            self.stdout.write(f"Sign in as {made.username} with the password {made.password} (shown this once).")
+            self.stdout.write(f"Sign in as {admin.username} with the password {admin.password} (shown this once).")

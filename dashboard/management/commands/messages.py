@@ -81,40 +81,42 @@ class Command(WarrenCommand):
             raise SystemExit(1) from None
 
     def _read(self, broker: Broker, options: dict[str, Any]) -> None:
-        vhost, queue, wanted, take = options["vhost"], options["queue"], options["count"], options["take"]
-        if wanted < 1:
-            raise CommandError(f"--count is {wanted}; it must be at least 1.")
+        vhost, queue, max_count, take = options["vhost"], options["queue"], options["count"], options["take"]
+        if max_count < 1:
+            raise CommandError(f"--count is {max_count}; it must be at least 1.")
         try:
             start = start_of(options["offset"])
         except BadStartError as error:
             raise CommandError(str(error)) from error
         with Spool() as spool:
             try:
-                found = acting.export(by_command(), broker, vhost, queue, wanted, spool, offset=start, take=take)
+                report = acting.export(by_command(), broker, vhost, queue, max_count, spool, offset=start, take=take)
             except ActRefusedError as error:
                 hint = "" if take else " With --take they go to the inbox."
                 raise CommandError(f"{error}{hint if 'inbox' in str(error) else ''}") from error
-            for one in spool:
-                self._print(one, alone=options["verb"] == "export")
-        if found.taken:
-            self._say(f"{formats.count(found.taken)} of {formats.count(found.read)} letters are in Warren's inbox now.")
-        if found.fewer:
-            self._say(f"These are not all. {found.fewer}")
-        if found.fewer or (found.taken and not take):
+            for message in spool:
+                self._print(message, alone=options["verb"] == "export")
+        if report.taken:
+            self._say(
+                f"{formats.count(report.taken)} of {formats.count(report.read)} letters are in Warren's inbox now."
+            )
+        if report.fewer:
+            self._say(f"These are not all. {report.fewer}")
+        if report.fewer or (report.taken and not take):
             raise SystemExit(1)
 
-    def _print(self, found: FoundLetter, *, alone: bool) -> None:
+    def _print(self, message: FoundLetter, *, alone: bool) -> None:
         try:
-            letter = to_json(found.letter)
+            letter = to_json(message.letter)
         except CodecError as error:
-            raise CommandError(f"Letter {found.position} can't be written as JSON: {error}") from error
+            raise CommandError(f"Letter {message.position} can't be written as JSON: {error}") from error
         if not alone:
             beside = {
-                "position": found.position,
-                "offset": found.offset,
-                "redelivered": found.redelivered,
-                "delivery_count": found.delivery_count,
-                "inbox_id": found.inbox_id,
+                "position": message.position,
+                "offset": message.offset,
+                "redelivered": message.redelivered,
+                "delivery_count": message.delivery_count,
+                "inbox_id": message.inbox_id,
             }
             letter = {name: value for name, value in beside.items() if value is not None} | letter
         utf8 = (getattr(self.stdout, "encoding", None) or "utf-8").lower().replace("-", "") == "utf8"
@@ -123,16 +125,16 @@ class Command(WarrenCommand):
     def _publish(self, broker: Broker, vhost: str, exchange: str, key: str | None) -> None:
         failed = 0
 
-        def told(one: Published) -> None:
+        def told(outcome: Published) -> None:
             nonlocal failed
-            if one.fate is not Fate.ROUTED:
+            if outcome.fate is not Fate.ROUTED:
                 failed += 1
                 if failed <= _NAMED:
-                    self._say(f"Line {lines[one.number - 1]}: {one.reason}")
+                    self._say(f"Line {lines[outcome.number - 1]}: {outcome.reason}")
 
         with Spool() as spool:
             lines = self._stdin(spool)
-            letters = (one.letter for one in spool)
+            letters = (message.letter for message in spool)
             counts = acting.publish(by_command(), broker, vhost, exchange, letters, key=key, told=told)
         self.stdout.write(json.dumps({fate.value: counts[fate] for fate in Fate}))
         for fate, why in _FATES.items():

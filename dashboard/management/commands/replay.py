@@ -71,7 +71,7 @@ class Command(WarrenCommand):
     def handle(self, *_args: Any, **options: Any) -> None:
         """Start the replay and wait for it."""
         broker = broker_named(options["broker"])
-        asked = ReplayRequest(
+        request = ReplayRequest(
             vhost=options["vhost"],
             queue=options["queue"],
             to_queue=options["to_queue"],
@@ -85,10 +85,10 @@ class Command(WarrenCommand):
             often=options["often"],
         )
         if options["dry_run"]:
-            self._try_out(broker, asked)
+            self._try_out(broker, request)
             return
         try:
-            job = replay(by_command(), broker, asked)
+            job = replay(by_command(), broker, request)
         except (ActRefusedError, jobs.BusyError) as error:
             raise CommandError(str(error)) from error
         try:
@@ -99,38 +99,40 @@ class Command(WarrenCommand):
             raise SystemExit(_INTERRUPTED) from None
         self._report(job)
 
-    def _try_out(self, broker: Broker, asked: ReplayRequest) -> None:
+    def _try_out(self, broker: Broker, request: ReplayRequest) -> None:
         """Print what would happen. The exit status is 0 if every letter could go and none would push others out."""
         try:
-            found = try_out(by_command(), broker, asked)
+            report = try_out(by_command(), broker, request)
         except ActRefusedError as error:
             raise CommandError(str(error)) from error
-        self.stdout.write(msgspec.json.encode(found).decode())
-        if found.why:
-            self._say(found.why)
-        for stay in found.stay:
+        self.stdout.write(msgspec.json.encode(report).decode())
+        if report.why:
+            self._say(report.why)
+        for stay in report.stay:
             self._say(f"{formats.count(stay.count)} would stay: {stay.reason}")
-        for one in found.duplicates:
-            self._say(f"{one.queue} would get {counted(one.count)} a second time. To avoid that, use --to-own-queue.")
-        if found.lost_if_rejected:
-            self._say(f"Letters that are rejected again will be lost: {found.lost_if_rejected}")
-        for sentence in found.full:
+        for twice in report.duplicates:
+            self._say(
+                f"{twice.queue} would get {counted(twice.count)} a second time. To avoid that, use --to-own-queue."
+            )
+        if report.lost_if_rejected:
+            self._say(f"Letters that are rejected again will be lost: {report.lost_if_rejected}")
+        for sentence in report.full:
             self._say(sentence)
-        if found.why or found.stay or found.full:
+        if report.why or report.stay or report.full:
             raise SystemExit(1)
 
     def _wait(self, job: Job) -> None:
         """Return when the job has ended, and say meanwhile what it waits for."""
-        said, began = "", time.monotonic()
+        last_sentence, began = "", time.monotonic()
         while job.is_live:
             time.sleep(_LOOK_S)
             job.refresh_from_db()
             if not job.started_ms and time.monotonic() - began > NO_WORKER_AFTER_S and _nobody_looked_since(job):
                 self._give_up(job)
             sentence = _waits_for(job)
-            if sentence and sentence != said:
+            if sentence and sentence != last_sentence:
                 self._say(sentence)
-            said = sentence
+            last_sentence = sentence
 
     def _give_up(self, job: Job) -> None:
         if jobs.cancel(job.pk).is_live:

@@ -58,18 +58,18 @@ class Command(WarrenCommand):
         if not journey.queues:
             raise SystemExit(1)
 
-    def _tell(self, found: Route) -> None:
-        if not found.count:
+    def _tell(self, answer: Route) -> None:
+        if not answer.count:
             self.stdout.write("It reaches no queue.")
-        for one in found.reached:
-            self.stdout.write(f"{one.queue}  {', then '.join(map(_step, one.steps))}")
-            for _, sentence in one.after:
+        for arrival in answer.reached:
+            self.stdout.write(f"{arrival.queue}  {', then '.join(map(_step, arrival.steps))}")
+            for _, sentence in arrival.after:
                 self.stdout.write(f"    {sentence}")
-        if found.more:
-            self.stdout.write(f"{found.more} more queues. --json lists all.")
-        for miss in found.missed:
-            asked = f" by {miss.asked}" if miss.asked else ""
-            self.stdout.write(f"not {miss.target}{asked} of {exchange_name(miss.exchange)}: {miss.why}")
+        if answer.more:
+            self.stdout.write(f"{answer.more} more queues. --json lists all.")
+        for miss in answer.missed:
+            condition = f" by {miss.asked}" if miss.asked else ""
+            self.stdout.write(f"not {miss.target}{condition} of {exchange_name(miss.exchange)}: {miss.why}")
 
 
 def _step(step: Step) -> str:

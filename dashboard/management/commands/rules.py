@@ -51,26 +51,26 @@ class Command(WarrenCommand):
         if options["verb"] == "export":
             self._export(options["file"])
             return
-        wanted = _read(options["file"])
+        documents = _read(options["file"])
         if options["verb"] == "backtest":
-            self._backtest(wanted, options["span"])
+            self._backtest(documents, options["span"])
             return
-        if options["prune"] and not wanted:
+        if options["prune"] and not documents:
             raise CommandError(
                 "The file has no rules, and --prune would delete all that there are. Nothing was changed."
             )
         if options["dry_run"]:
-            found = applying.compare(wanted)
-            problems = applying.missing_channels(wanted)
-            self._difference(found, prune=options["prune"])
+            diff = applying.compare(documents)
+            problems = applying.missing_channels(documents)
+            self._difference(diff, prune=options["prune"])
             if problems:
                 raise CommandError("\n".join(f"{name}: {sentence}" for name, sentence in problems.items()))
             return
         try:
-            found = acting.apply_rules(by_command(), wanted, prune=options["prune"])
+            diff = acting.apply_rules(by_command(), documents, prune=options["prune"])
         except ActRefusedError as error:
             raise CommandError(f"{error} Nothing was changed.") from error
-        self._difference(found, prune=options["prune"])
+        self._difference(diff, prune=options["prune"])
 
     def _export(self, name: str) -> None:
         text = write_rules(Rule.objects.order_by("name"))
@@ -82,34 +82,34 @@ class Command(WarrenCommand):
         except OSError as error:
             raise CommandError(f"{name} can't be written: {error.strerror}.") from error
 
-    def _difference(self, found: Difference, *, prune: bool) -> None:
-        for one in found.added:
-            self.stdout.write(f"+ {one.name}")
-        for one, fields in found.changed:
-            self.stdout.write(f"~ {one.name}")
+    def _difference(self, diff: Difference, *, prune: bool) -> None:
+        for rule in diff.added:
+            self.stdout.write(f"+ {rule.name}")
+        for rule, fields in diff.changed:
+            self.stdout.write(f"~ {rule.name}")
             for name, (before, after) in fields.items():
                 self.stdout.write(f"    {name}: {_shown(before)} → {_shown(after)}")
-        for name in found.others:
+        for name in diff.others:
             self.stdout.write(f"- {name}" if prune else f"  {name} (not in the file, kept)")
-        if not found.changes and not (prune and found.others):
+        if not diff.changes and not (prune and diff.others):
             self.stdout.write("Nothing changes.")
 
-    def _backtest(self, wanted: list[RuleDocument], span: str) -> None:
+    def _backtest(self, documents: list[RuleDocument], span: str) -> None:
         try:
             span_ms = round(seconds_of(span) * 1000)
         except ValueError as error:
             raise CommandError(f"--span: {error}") from error
         now = time.time_ns() // 1_000_000
         brokers = list(Broker.objects.order_by("name"))
-        for document in wanted:
+        for document in documents:
             rule, count = evaluated(rule_of(document)), 0
             for broker in brokers:
                 if rule.watches.takes_broker(broker.name):
                     directory = Directory(broker.pk, past=True)
                     directory.refresh()
-                    for one in backtest(rule, broker, directory, now - span_ms, now):
+                    for episode in backtest(rule, broker, directory, now - span_ms, now):
                         count += 1
-                        self.stdout.write(json.dumps(_line(document.name, broker.name, one)))
+                        self.stdout.write(json.dumps(_line(document.name, broker.name, episode)))
             times = "once" if count == 1 else f"{formats.count(count)} times" if count else "not once"
             self.stderr.write(f"{document.name} would have fired {times}.", str)
 
@@ -129,13 +129,13 @@ def _shown(value: object) -> str:
     return "(default)" if value is None else json.dumps(value, ensure_ascii=False)
 
 
-def _line(rule: str, broker: str, one: Episode) -> dict[str, object]:
-    moments = {"began": one.began_ms, "fired": one.fired_ms, "ended": one.ended_ms}
+def _line(rule: str, broker: str, episode: Episode) -> dict[str, object]:
+    moments = {"began": episode.began_ms, "fired": episode.fired_ms, "ended": episode.ended_ms}
     return {
         "rule": rule,
         "broker": broker,
-        "vhost": one.vhost,
-        "object": one.object,
+        "vhost": episode.vhost,
+        "object": episode.object,
         **{name: moment(at_ms) for name, at_ms in moments.items()},
-        "peak": figure_or_never(one.peak),
+        "peak": figure_or_never(episode.peak),
     }

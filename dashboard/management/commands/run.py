@@ -43,7 +43,7 @@ class Command(WarrenCommand):
             # Each machine has its own.
             self._collect_files()
         connections.close_all()
-        child = next(one for one in processes() if one.name == process)
+        child = next(child for child in processes() if child.name == process)
         os.environ.update(child.environment)
         # Absolute, since the folder changes here.
         os.environ["WARREN_DATA_DIR"] = str(settings.WARREN_DATA_DIR)
@@ -75,6 +75,6 @@ def _not_prepared() -> str:
     except DatabaseError as error:
         # Django keeps a connection that broke; the next look needs a new one.
         connections.close_all()
-        told = str(error).strip().splitlines() or [type(error).__name__]
-        return f"the database does not answer: {told[0]}."
+        lines = str(error).strip().splitlines() or [type(error).__name__]
+        return f"the database does not answer: {lines[0]}."
     return f"the database is not up to date for this version. Run `{COMMAND} prepare`." if missing else ""

@@ -78,9 +78,11 @@ class Command(WarrenCommand):
 
     def _revoke(self, text: str) -> None:
         rows = ApiToken.objects.select_related("user")
-        found = list(rows.filter(digest=tokens.digest(text)) or rows.filter(prefix=text.rstrip("…")))
-        if len(found) != 1:
-            raise CommandError("No token begins so." if not found else f"{len(found)} tokens begin so; give it whole.")
-        row = found[0]
+        matches = list(rows.filter(digest=tokens.digest(text)) or rows.filter(prefix=text.rstrip("…")))
+        if len(matches) != 1:
+            raise CommandError(
+                "No token begins so." if not matches else f"{len(matches)} tokens begin so; give it whole."
+            )
+        row = matches[0]
         people.revoke_token(by_command(), row)
         self.stdout.write(f"Token {row.prefix}… of {row.user.username} is revoked.")

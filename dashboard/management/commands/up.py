@@ -62,9 +62,9 @@ class Command(WarrenCommand):
         """Return the file whose existence says that what runs beside is ready; empty: there is nothing to wait for."""
         return ""
 
-    def sign_in(self, made: list[str]) -> list[str]:
-        """Return what to say about signing in; `made` is what there is to say of an administrator just made."""
-        return made
+    def sign_in(self, first_admin: list[str]) -> list[str]:
+        """Return what to say about signing in; `first_admin` is what there is to say of an administrator just made."""
+        return first_admin
 
     def _become_supervisor(self, welcome: list[str]) -> None:
         reached_at = address()

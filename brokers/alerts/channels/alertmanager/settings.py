@@ -20,23 +20,23 @@ class Alertmanager(Settings, frozen=True, kw_only=True):
     ca_pem: Authorities = ""
 
 
-def problems(found: Alertmanager) -> dict[str, str]:
+def problems(settings: Alertmanager) -> dict[str, str]:
     """Return a sentence for each field that can't be used."""
-    said = {
-        "url": url_problem(found.url)
-        or ("Enter the address without what stands behind the ?." if {"?", "#"} & {*found.url} else ""),
-        "username": "A password needs its user." if found.password and not found.username else "",
-        "password": "Enter the user's password." if found.username and not found.password else "",
-        "ca_pem": authority_problem(found.ca_pem),
+    errors = {
+        "url": url_problem(settings.url)
+        or ("Enter the address without what stands behind the ?." if {"?", "#"} & {*settings.url} else ""),
+        "username": "A password needs its user." if settings.password and not settings.username else "",
+        "password": "Enter the user's password." if settings.username and not settings.password else "",
+        "ca_pem": authority_problem(settings.ca_pem),
     }
-    return {name: sentence for name, sentence in said.items() if sentence}
+    return {name: sentence for name, sentence in errors.items() if sentence}
 
 
-def place(found: Alertmanager) -> Hashable:
+def place(settings: Alertmanager) -> Hashable:
     """Return where the password goes, and how hidden."""
-    return origin(found.url), found.ca_pem
+    return origin(settings.url), settings.ca_pem
 
 
-def shown(found: Alertmanager) -> str:
+def shown(settings: Alertmanager) -> str:
     """Name its address."""
-    return found.url
+    return settings.url

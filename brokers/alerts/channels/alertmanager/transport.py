@@ -21,24 +21,24 @@ REPEAT_MS = 60_000
 HOLDS_MS = 5 * REPEAT_MS
 
 
-def send(found: Alertmanager, message: Message, key: str) -> str:
+def send(settings: Alertmanager, message: Message, key: str) -> str:
     """Post a message. Raises DeliveryError."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": key}
-    if found.username:
-        pair = f"{found.username}:{found.password}".encode()
+    if settings.username:
+        pair = f"{settings.username}:{settings.password}".encode()
         headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
-    url = f"{found.url.rstrip('/').removesuffix('/api/v2')}/api/v2/alerts"
+    url = f"{settings.url.rstrip('/').removesuffix('/api/v2')}/api/v2/alerts"
     content = msgspec.json.encode(list(alerts(message, time.time_ns() // 1_000_000)))
-    return check(url, post(url, content, headers, found.ca_pem))
+    return check(url, post(url, content, headers, settings.ca_pem))
 
 
 def alerts(message: Message, now_ms: int) -> Iterator[dict[str, object]]:
     """Yield what Alertmanager is to know: an alert an object, and one for those that the message does not name."""
     shared = {"alertname": message.rule or message.title, "severity": message.severity, "broker": message.broker}
-    for one in message.objects:
-        severity = one.severity or message.severity
-        labels = {**shared, "severity": severity, "kind": one.kind, "vhost": one.vhost, "object": one.name}
-        yield _alert(message, labels, one.line, _ends_ms(message, one, now_ms), one.fired_ms)
+    for subject in message.objects:
+        severity = subject.severity or message.severity
+        labels = {**shared, "severity": severity, "kind": subject.kind, "vhost": subject.vhost, "object": subject.name}
+        yield _alert(message, labels, subject.line, _ends_ms(message, subject, now_ms), subject.fired_ms)
     if not message.objects:
         yield _alert(message, shared, message.title, _ends_ms(message, None, now_ms), None)
     elif message.count > len(message.objects):
@@ -46,9 +46,9 @@ def alerts(message: Message, now_ms: int) -> Iterator[dict[str, object]]:
         yield _alert(message, {**shared, "object": "(more)"}, text, _ends_ms(message, None, now_ms), None)
 
 
-def _ends_ms(message: Message, one: Object | None, now_ms: int) -> int:
+def _ends_ms(message: Message, subject: Object | None, now_ms: int) -> int:
     if message.is_over:
-        return min(one.ended_ms if one and one.ended_ms else message.at_ms, now_ms)
+        return min(subject.ended_ms if subject and subject.ended_ms else message.at_ms, now_ms)
     return now_ms + HOLDS_MS
 
 

@@ -111,16 +111,16 @@ def open_service(url: str, message: Message | None = None, incident: str = "") -
         read["integrationkey"] = read["apikey"]
     overflow = "truncate" if service.refuses_long_texts else "upstream"
     try:
-        opened = plugin(**{"overflow": overflow, **read, "asset": asset, "redirect": False})
+        notifier = plugin(**{"overflow": overflow, **read, "asset": asset, "redirect": False})
     except TypeError:  # Apprise's way to say that a token is missing
         return None
-    found = apprise.Apprise(asset=asset)
-    found.add(opened)
-    return found
+    client = apprise.Apprise(asset=asset)
+    client.add(notifier)
+    return client
 
 
 def _with_incident(url: str, message: Message, incident: str) -> str:
-    wanted = {
+    parameters = {
         "pagerduty": {
             "action": "map",
             "dedup": incident,
@@ -131,6 +131,6 @@ def _with_incident(url: str, message: Message, incident: str) -> str:
         # Apprise would add a notice to an alert that is there, and send nothing where there is none.
         "opsgenie": {"alias": incident, ":info": "new", "priority": _PRIORITIES.get(message.severity, "P5")},
     }.get(service_of(url), {})
-    given = parse_qs(urlsplit(url).query)
-    more = urlencode({name: text for name, text in wanted.items() if text and name not in given}, quote_via=quote)
+    query = parse_qs(urlsplit(url).query)
+    more = urlencode({name: text for name, text in parameters.items() if text and name not in query}, quote_via=quote)
     return f"{url}{'&' if '?' in url else '?'}{more}" if more else url

@@ -30,12 +30,12 @@ def problems(service: Service) -> dict[str, str]:
     """Return a sentence where the address can't be used."""
     if not service.url:
         return {"url": "Enter an address."}
-    found = service_of(service.url)
-    if not found:
-        names = ", ".join(one.name for one in SERVICES.values())
+    scheme = service_of(service.url)
+    if not scheme:
+        names = ", ".join(service.name for service in SERVICES.values())
         return {"url": f"This is no address of {names}. For a server of your own, use a webhook or e-mail."}
     if open_service(service.url) is None:
-        return {"url": f"This address of {SERVICES[found].name} is not complete: copy it whole, with its tokens."}
+        return {"url": f"This address of {SERVICES[scheme].name} is not complete: copy it whole, with its tokens."}
     return {}
 
 

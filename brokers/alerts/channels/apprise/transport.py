@@ -46,26 +46,26 @@ def _send(service: Service, message: Message, incident: str, name: str) -> None:
         raise DeliveryError(f"The address of {name} can't be read.", refused=True)
     kind = "success" if message.is_over else _TYPES.get(message.severity, "info")
     title, text = _plain(message.title), _plain(message.text)
-    opened = apprise[0]
+    plugin = apprise[0]
     match service_of(service.url):
-        case "opsgenie" if message.is_over and opened.action == "map":
-            close_alert(opened, text)
+        case "opsgenie" if message.is_over and plugin.action == "map":
+            close_alert(plugin, text)
             return
         case "pagerduty":
             # The summary is what its titles are made of.
-            opened.details.setdefault("text", text)
+            plugin.details.setdefault("text", text)
             title, text = "", title
         case "slack":
-            add_text(opened, title)
+            add_text(plugin, title)
             title = ""
     result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if result:
         return
     # Its warnings hold no tokens.
-    said = " ".join(entry.message for entry in result.logs())
-    code = re.search(r"error=(\d{3})", said)
+    log = " ".join(entry.message for entry in result.logs())
+    code = re.search(r"error=(\d{3})", log)
     raise DeliveryError(
-        f"{name} did not take the message: {clipped(said, 400) or 'Apprise does not say why.'}",
+        f"{name} did not take the message: {clipped(log, 400) or 'Apprise does not say why.'}",
         refused=code is not None and is_refusal(int(code[1])),
     )
 

@@ -49,7 +49,7 @@ class Email(Settings, frozen=True, kw_only=True):
 
 def problems(email: Email) -> dict[str, str]:
     """Return a sentence for each field that can't be used."""
-    found = {
+    errors = {
         "host": "" if _HOST.fullmatch(email.host) else "Enter the name of the SMTP server, as smtp.example.org.",
         "from": _address_problem(email.sender),
         "to": next(filter(None, map(_address_problem, email.recipients)), ""),
@@ -58,10 +58,10 @@ def problems(email: Email) -> dict[str, str]:
         "ca_pem": authority_problem(email.ca_pem),
     }
     if not email.recipients:
-        found["to"] = "Enter at least one address."
+        errors["to"] = "Enter at least one address."
     elif len(email.recipients) > MOST_RECIPIENTS:
-        found["to"] = f"Enter at most {MOST_RECIPIENTS} addresses; a mailing list takes more."
-    return {name: sentence for name, sentence in found.items() if sentence}
+        errors["to"] = f"Enter at most {MOST_RECIPIENTS} addresses; a mailing list takes more."
+    return {name: sentence for name, sentence in errors.items() if sentence}
 
 
 def place(email: Email) -> Hashable:

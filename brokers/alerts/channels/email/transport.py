@@ -23,7 +23,7 @@ _TITLE_MOST = 200
 def send(email: Email, message: Message, key: str) -> str:
     """Hand a message to the SMTP server. Raises DeliveryError."""
     where = f"{email.host}:{email.real_port}"
-    to = tuple(one for one in email.recipients if not message.recipients or one in message.recipients)
+    to = tuple(address for address in email.recipients if not message.recipients or address in message.recipients)
     if not to:
         return "Nobody who missed the message is to get it any more."
     with call(f"smtp://{where}"):
@@ -42,7 +42,7 @@ def send(email: Email, message: Message, key: str) -> str:
                 explained.missing = to
             raise explained from error
     if refused:
-        names = ", ".join(f"{name} ({_reply(*said)})" for name, said in refused.items())
+        names = ", ".join(f"{name} ({_reply(*reply)})" for name, reply in refused.items())
         sentence = f"{where} took the message, but not for {clipped(names, 500)}."
         if missing := tuple(name for name, (code, _) in refused.items() if code < 500):
             raise DeliveryError(sentence, missing=missing)
@@ -68,9 +68,9 @@ def _server(email: Email) -> smtplib.SMTP:
     secured = context(email.ca_pem)
     server = _Secured(secured) if email.security == "tls" else _Plain()
     try:
-        code, said = server.connect(email.host, email.real_port)
+        code, greeting = server.connect(email.host, email.real_port)
         if code != 220:
-            raise smtplib.SMTPConnectError(code, said)
+            raise smtplib.SMTPConnectError(code, greeting)
         if email.security == "starttls":
             server.starttls(context=secured)
         if email.username:
@@ -121,8 +121,8 @@ def _explained(error: smtplib.SMTPException, where: str) -> DeliveryError:
         refused = all(code >= 500 for code, _ in error.recipients.values())
         return DeliveryError(f"{where} does not accept mail for {clipped(name)}: {_reply(*refusal)}", refused=refused)
     if isinstance(error, smtplib.SMTPResponseException):
-        said = _reply(error.smtp_code, error.smtp_error)
-        return DeliveryError(f"{where} refused the message: {said}", refused=error.smtp_code >= 500)
+        reply = _reply(error.smtp_code, error.smtp_error)
+        return DeliveryError(f"{where} refused the message: {reply}", refused=error.smtp_code >= 500)
     if isinstance(error, smtplib.SMTPNotSupportedError):
         return DeliveryError(f"{where} does not offer what is asked of it: {clipped(str(error))}", refused=True)
     if isinstance(error, smtplib.SMTPServerDisconnected):
@@ -132,6 +132,6 @@ def _explained(error: smtplib.SMTPException, where: str) -> DeliveryError:
     return DeliveryError(f"{where} did not take the message: {clipped(str(error))}")
 
 
-def _reply(code: int, said: bytes | str) -> str:
-    text = said.decode(errors="replace") if isinstance(said, bytes) else str(said)
+def _reply(code: int, reply: bytes | str) -> str:
+    text = reply.decode(errors="replace") if isinstance(reply, bytes) else str(reply)
     return f"{code} {clipped(text)}"

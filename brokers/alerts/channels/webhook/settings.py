@@ -55,17 +55,17 @@ class Webhook(Settings, frozen=True, kw_only=True):
 
 def problems(webhook: Webhook) -> dict[str, str]:
     """Return a sentence for each field that can't be used."""
-    found = {
+    errors = {
         "url": url_problem(webhook.url),
         "template": template_problem(webhook.template),
         "header": _header_problem(webhook),
         "ca_pem": authority_problem(webhook.ca_pem),
     }
     if not webhook.header_value.isprintable() or not webhook.header_value.isascii():
-        found["header_value"] = "A header's value is one line of plain characters."
+        errors["header_value"] = "A header's value is one line of plain characters."
     elif webhook.header and not webhook.header_value:
-        found["header_value"] = "Enter the header's value."
-    return {name: sentence for name, sentence in found.items() if sentence}
+        errors["header_value"] = "Enter the header's value."
+    return {name: sentence for name, sentence in errors.items() if sentence}
 
 
 def place(webhook: Webhook) -> Hashable:

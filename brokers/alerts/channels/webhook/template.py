@@ -29,16 +29,16 @@ def body(template: str, message: Message, key: str) -> bytes:
     """Return the body for a message. Raises ValueError with a sentence."""
     values = _values(message, key)
     if template:
-        whole = _filled(_read(template), values)
+        document = _filled(_read(template), values)
     else:
-        whole = {**values, "objects": [_object(one) for one in msgspec.to_builtins(message.objects)]}
+        document = {**values, "objects": [_object(fields) for fields in msgspec.to_builtins(message.objects)]}
     try:
-        made = json.dumps(whole, allow_nan=False).encode()
+        content = json.dumps(document, allow_nan=False).encode()
     except ValueError:
         raise ValueError("The template has a number that JSON can't hold.") from None
-    if len(made) > _LONGEST:
+    if len(content) > _LONGEST:
         raise ValueError(f"The template makes a body of more than {_LONGEST // 1024} kB.")
-    return made
+    return content
 
 
 def template_problem(template: str) -> str:
@@ -84,9 +84,11 @@ def _values(message: Message, key: str) -> dict[str, Value]:
     }
 
 
-def _object(one: Mapping[str, Any]) -> dict[str, Any]:
+def _object(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Times as text, as everywhere in our API."""
-    return {(name.removesuffix("_ms")): _time(value) if name.endswith("_ms") else value for name, value in one.items()}
+    return {
+        (name.removesuffix("_ms")): _time(value) if name.endswith("_ms") else value for name, value in fields.items()
+    }
 
 
 def _time(at_ms: int) -> str:
@@ -106,11 +108,11 @@ def _filled(value: Any, values: Mapping[str, Value]) -> Any:
 
 
 def _text(text: str, values: Mapping[str, Value]) -> str:
-    return _FIELD.sub(lambda found: str(_field(found, values)), text)
+    return _FIELD.sub(lambda match: str(_field(match, values)), text)
 
 
-def _field(found: re.Match[str], values: Mapping[str, Value]) -> Value:
-    name = found[1].strip()
+def _field(match: re.Match[str], values: Mapping[str, Value]) -> Value:
+    name = match[1].strip()
     if name not in values:
         raise ValueError(f"There is no field {{{{{name}}}}}. Fields are {', '.join(FIELDS)}.")
     return values[name]
@@ -122,8 +124,8 @@ def _depth(value: Any) -> int:
         deepest += 1
         level = [
             item
-            for one in level
-            if isinstance(one, dict | list)
-            for item in (one.values() if isinstance(one, dict) else one)
+            for parent in level
+            if isinstance(parent, dict | list)
+            for item in (parent.values() if isinstance(parent, dict) else parent)
         ]
     return deepest
