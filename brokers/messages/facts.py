@@ -25,11 +25,11 @@ _WRITERS = frozenset({"policymaker", "administrator"})
 
 
 @dataclass(frozen=True, slots=True)
-class KnownQueue:
+class QueueInfo:
     """`facts` for the plan, and what carrying it out takes.
 
     That is the node that leads the queue, the policy that applies to it, the mean size of its messages in bytes, and
-    what the broker told of itself and of the queue. None: unknown.
+    the management API's `overview` and its `record` of the queue. None: unknown.
     """
 
     facts: QueueFacts
@@ -37,13 +37,13 @@ class KnownQueue:
     policy: Policy | None = None
     mean_size: int | None = None
     overview: Overview = field(default_factory=Overview)
-    told: Queue = field(default_factory=Queue)
+    record: Queue = field(default_factory=Queue)
 
 
-def known(broker: Broker, vhost: str, queue: str, max_count: int) -> KnownQueue:
+def read_queue(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueInfo:
     """Ask the broker for a queue: four calls. Raises BrokerError, NotFoundError where there is no such queue.
 
-    Whoever decides by it holds the queue first (`queue_lock.alone`): others may change it until then. Whether policies
+    Whoever decides by it holds the queue first (`queue_lock.lock`): others may change it until then. Whether policies
     may be written is not asked here: see `may_write_policies`.
     """
     acting = acting_client(broker)
@@ -65,7 +65,7 @@ def known(broker: Broker, vhost: str, queue: str, max_count: int) -> KnownQueue:
         queue_type=kind,
         wanted=max_count,
         ready=record.messages_ready,
-        delivery_limit=_lowest(_limit(kind, version, arguments, policy), _told_limit(reported, kind, version)),
+        delivery_limit=_lowest(_limit(kind, version, arguments, policy), _reported_limit(reported, kind, version)),
         limit_fixed="x-delivery-limit" in arguments or bool(record.operator_policy or reported.operator_policy),
         sources=_sources(broker, vhost, queue, version, policies) if kind == "quorum" else (),
         consumers=record.consumers or 0,
@@ -73,7 +73,7 @@ def known(broker: Broker, vhost: str, queue: str, max_count: int) -> KnownQueue:
         exclusive_consumer=any(consumer.exclusive for consumer in record.consumer_details or ()),
         single_active_consumer=arguments.get("x-single-active-consumer") is True,
         state=record.state or "",
-        expires_ms=_whole(in_effect("message-ttl", arguments, policy, kind)),
+        expires_ms=_integer(in_effect("message-ttl", arguments, policy, kind)),
         delayed_retry=retry if isinstance(retry, str) else "",
         dead_letter_argument="x-dead-letter-exchange" in arguments,
     )
@@ -82,25 +82,30 @@ def known(broker: Broker, vhost: str, queue: str, max_count: int) -> KnownQueue:
         if record.message_bytes_ready and record.messages_ready
         else None
     )
-    return KnownQueue(facts, record.leader or record.node, policies.of(reported), size, overview, record)
+    return QueueInfo(facts, record.leader or record.node, policies.of(reported), size, overview, record)
 
 
-def address_of(broker: Broker, vhost: str, info: KnownQueue) -> Address:
+def address_of(broker: Broker, vhost: str, info: QueueInfo) -> Address:
     """Return where to read the queue by AMQP, without another call. Raises BrokerError."""
     return locate(management_of(broker).endpoint, lambda: info.overview, vhost, info.node)
 
 
+def acting_management(broker: Broker) -> Management:
+    """Return the management API as the acting user. Raises BrokerError."""
+    client = acting_client(broker)
+    return Management(client.endpoint, client=client)
+
+
 def version_of(broker: Broker) -> str:
     """Ask the broker for its version, "" where it doesn't tell. Raises BrokerError."""
-    acting = acting_client(broker)
-    return _version(Management(acting.endpoint, client=acting).overview())
+    return _version(acting_management(broker).overview())
 
 
 def tags_of(broker: Broker) -> frozenset[str]:
     """Ask the broker for the tags of the acting user. Raises BrokerError."""
-    client = acting_client(broker)
+    management = acting_management(broker)
     try:
-        return Management(client.endpoint, client=client).whoami().tag_set
+        return management.whoami().tag_set
     except (ForbiddenError, UnauthorisedError):
         return frozenset()  # a user without any tag can't even ask who it is
 
@@ -136,8 +141,8 @@ def _cluster_version(broker: Broker, version: str) -> str:
     return version if others <= {release_of(version)} else ""
 
 
-def _told_limit(reported: Queue, kind: str, version: str) -> int | None:
-    """Return the limit by the policy that the broker tells. It goes on telling a guard of Warren's own for seconds."""
+def _reported_limit(reported: Queue, kind: str, version: str) -> int | None:
+    """Return the limit of the policy that the broker reports. It reports a removed guard for some more seconds."""
     policy = {} if is_guard(reported.policy) else reported.effective or {}
     return _limit(kind, version, reported.declared, policy)
 
@@ -151,7 +156,7 @@ def _limit(kind: str, version: str, arguments: dict[str, Any], policy: dict[str,
     if kind == "quorum":
         return delivery_limit(version, arguments, policy)
     # LavinMQ has delivery limits on every queue, and tells them so.
-    return _whole(in_effect("delivery-limit", arguments, policy, kind))
+    return _integer(in_effect("delivery-limit", arguments, policy, kind))
 
 
 def _sources(
@@ -180,5 +185,5 @@ def _sources(
     return tuple(feeding)
 
 
-def _whole(value: Any) -> int | None:
+def _integer(value: Any) -> int | None:
     return value if isinstance(value, int) and not isinstance(value, bool) else None

@@ -20,8 +20,8 @@ from django.db.models import BinaryField, BooleanField, Func, Q, QuerySet, Value
 
 from brokers.messages import facts, inbox_storage, look, queue_lock
 from brokers.messages.durable import durable
-from brokers.messages.facts import KnownQueue
-from brokers.messages.identity import digest
+from brokers.messages.facts import QueueInfo
+from brokers.messages.identity import digest_of
 from brokers.messages.kept_deaths import with_deaths
 from brokers.messages.look_plan import Guard, Method, QueueFacts, WayToLook
 from brokers.messages.look_plan import plan as plan_of
@@ -31,7 +31,7 @@ from brokers.messages.queue_limits import QueueFullError, room_in
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.messages.replay.departures import departures
 from brokers.messages.replay.ledger import LetterOutcome
-from brokers.messages.replay.rescued import MAY_BE_SENT
+from brokers.messages.replay.safety_queue_letters import MAY_BE_SENT
 from brokers.messages.text_search import forms_of
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -74,12 +74,12 @@ def take(
 
     Raises LookRefusedError where the queue can't be read or is a stream, QueueBusyError, and BrokerError.
     """
-    with queue_lock.alone(broker, vhost, queue) as hold:
-        info, plan = look.prepared(broker, vhost, queue, max_count, raise_limit=True)
+    with queue_lock.lock(broker, vhost, queue) as hold:
+        info, plan = look.prepare(broker, vhost, queue, max_count, raise_limit=True)
         if plan.method in {Method.REFUSE, Method.OFFSET}:
             raise look.LookRefusedError(plan, info.facts, queue)
-        info, plan = look.protected(hold, info, plan)
-        taking = _Taking(broker, vhost, queue, by_whom, info, plan, hold)
+        info, plan = look.protect(hold, info, plan)
+        taking = _Take(broker, vhost, queue, by_whom, info, plan, hold)
         with connect(facts.address_of(broker, vhost, info), "Warren: inbox") as connection:
             taking.run(connection, at_most_s)
     return taking.taken
@@ -95,7 +95,7 @@ def search(
 ) -> QuerySet[InboxLetter]:
     """Narrow letters to those with a text in their body or headers, with a routing key, or of a failure group."""
     if text:
-        holds = [Q(_Holds(column, needle)) for needle in forms_of(text) for column in ("body", "properties")]
+        holds = [Q(_Contains(column, needle)) for needle in forms_of(text) for column in ("body", "properties")]
         letters = letters.filter(reduce(or_, holds))
     if routing_key:
         letters = letters.filter(routing_key=routing_key.encode())
@@ -124,7 +124,7 @@ def _letters_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[Inbo
     last = 0
     # Here again where another process took this one for dead.
     out = InboxLetter.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
-    with queue_lock.alone(broker, vhost, queue) as hold:
+    with queue_lock.lock(broker, vhost, queue) as hold:
         here = letters.filter(broker=broker, vhost=vhost, queue=queue, place=Place.HERE).order_by("id")
         room = room_in(broker, vhost, queue)
         if room is not None:
@@ -178,7 +178,7 @@ def discard(letters: QuerySet[InboxLetter]) -> int:
     return gone
 
 
-class _Taking:
+class _Take:
     """One run of `take`."""
 
     def __init__(
@@ -187,13 +187,13 @@ class _Taking:
         vhost: str,
         queue: str,
         by_whom: str,
-        info: KnownQueue,
+        info: QueueInfo,
         plan: WayToLook,
         hold: queue_lock.QueueLock,
     ) -> None:
         self.taken = TakenLetters(info.facts, plan)
         self._broker, self._vhost, self._queue, self._by_whom = broker, vhost, queue, by_whom
-        self._known = info
+        self._info = info
         self._hold = hold
         self._departures = departures(broker, vhost, queue)
         # Letters that are to be stored, each with its note.
@@ -202,10 +202,10 @@ class _Taking:
     def run(self, connection: Connection, at_most_s: float | None) -> None:
         """Take letters until there are as many as are wanted. Raises BrokerError and QueueBusyError."""
         taken, began = self.taken, time.monotonic()
-        taken.facts = look.counted(connection, self._queue, self._known).facts
+        taken.facts = look.recount(connection, self._queue, self._info).facts
         ready = taken.facts.ready
         count = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
-        reader = Reader(connection, self._queue.encode(), count, look.window_of(taken.plan, self._known))
+        reader = Reader(connection, self._queue.encode(), count, look.window_of(taken.plan, self._info))
         while not reader.exhausted:
             came = reader.read()
             if came is None:
@@ -221,19 +221,16 @@ class _Taking:
         reader.give_back()
         self._hold.has_returned(max(0, self._hold.returned - len(taken.ids) - taken.again))
         if ready is not None and len(taken.ids) + taken.again >= ready:
-            inbox_storage.unheard(self._broker, self._vhost, self._queue).filter(read_since=True).update(
-                acknowledged=True
-            )
+            rows = inbox_storage.unacknowledged(self._broker, self._vhost, self._queue)
+            rows.filter(read_since=True).update(acknowledged=True)
 
     def _sort(self, reader: Reader, consumer: ConsumerChannel, letter: Delivery) -> None:
         times = inbox_storage.count_of(letter)
         if self.taken.plan.guard is Guard.HEAD_FIRST:
             # With the count of the first letter the others can be read as fast as is safe.
-            self.taken.plan = plan_of(replace(self._known.facts, highest_count=times or 0))
-            reader.widen(look.window_of(self.taken.plan, self._known))
-        verdict = self._departures.judge(
-            letter, digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
-        )
+            self.taken.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
+            reader.widen(look.window_of(self.taken.plan, self._info))
+        verdict = self._departures.judge(letter, digest_of(letter))
         if verdict.outcome in {LetterOutcome.SENT, LetterOutcome.SENT_BEFORE}:
             # It was sent, or stored: only its acknowledgement was missing.
             self.taken.again += 1
@@ -258,7 +255,7 @@ class _Taking:
             reader.done(consumer, [letter.tag for letter in letters])
 
 
-class _Holds(Func):
+class _Contains(Func):
     """Whether a binary column has some bytes in it."""
 
     output_field = BooleanField()
@@ -275,4 +272,4 @@ class _Holds(Func):
         template = "(POSITION(%(expressions)s) > 0)"
         flipped = self.copy()
         flipped.set_source_expressions(self.get_source_expressions()[::-1])
-        return super(_Holds, flipped).as_sql(compiler, connection, template=template, arg_joiner=" IN ", **extra)
+        return super(_Contains, flipped).as_sql(compiler, connection, template=template, arg_joiner=" IN ", **extra)

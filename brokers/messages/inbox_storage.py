@@ -11,7 +11,7 @@ from brokers.jobs.models import Job
 from brokers.leases import now_ms
 from brokers.messages.durable import durable
 from brokers.messages.groups import group
-from brokers.messages.identity import digest
+from brokers.messages.identity import digest_of
 from brokers.messages.models import InboxLetter, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -46,7 +46,7 @@ def store(
             body=letter.body,
             size=len(letter.body),
             group_key=group(letter.properties, letter.body).key,
-            digest=digest(letter.exchange, letter.routing_key, letter.properties, letter.body),
+            digest=digest_of(letter),
             redelivered=letter.redelivered,
             delivery_count=count_of(letter),
             note=notes[place] if notes else "",
@@ -76,7 +76,7 @@ def leaving(rows: Sequence[InboxLetter], job: Job | None) -> set[int]:
     return set(letters.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 
 
-def unheard(broker: Broker, vhost: str, queue: str) -> QuerySet[InboxLetter]:
+def unacknowledged(broker: Broker, vhost: str, queue: str) -> QuerySet[InboxLetter]:
     """Return letters of a queue of which the broker may not have heard that they were taken: they may come again."""
     return InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, acknowledged=False).order_by("id")
 
@@ -86,14 +86,14 @@ def in_doubt(broker: Broker, vhost: str, queue: str) -> list[InboxLetter]:
 
     Only those that are stored from now on have `read_since` unset.
     """
-    rows = unheard(broker, vhost, queue)
+    rows = unacknowledged(broker, vhost, queue)
     letters = list(rows.defer("properties", "body"))
     if letters:
         rows.filter(read_since=None).update(read_since=True)
     return letters
 
 
-def back_from_nowhere(broker: Broker, vhost: str, queue: str) -> None:
+def restore_unconfirmed(broker: Broker, vhost: str, queue: str) -> None:
     """Show letters again that were on their way back into their queue when the process died."""
     InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, place=Place.LEAVING, job=None).update(
         place=Place.HERE, note=IN_DOUBT

@@ -27,11 +27,11 @@ def _end(job: Job, **_: Any) -> None:
     """List what a replay had under way when it was ended from outside, or gave up: nobody goes on with it."""
     if job.kind != REPLAY:
         return
-    from brokers.messages.replay import ledger, settling  # noqa: PLC0415 - see above
+    from brokers.messages.replay import doubt_decisions, ledger  # noqa: PLC0415 - see above
     from brokers.messages.replay.inbox_source import return_what_was_not_confirmed  # noqa: PLC0415
 
     if ledger.doubt_what_was_not_confirmed(job.pk):
         return_what_was_not_confirmed(job.pk)
         job.counts = {**job.counts, "in_doubt": ledger.counts(job.pk)[ledger.LetterOutcome.DOUBT]}
         Job.objects.filter(pk=job.pk).update(counts=job.counts)
-    settling.finish(job)
+    doubt_decisions.finish(job)

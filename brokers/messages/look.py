@@ -1,7 +1,7 @@
 """Looking at a queue's letters as its look plan says: hold them, and give them back in order.
 
     facts, plan = planned(broker, "/", "orders.dlq", 100)   # before the button: look_words says what it will do
-    found = look(broker, "/", "orders.dlq", 100)
+    report = look(broker, "/", "orders.dlq", 100)
 
 A look never takes letters where the plan is to take them: `brokers.messages.inbox.take` does. A single letter that
 turns out to be at its delivery limit goes to the inbox in a look too, since returning it would destroy it.
@@ -17,7 +17,8 @@ from functools import cached_property
 
 from brokers.leases import now_ms
 from brokers.messages import facts, inbox_storage, queue_lock
-from brokers.messages.identity import digest
+from brokers.messages.errors import MessagesError
+from brokers.messages.identity import COUNT_HEADERS, digest_of
 from brokers.messages.look_plan import (
     HELD_AT_MOST_S,
     ONE_BY_ONE_AT_MOST,
@@ -31,8 +32,7 @@ from brokers.messages.look_plan import (
 )
 from brokers.messages.look_plan import plan as plan_of
 from brokers.messages.look_words import words
-from brokers.messages.picker import Picker
-from brokers.messages.reader import WINDOW, ConsumerChannel, Reader
+from brokers.messages.reader import WINDOW, ConsumerChannel, Picker, Reader
 from brokers.messages.streams import Start, read_stream
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -54,18 +54,16 @@ _FEW = 100
 _BACK_WITHIN_S = 2.0
 # The management API counts messages with a delay of up to 10 s.
 _COUNTED_AFTER_MS = 15_000
-_COUNTED_BY_QUEUE = frozenset({b"x-delivery-count", b"x-acquired-count", b"x-stream-offset"})
+_COUNTED_BY_QUEUE = COUNT_HEADERS | {b"x-stream-offset"}
 
 
-class LookRefusedError(Exception):
+class LookRefusedError(MessagesError):
     """The plan refuses to look, or only letters that are taken could be read. `sentence` and `remedy` say why."""
 
     def __init__(self, plan: WayToLook, facts: QueueFacts, queue: str) -> None:
         wording = words(plan, facts, queue)
-        super().__init__(wording.title)
+        super().__init__(wording.title, wording.detail)
         self.plan = plan
-        self.sentence = wording.title
-        self.remedy = wording.detail
 
 
 @dataclass(frozen=True)
@@ -86,8 +84,7 @@ class FoundLetter:
     @cached_property
     def digest(self) -> str:
         """Which letter it is, as a replay's selection names it: the same each time that it is read."""
-        letter = self.letter
-        return digest(letter.exchange, letter.routing_key, letter.properties, letter.body).hex()
+        return digest_of(self.letter).hex()
 
 
 @dataclass(slots=True)
@@ -120,7 +117,7 @@ def planned(
 
     `raise_limit`: a policy may raise the delivery limit for the time of the look, where that makes it harmless.
     """
-    info, plan = prepared(broker, vhost, queue, max_count, raise_limit=raise_limit)
+    info, plan = prepare(broker, vhost, queue, max_count, raise_limit=raise_limit)
     return info.facts, plan
 
 
@@ -143,8 +140,8 @@ def look(
     Raises LookRefusedError where letters would have to be taken, QueueBusyError, and BrokerError.
     """
     # Until the queue is held others change what the plan depends on, and so do Warren's own guards.
-    with queue_lock.alone(broker, vhost, queue) as hold:
-        info, plan = prepared(broker, vhost, queue, max_count, raise_limit=raise_limit)
+    with queue_lock.lock(broker, vhost, queue) as hold:
+        info, plan = prepare(broker, vhost, queue, max_count, raise_limit=raise_limit)
         if plan.method is not Method.OFFSET:
             return _look_at_queue(broker, vhost, queue, info, plan, hold, by_whom, each, raise_limit=raise_limit)
     report = Looked(info.facts, plan)
@@ -154,7 +151,7 @@ def look(
         # A stream's messages are not held, so that an export may take its time.
         for at, letter in read_stream(connection, queue.encode(), max_count, offset, most, at_most_s):
             report.count += 1
-            add(_found(report.count, letter, offset=at))
+            add(_numbered(report.count, letter, offset=at))
     return report
 
 
@@ -162,7 +159,7 @@ def _look_at_queue(
     broker: Broker,
     vhost: str,
     queue: str,
-    info: facts.KnownQueue,
+    info: facts.QueueInfo,
     plan: WayToLook,
     hold: queue_lock.QueueLock,
     by_whom: str,
@@ -174,11 +171,11 @@ def _look_at_queue(
     if plan.method in {Method.REFUSE, Method.TAKE}:
         raise LookRefusedError(plan, info.facts, queue)
     with connect(facts.address_of(broker, vhost, info), "Warren: look") as connection:
-        info = counted(connection, queue, info)
+        info = recount(connection, queue, info)
         ready, consumers = info.facts.ready, info.facts.consumers
         # The letters themselves tell how often they were returned.
         info = replace(info, facts=replace(info.facts, highest_count=None))
-        info, plan = protected(hold, *_with_policy(broker, info, hold.returned, raise_limit=raise_limit))
+        info, plan = protect(hold, *_with_policy(broker, info, hold.returned, raise_limit=raise_limit))
         if plan.method is not Method.RETURN:
             raise LookRefusedError(plan, info.facts, queue)
         report = Looked(info.facts, plan)
@@ -189,9 +186,7 @@ def _look_at_queue(
     return report
 
 
-def protected(
-    hold: queue_lock.QueueLock, info: facts.KnownQueue, plan: WayToLook
-) -> tuple[facts.KnownQueue, WayToLook]:
+def protect(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: WayToLook) -> tuple[facts.QueueInfo, WayToLook]:
     """Set the guard of a plan where it is a policy. Where that is refused, return the plan that does without."""
     if hold.protect(plan.guard, info.policy):
         return info, plan
@@ -199,18 +194,18 @@ def protected(
     return info, plan_of(info.facts)
 
 
-def window_of(plan: WayToLook, info: facts.KnownQueue) -> int:
+def window_of(plan: WayToLook, info: facts.QueueInfo) -> int:
     """Return how many letters a channel may hold, so that a moment's letters fit into memory."""
     if plan.guard in {Guard.ONE_AT_A_TIME, Guard.HEAD_FIRST}:
         return 1
     return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))
 
 
-def prepared(
+def prepare(
     broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool
-) -> tuple[facts.KnownQueue, WayToLook]:
+) -> tuple[facts.QueueInfo, WayToLook]:
     """Return what is known of a queue, and the plan to read it. Raises BrokerError."""
-    info = facts.known(broker, vhost, queue, max_count)
+    info = facts.read_queue(broker, vhost, queue, max_count)
     before = queue_lock.left_by_looks(broker, vhost, queue)
     settled = now_ms() - (before.looked_ms or 0) > _COUNTED_AFTER_MS
     gone = settled and (info.facts.ready or 0) < (before.there or 0)
@@ -221,8 +216,8 @@ def prepared(
 
 
 def _with_policy(
-    broker: Broker, info: facts.KnownQueue, returned: int, *, raise_limit: bool
-) -> tuple[facts.KnownQueue, WayToLook]:
+    broker: Broker, info: facts.QueueInfo, returned: int, *, raise_limit: bool
+) -> tuple[facts.QueueInfo, WayToLook]:
     """Plan to read letters behind a policy where that is wanted, or where reading them one at a time takes long."""
     plan = plan_of(info.facts)
     if plan.guard is Guard.ONE_AT_A_TIME and not info.facts.may_write_policies:
@@ -241,7 +236,7 @@ class _Look:
         broker: Broker,
         vhost: str,
         queue: str,
-        info: facts.KnownQueue,
+        info: facts.QueueInfo,
         connection: Connection,
         report: Looked,
         add: Callable[[FoundLetter], None],
@@ -250,50 +245,50 @@ class _Look:
         hold: queue_lock.QueueLock,
     ) -> None:
         self.broker, self.vhost, self.queue = broker, vhost, queue
-        self.known = info
+        self.info = info
         self.connection = connection
-        self.found = report
+        self.report = report
         self.add = add
         self.by_whom = by_whom
-        self.most = most
+        self.max_bytes = most
         self.hold = hold
         # How many letters are shown; others are only read to keep their order.
-        self.wanted = 0
-        self.held = 0
+        self.to_show = 0
+        self.held_count = 0
         self.head_count: int | None = None
         self.guard = report.plan.guard
         self.bytes = 0
 
     def run(self) -> None:
         """Read, and give back. Raises BrokerError; then the broker returns the letters by itself."""
-        ready = self.known.facts.ready
-        self.wanted = self.found.plan.letters
+        ready = self.info.facts.ready
+        self.to_show = self.report.plan.letters
         before = self.hold.returned if ready is None else min(self.hold.returned, ready)
         if self.guard is Guard.ONE_AT_A_TIME and before > ONE_BY_ONE_AT_MOST:
-            reader = self._reader(self.wanted)
+            reader = self._reader(self.to_show)
         else:
-            reader = self._reader(max(self.wanted, before))
+            reader = self._reader(max(self.to_show, before))
         began = time.monotonic()
         try:
             self._read(reader, began)
         finally:
             if self.connection.error is None:
-                reader.give_back(by_closing=self.found.plan.give_back is GiveBack.CLOSE)
+                reader.give_back(by_closing=self.report.plan.give_back is GiveBack.CLOSE)
                 self.connection.pump()
-            self.found.held_s = time.monotonic() - began
-        if self.known.facts.queue_type == "quorum":
-            self.found.order_kept = self.held + self.found.taken >= before
-            head_count, left = self.head_count, None if ready is None else ready - self.found.taken
-            if head_count is not None and not self.found.taken:
-                head_count += self.found.plan.changes.delivery_count
-            self.hold.has_returned(max(self.held, before - self.found.taken), head_count, left)
+            self.report.held_s = time.monotonic() - began
+        if self.info.facts.queue_type == "quorum":
+            self.report.order_kept = self.held_count + self.report.taken >= before
+            head_count, left = self.head_count, None if ready is None else ready - self.report.taken
+            if head_count is not None and not self.report.taken:
+                head_count += self.report.plan.changes.delivery_count
+            self.hold.has_returned(max(self.held_count, before - self.report.taken), head_count, left)
 
     def _reader(self, max_count: int) -> Reader:
-        plan, queue = self.found.plan, self.queue.encode()
+        plan, queue = self.report.plan, self.queue.encode()
         one_by_one = plan.guard is Guard.ONE_AT_A_TIME and plan.give_back is GiveBack.NACK
-        if one_by_one and not self.known.facts.single_active_consumer:
+        if one_by_one and not self.info.facts.single_active_consumer:
             return Picker(self.connection, queue, max_count)
-        return Reader(self.connection, queue, max_count, window_of(plan, self.known))
+        return Reader(self.connection, queue, max_count, window_of(plan, self.info))
 
     def _read(self, reader: Reader, began: float) -> None:
         while not reader.exhausted:
@@ -303,16 +298,16 @@ class _Look:
             else:
                 for letter in came[1]:
                     self._take_in(reader, came[0], letter)
-                self.hold.has_read(self.found.count)
+                self.hold.has_read(self.report.count)
             if time.monotonic() - began > _READ_AT_MOST_S:
                 self._stop(reader, f"Letters are held for at most {HELD_AT_MOST_S} s, and these took that long.")
-            elif self.most is not None and self.bytes > self.most:
+            elif self.max_bytes is not None and self.bytes > self.max_bytes:
                 self._stop(reader, f"These letters have {self.bytes >> 20} MiB, as much as one look shows.")
 
     def _take_in(self, reader: Reader, consumer: ConsumerChannel, letter: Delivery) -> None:
         times = inbox_storage.count_of(letter)
-        report = self.found
-        is_shown = report.count < self.wanted
+        report = self.report
+        is_shown = report.count < self.to_show
         if is_shown:
             report.count += 1
             self.bytes += letter.size
@@ -322,7 +317,7 @@ class _Look:
         inbox_id = None
         if self._can_go_back(times):
             reader.hold(consumer, (letter.tag,))
-            self.held += 1
+            self.held_count += 1
         else:
             note = self.hold.note(letter, "It was at its delivery limit: returning it would have destroyed it.")
             rows = inbox_storage.store(self.broker, self.vhost, self.queue, [letter], self.by_whom, [note])
@@ -330,34 +325,34 @@ class _Look:
             inbox_id = rows[0].pk
             report.taken += 1
         if is_shown:
-            self.add(_found(report.count, letter, times, inbox_id))
+            self.add(_numbered(report.count, letter, times, inbox_id))
 
     def _replan(self, reader: Reader, times: int | None) -> None:
         """The first letter has come: with its count, see whether those behind it can be read too."""
-        again = plan_of(replace(self.known.facts, highest_count=times or 0))
+        again = plan_of(replace(self.info.facts, highest_count=times or 0))
         self.guard = again.guard
         if again.method is Method.RETURN:
-            self.found.plan = again
-            reader.widen(window_of(again, self.known))
+            self.report.plan = again
+            reader.widen(window_of(again, self.info))
         else:
-            self.found.must_take = self.found.count < self.wanted
+            self.report.must_take = self.report.count < self.to_show
             self._stop(reader, "The letters behind these may be at their delivery limit too. Take them into the inbox.")
 
     def _can_go_back(self, times: int | None) -> bool:
-        facts = self.known.facts
+        facts = self.info.facts
         if self.guard is Guard.RAISED_LIMIT:
             return True
         # Where a crash would destroy a letter at its limit, it is not held at all.
-        by = GiveBack.CLOSE if self.guard is Guard.ONE_AT_A_TIME else self.found.plan.give_back
+        by = GiveBack.CLOSE if self.guard is Guard.ONE_AT_A_TIME else self.report.plan.give_back
         return may_return(facts.version, facts.queue_type, facts.delivery_limit, times, by)
 
     def _stop(self, reader: Reader, why: str) -> None:
-        if reader.left > 0 and self.found.count < self.wanted:
-            self.found.fewer = why
+        if reader.left > 0 and self.report.count < self.to_show:
+            self.report.fewer = why
         reader.stop()
 
 
-def counted(connection: Connection, queue: str, info: facts.KnownQueue) -> facts.KnownQueue:
+def recount(connection: Connection, queue: str, info: facts.QueueInfo) -> facts.QueueInfo:
     """Return what is known of a queue with its letters and consumers counted now: the management API is late.
 
     Raises LookRefusedError where a consumer has come that leaves no letter to others.
@@ -393,7 +388,7 @@ def wait_for_return(connection: Connection, queue: str, expected: int) -> None:
         logger.info("Whether the letters are back in %s is unknown: %s", queue, error.sentence)
 
 
-def _found(
+def _numbered(
     position: int,
     letter: Delivery,
     times: int | None = None,

@@ -52,9 +52,9 @@ class Guard(StrEnum):
     HEAD_FIRST = "head_first"
     # Each letter comes on a channel of its own, and its count is looked at before the next is asked for.
     ONE_AT_A_TIME = "one_at_a_time"
-    # A policy raises the delivery limit while letters are held: every letter can go back. See `look_guard`.
+    # A policy raises the delivery limit while letters are held: every letter can go back. See `safety_net`.
     RAISED_LIMIT = "raised_limit"
-    # A policy dead-letters into a safety queue what would be destroyed. See `look_guard`.
+    # A policy dead-letters into a safety queue what would be destroyed. See `safety_net`.
     SAFETY_QUEUE = "safety_queue"
 
 
@@ -219,12 +219,8 @@ def _refusal(facts: QueueFacts) -> Refusal | None:
 
 
 def _notes(facts: QueueFacts) -> tuple[Note, ...]:
-    notes = []
-    if facts.consumers:
-        notes.append(Note.CONSUMERS)
-    if facts.expires_ms is not None:
-        notes.append(Note.EXPIRES)
-    return tuple(notes)
+    applies = {Note.CONSUMERS: facts.consumers, Note.EXPIRES: facts.expires_ms is not None}
+    return tuple(note for note in applies if applies[note])
 
 
 def _quorum(facts: QueueFacts, letters: int, notes: tuple[Note, ...]) -> WayToLook:
@@ -253,16 +249,7 @@ def _quorum(facts: QueueFacts, letters: int, notes: tuple[Note, ...]) -> WayToLo
     if guard not in (Guard.NONE, Guard.RAISED_LIMIT):
         notes = (*notes, Note.AT_LIMIT_TAKEN)
     is_exact = facts.highest_count is not None or not nack_counts
-    return WayToLook(
-        Method.RETURN,
-        letters,
-        give_back,
-        guard,
-        changes,
-        returns_left=returns_left,
-        returns_known=is_exact,
-        notes=notes,
-    )
+    return WayToLook(Method.RETURN, letters, give_back, guard, changes, returns_left, is_exact, notes=notes)
 
 
 def _why_taken(facts: QueueFacts, limit: int) -> WhyTaken | None:

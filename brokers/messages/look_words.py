@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from typing import Final
 
 from brokers.messages.look_plan import HELD_AT_MOST_S, Guard, Method, Note, QueueFacts, Refusal, WayToLook, WhyTaken
@@ -63,15 +63,13 @@ _GUARDS: Final = {
 def words(plan: WayToLook, facts: QueueFacts, queue: str, *, letters: bool = True) -> Words:
     """Return what the plan does, for the person who is about to look at `queue`.
 
-    `letters`: so its messages are called, since it is a dead-letter queue.
+    `letters`: call its messages *letters*, since it is a dead-letter queue.
     """
     if letters:
         return _words(plan, facts, queue)
     # The queue's name may have the word in it.
-    wording = _words(plan, facts, _QUEUE)
-    return Words(
-        *(_of_messages(text).replace(_QUEUE, queue) for text in (wording.title, wording.detail, wording.label))
-    )
+    texts = astuple(_words(plan, facts, _QUEUE))
+    return Words(*(_of_messages(text).replace(_QUEUE, queue) for text in texts))
 
 
 def _of_messages(text: str) -> str:

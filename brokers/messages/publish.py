@@ -1,7 +1,7 @@
-"""Publishing messages to an exchange, each confirmed and told as routed or not.
+"""Publishing messages to an exchange, with a confirm for each, and reporting whether it was routed.
 
-    for one in publish(broker, "/", "orders", letters):
-        print(one.number, one.fate, one.reason)
+    for outcome in publish(broker, "/", "orders", letters):
+        print(outcome.number, outcome.fate, outcome.reason)
 
 A confirm alone doesn't mean that a message arrived: one that no queue takes is returned first, and then confirmed.
 """
@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.messages.facts import tags_of, version_of
-from brokers.messages.publishable import Rules, ready, shortened
+from brokers.messages.publish_checks import Rules, check_properties, shortened
 from brokers.messages.replay.exchanges import Exchanges
 from brokers.rabbitmq.amqp.channel import Channel, Returned
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -105,7 +105,7 @@ class _Publisher:
         # By the tag that the confirm will bear, in order; and those whose fate is known and not yet told.
         self._in_flight: dict[int, _Sent] = {}
         self._bytes = 0
-        self._known: dict[int, Published] = {}
+        self._unreported: dict[int, Published] = {}
         self._next = 1
 
     def run(self, letters: Iterable[Letter]) -> Iterator[Published]:
@@ -123,7 +123,7 @@ class _Publisher:
         return within or not self._in_flight
 
     def _send(self, number: int, letter: Letter) -> None:
-        prepared = ready(letter, self._rules)
+        prepared = check_properties(letter, self._rules)
         key = letter.routing_key if self._key is None else self._key
         refusal = prepared.refusal or ("" if len(key) <= _LONGEST_KEY else "Its routing key has more than 255 bytes.")
         properties = prepared.properties
@@ -134,7 +134,7 @@ class _Publisher:
                 most = self._connection.frame_max >> 10
                 refusal = f"Its headers and properties have more than {most} KiB, which RabbitMQ refuses."
         if refusal:
-            self._known[number] = Published(number, Fate.REFUSED, refusal)
+            self._unreported[number] = Published(number, Fate.REFUSED, refusal)
             return
         if not self._in_flight:
             self._heard_at = time.monotonic()
@@ -150,10 +150,10 @@ class _Publisher:
             if self._in_flight and time.monotonic() - self._heard_at > _CONFIRMED_WITHIN_S:
                 raise self._silent()
         except BrokerError as error:
-            self._tell_all(Fate.UNCONFIRMED, error.sentence)
-            yield from self._told()
+            self._settle_all(Fate.UNCONFIRMED, error.sentence)
+            yield from self._report()
             raise
-        yield from self._told()
+        yield from self._report()
 
     def _hear(self) -> None:
         channel = self._channel
@@ -161,8 +161,7 @@ class _Publisher:
             self._returned(channel.returned.popleft())
         while channel.confirms:
             confirm = channel.confirms.popleft()
-            tags = [tag for tag in self._in_flight if tag <= confirm.tag] if confirm.multiple else [confirm.tag]
-            for tag in tags:
+            for tag in confirm.covers(self._in_flight):
                 self._confirmed(tag, ok=confirm.ok)
         if channel.error is not None:
             self._go_on_after(channel.error)
@@ -180,9 +179,7 @@ class _Publisher:
             exact.reason = "No queue takes it."
 
     def _confirmed(self, tag: int, *, ok: bool) -> None:
-        sent = self._in_flight.pop(tag, None)
-        if sent is None:
-            return
+        sent = self._in_flight.pop(tag)
         self._heard_at = time.monotonic()
         self._closed = 0
         self._bytes -= len(sent.body)
@@ -191,29 +188,29 @@ class _Publisher:
             self._window = min(_WINDOW, self._window * 2)
         if not ok:
             sent.fate, sent.reason = Fate.REFUSED, "The broker did not take it: a queue is full, or was not available."
-        self._known[sent.number] = Published(sent.number, sent.fate, sent.reason)
+        self._unreported[sent.number] = Published(sent.number, sent.fate, sent.reason)
 
     def _go_on_after(self, error: BrokerError) -> None:
         """The broker closed the channel over one of the messages. Alone it is the one; of several nobody can say."""
         fate = Fate.REFUSED if len(self._in_flight) == 1 else Fate.UNCONFIRMED
-        self._tell_all(fate, error.sentence)
+        self._settle_all(fate, error.sentence)
         self._closed += 1
         if self._closed >= _MOST_CLOSED or self._connection.error is not None:
             raise error
         self._window, self._alone = 1, _ALONE
         self._channel = self._open()
 
-    def _tell_all(self, fate: Fate, reason: str) -> None:
+    def _settle_all(self, fate: Fate, reason: str) -> None:
         if fate is Fate.UNCONFIRMED:
             reason = f"It may have arrived: {reason}"
         for sent in self._in_flight.values():
-            self._known[sent.number] = Published(sent.number, fate, reason, by_broker=True)
+            self._unreported[sent.number] = Published(sent.number, fate, reason, by_broker=True)
         self._in_flight.clear()
         self._bytes = 0
 
-    def _told(self) -> Iterator[Published]:
-        while self._next in self._known:
-            yield self._known.pop(self._next)
+    def _report(self) -> Iterator[Published]:
+        while self._next in self._unreported:
+            yield self._unreported.pop(self._next)
             self._next += 1
 
     def _silent(self) -> BrokerError:

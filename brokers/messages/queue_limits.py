@@ -9,7 +9,8 @@ from django.db.models import QuerySet, Sum
 from django.db.models.functions import Length
 
 from brokers.messages import facts, look
-from brokers.messages.facts import KnownQueue
+from brokers.messages.errors import MessagesError
+from brokers.messages.facts import QueueInfo
 from brokers.messages.models import InboxLetter
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.capabilities import release_of
@@ -22,12 +23,8 @@ from brokers.registry.models import Broker
 _COUNTED = {"max-length": "letters", "max-length-bytes": "bytes"}
 
 
-class QueueFullError(Exception):
+class QueueFullError(MessagesError):
     """Letters don't fit into their queue. `sentence` names the limit."""
-
-    def __init__(self, sentence: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
 
 
 def limits_of(queue: Queue) -> dict[str, int]:
@@ -65,7 +62,7 @@ class QueueRoom:
     broker: Broker
     vhost: str
     queue: str
-    known: KnownQueue
+    info: QueueInfo
     limits: Mapping[str, int]
 
     def check(self, letters: QuerySet[InboxLetter]) -> None:
@@ -82,15 +79,15 @@ class QueueRoom:
     def _size(self, letters: QuerySet[InboxLetter]) -> int:
         """Return the bytes that the queue will count of letters."""
         sizes = letters.aggregate(bodies=Sum("size"), properties=Sum(Length("properties")))
-        facts = self.known.facts
+        facts = self.info.facts
         # Quorum queues count more than bodies since 4.3.
         counts_properties = facts.queue_type == "quorum" and not () < release_of(facts.version) < (4, 3)
         return int(sizes["bodies"] + (sizes["properties"] if counts_properties else 0))
 
     def _there(self, mean_size: float) -> dict[str, int]:
         """Count what the queue has now; empty where that is unknown. Bytes are an estimate."""
-        record = self.known.told
-        with connect(facts.address_of(self.broker, self.vhost, self.known), "Warren: inbox") as connection:
+        record = self.info.record
+        with connect(facts.address_of(self.broker, self.vhost, self.info), "Warren: inbox") as connection:
             ready, consumers = look.count(connection, self.queue)
         if ready is None:
             ready, consumers = record.messages_ready, record.consumers or 0
@@ -106,8 +103,8 @@ class QueueRoom:
 def room_in(broker: Broker, vhost: str, queue: str) -> QueueRoom | None:
     """Ask the broker what a queue can take; None where it never drops letters, or is gone. Raises BrokerError."""
     try:
-        info = facts.known(broker, vhost, queue, 0)
+        info = facts.read_queue(broker, vhost, queue, 0)
     except NotFoundError:
         return None
-    limits = limits_of(info.told)
+    limits = limits_of(info.record)
     return QueueRoom(broker, vhost, queue, info, limits) if limits else None

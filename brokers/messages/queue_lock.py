@@ -20,10 +20,11 @@ from brokers import leases
 from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import inbox_storage, safety_net
-from brokers.messages.identity import digest
+from brokers.messages.errors import MessagesError
+from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import Guard
 from brokers.messages.models import InboxLetter, Place, QueueHold
-from brokers.messages.replay import rescued
+from brokers.messages.replay import safety_queue_letters
 from brokers.messages.replay.starting import source_of
 from brokers.messages.vhost_policies import GUARD_NAME
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -42,12 +43,8 @@ _PATIENCE_S = 5.0
 _RESCUED = "RabbitMQ took it out of the queue while Warren read there, and would have dropped it or sent it elsewhere."
 
 
-class QueueBusyError(Exception):
+class QueueBusyError(MessagesError):
     """Somebody else reads the queue now. `sentence` says who, and what to do."""
-
-    def __init__(self, sentence: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
 
 
 class QueueLock:
@@ -80,7 +77,7 @@ class QueueLock:
 
     def note(self, letter: Delivery, why: str) -> str:
         """Return the note of a letter that has to be stored: why, and whether the inbox may have it already."""
-        letter_digest = digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
+        letter_digest = digest_of(letter)
         is_double = letter.redelivered and any(bytes(row.digest) == letter_digest for row in self.in_doubt)
         return f"{why} {inbox_storage.MAY_BE_DOUBLE}" if is_double else why
 
@@ -151,7 +148,7 @@ class QueueLock:
         """Store letters of the safety queue in the inbox; return their ids there."""
         row, notes = self._row, [self.note(letter, _RESCUED) for letter in letters]
         stored = inbox_storage.store(self.broker, row.vhost, row.queue, letters, "", notes)
-        rescued.judge(self.broker.pk, row.vhost, row.queue, stored)
+        safety_queue_letters.judge(self.broker.pk, row.vhost, row.queue, stored)
         self.rescued += sum(letter.place == Place.HERE for letter in stored)
         if time.monotonic() - self._renewed_at > _RENEW_S:
             self.still_held()
@@ -163,7 +160,7 @@ class QueueLock:
         Where another process took the queue over, its letters and its row are left alone.
         """
         if self.still_held():
-            inbox_storage.back_from_nowhere(self.broker, self._row.vhost, self._row.queue)
+            inbox_storage.restore_unconfirmed(self.broker, self._row.vhost, self._row.queue)
         self.remove_guard()
         if self._row.returned or self._row.policy or self._row.safety_queue:
             self._lease.release(**self._kept())
@@ -181,7 +178,7 @@ class QueueLock:
 
 
 @contextmanager
-def alone(broker: Broker, vhost: str, queue: str, *, job_id: int | None = None) -> Iterator[QueueLock]:
+def lock(broker: Broker, vhost: str, queue: str, *, job_id: int | None = None) -> Iterator[QueueLock]:
     """Hold a queue for one look, or for the job that works on it.
 
     Raises QueueBusyError where somebody else still reads it after some seconds.
@@ -199,7 +196,7 @@ def alone(broker: Broker, vhost: str, queue: str, *, job_id: int | None = None) 
         # Whoever ends in order has closed the connection, so that the broker has heard every acknowledgement. Letters
         # in doubt stay so: of them only `inbox.take` can tell whether they came again.
         if hold.still_held():
-            inbox_storage.unheard(broker, vhost, queue).filter(read_since=None).update(acknowledged=True)
+            inbox_storage.unacknowledged(broker, vhost, queue).filter(read_since=None).update(acknowledged=True)
     finally:
         hold.end()
 
@@ -249,7 +246,8 @@ def end_abandoned() -> int:
         lease = leases.take(QueueHold.objects.filter(pk=row.pk), LEASE_MS)
         if lease is not None:
             hold = QueueLock(row.broker, row, lease)
-            hold.in_doubt = list(inbox_storage.unheard(row.broker, row.vhost, row.queue).defer("properties", "body"))
+            letters = inbox_storage.unacknowledged(row.broker, row.vhost, row.queue)
+            hold.in_doubt = list(letters.defer("properties", "body"))
             hold.end()
             left += QueueHold.objects.filter(pk=row.pk).exclude(policy="", safety_queue="").exists()
     return left

@@ -21,6 +21,10 @@ WINDOW = 1000
 _SILENCE_S = 0.5
 _COMES_WITHIN_S = 3.0
 
+# A quorum queue keeps the order of returned messages that came by basic.get only up to 32 on a channel [measured on
+# 4.0 and 4.3].
+_ON_A_CHANNEL = 30
+
 
 @dataclass(slots=True)
 class ConsumerChannel:
@@ -75,7 +79,7 @@ class Reader:
     def read(self) -> tuple[ConsumerChannel, list[Delivery]] | None:
         """Return what has come since, all of one channel; None where nothing has. Raises BrokerError.
 
-        Call `wait` on the connection between calls.
+        Call `pump` on the connection between calls.
         """
         if self.exhausted:
             return None
@@ -244,3 +248,36 @@ class Reader:
         consumer.highest = max(consumer.highest, last)
         consumer.acknowledged += len(due)
         del consumer.due[: len(due)]
+
+
+class Picker(Reader):
+    """Reads a quorum queue by basic.get: it asks for the next message only after the caller has seen the last one.
+
+    `Reader` would need a channel for each. Not for queues with a single active consumer: they refuse basic.get.
+    """
+
+    def __init__(self, connection: Connection, queue: bytes, max_count: int) -> None:
+        super().__init__(connection, queue, 0)
+        self.left = max_count
+        self.exhausted = max_count <= 0
+
+    def read(self) -> tuple[ConsumerChannel, list[Delivery]] | None:
+        """Return the next message, None where there is none. Raises BrokerError."""
+        if self.left <= 0:
+            self.exhausted = True
+        if self.exhausted:
+            return None
+        if not self._consumers or self._consumers[-1].came >= _ON_A_CHANNEL:
+            self._consumers.append(ConsumerChannel(self.connection.channel(), _ON_A_CHANNEL, _ON_A_CHANNEL, None))
+        consumer = self._consumers[-1]
+        letter = consumer.channel.get(self.queue)
+        if letter is None:
+            self.exhausted = True
+            return None
+        consumer.came += 1
+        self.left -= 1
+        return consumer, [letter]
+
+    def hold(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
+        """Keep messages unacknowledged until `give_back`."""
+        consumer.held.update(tags)

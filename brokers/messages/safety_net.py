@@ -1,17 +1,22 @@
 """What keeps letters from being destroyed while they are read: a policy, and perhaps a queue, set on the broker.
 
-Their names begin with `warren-look-` and `warren.safety.`. A row of `QueueHold` names them before they are set. So who
-removes them asks the broker first which of them are there.
+Their names begin with `warren-look-` and `warren.safety.`. A row of `QueueHold` names them before they are set. So
+whoever removes them first asks the broker which of them exist.
+
+Only one policy applies to a queue, so a guard has to repeat what the one in force says. It acts as soon as RabbitMQ has
+answered the request that sets it, also on letters that are in the queue already. Remove it once nothing is held.
 """
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
+from typing import Any
 
 import msgspec
 
-from brokers.messages.look_guard import guard_policy
+from brokers.messages.facts import acting_management
 from brokers.messages.look_plan import Guard
 from brokers.messages.models import QueueHold
 from brokers.messages.reader import Reader
@@ -21,7 +26,7 @@ from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import ChannelClosedError, too_slow
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.errors import AnswerError, ErrorKind, NotFoundError
-from brokers.rabbitmq.management import Management, segment
+from brokers.rabbitmq.management import segment
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.connections import acting_client, amqp_address
 from brokers.registry.models import Broker
@@ -31,6 +36,11 @@ _CLASSIC = ((b"x-queue-type", Field("S", b"classic")),)
 _PRECONDITION_FAILED = 406
 # A safety queue that has letters and sends none for so long is left for later.
 _SILENCE_S = 20.0
+
+# No letter is returned as often in one look. Without any limit, 4.0 would put returned letters at the queue's tail.
+_RAISED = 1_000_000
+# So that a policy that somebody makes meanwhile does not put the guard out of force. LavinMQ takes 127 at most.
+_PRIORITY = 100
 
 
 def set_up(broker: Broker, row: QueueHold, guard: Guard, in_force: Policy | None) -> None:
@@ -46,8 +56,7 @@ def remove(broker: Broker, row: QueueHold, store: Callable[[Sequence[Delivery]],
 
     `store` gets the letters of the safety queue, and returns once they are safe.
     """
-    client = acting_client(broker)
-    management = Management(client.endpoint, client=client)
+    management = acting_management(broker)
     try:
         if any(policy.name == row.policy for policy in management.policies(row.vhost)):
             _policy(broker, "DELETE", row, None)
@@ -119,3 +128,24 @@ def _policy(broker: Broker, method: str, row: QueueHold, body: dict[str, object]
     answer = client.request(method, url, body=None if body is None else msgspec.json.encode(body))
     if answer.status >= 300 and not (method == "DELETE" and answer.status == 404):
         raise refusals.refusal(answer, client.endpoint, missing_tag="policymaker")
+
+
+def guard_policy(guard: Guard, queue: str, in_force: Policy | None, safety_queue: str = "") -> dict[str, Any]:
+    """Return the body of `PUT /api/policies/VHOST/NAME` for a guard that is a policy.
+
+    `in_force` is the policy that applies to the queue now. Letters that the delivery limit would destroy go to
+    `safety_queue`, and so does whatever else dies in the queue meanwhile. Raises ValueError for any other guard.
+    """
+    definition = dict(in_force.keys) if in_force else {}
+    if guard is Guard.RAISED_LIMIT:
+        definition["delivery-limit"] = _RAISED
+    elif guard is Guard.SAFETY_QUEUE and safety_queue:
+        definition |= {"dead-letter-exchange": "", "dead-letter-routing-key": safety_queue}
+    else:
+        raise ValueError(f"The guard {guard.value} is no policy, or has no safety queue.")
+    return {
+        "pattern": f"^{re.escape(queue)}$",
+        "apply-to": "queues",
+        "priority": max(_PRIORITY, in_force.priority + 1) if in_force else _PRIORITY,
+        "definition": definition,
+    }

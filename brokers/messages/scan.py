@@ -1,9 +1,9 @@
 """Scanning a queue into failure groups: how many letters died of which cause, and when.
 
-    found = scan(broker, "/", "orders.dlq", 50_000, which=WantedLetters(keep=100))
+    result = scan(broker, "/", "orders.dlq", 50_000, which=WantedLetters(keep=100))
 
 A scan is a look (see `brokers.messages.look`) that counts letters instead of keeping them, so that its memory doesn't
-grow with their number. `Tally` counts letters from elsewhere, such as those of the inbox.
+grow with their number. `GroupTally` counts letters from elsewhere, such as those of the inbox.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class WantedLetters:
 
 
 @dataclass(slots=True)
-class _Counted:
+class _GroupCount:
     group: Group
     sample: int
     count: int = 0
@@ -103,7 +103,7 @@ class GroupTally:
 
     def __init__(self) -> None:
         self.ungrouped = 0
-        self._counted: dict[str, _Counted] = {}
+        self._groups: dict[str, _GroupCount] = {}
         self._span_s = 1
         self._first_s: int | None = None
         self._last_s: int | None = None
@@ -116,12 +116,12 @@ class GroupTally:
 
     def count(self, key: str, position: int, properties: bytes, load: Callable[[], Group]) -> None:
         """Count a letter whose group is known by its key. `load` returns the group; it is called once for each."""
-        counted = self._counted.get(key)
+        counted = self._groups.get(key)
         if counted is None:
-            if len(self._counted) >= MOST_GROUPS:
+            if len(self._groups) >= MOST_GROUPS:
                 self.ungrouped += 1
                 return
-            counted = self._counted[key] = _Counted(load(), position)
+            counted = self._groups[key] = _GroupCount(load(), position)
             titles.remember(key, counted.group.title)
         counted.count += 1
         died_s = last_death(properties)
@@ -135,7 +135,7 @@ class GroupTally:
         """Return the groups, the largest first."""
         begin = (self._first_s or 0) // self._span_s
         spans = range(begin, (self._last_s or 0) // self._span_s + 1)
-        entries = sorted(self._counted.values(), key=lambda entry: -entry.count)
+        entries = sorted(self._groups.values(), key=lambda entry: -entry.count)
         return tuple(
             LetterGroup(
                 entry.group.key,
@@ -157,7 +157,7 @@ class GroupTally:
         self._first_s, self._last_s = first, last
         while last // self._span_s - first // self._span_s >= SPANS:
             self._span_s *= 2
-            for entry in self._counted.values():
+            for entry in self._groups.values():
                 merged: Counter[int] = Counter()
                 for span, count in entry.spans.items():
                     merged[span // 2] += count
@@ -179,7 +179,7 @@ def scan(
 
     Raises what `look` does: LookRefusedError, QueueBusyError, BrokerError.
     """
-    scanner = _Scanning(which or WantedLetters())
+    scanner = _Scanner(which or WantedLetters())
     sent_by: Counter[str] = Counter()
 
     def add(letter: FoundLetter) -> None:
@@ -194,13 +194,13 @@ def scan(
 
 def grouped(looked: Looked, which: WantedLetters) -> Scan:
     """Return a scan of the letters that a look kept."""
-    scanner = _Scanning(which)
+    scanner = _Scanner(which)
     for letter in looked.letters:
         scanner.add(letter)
     return scanner.result(looked)
 
 
-class _Scanning:
+class _Scanner:
     """Letters that are counted one by one."""
 
     def __init__(self, which: WantedLetters) -> None:

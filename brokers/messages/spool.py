@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterator
-from types import TracebackType
 
 import msgspec
 
@@ -14,20 +13,20 @@ _IN_MEMORY = 8 << 20
 
 
 class Spool:
-    """Add letters, then read them. The file is gone once it is closed, or the process ends.
+    """Add letters, then read them. The file is gone once the `with` block or the process ends.
 
-    So that letters of a queue are held no longer than it takes to read them, however slow their reader is.
+    A queue's letters are thus held only while they are copied, however slowly they are read afterwards.
     """
 
     def __init__(self) -> None:
-        self._file = tempfile.SpooledTemporaryFile(_IN_MEMORY, prefix="warren-letters-")  # noqa: SIM115 - see `close`
+        self._file = tempfile.SpooledTemporaryFile(_IN_MEMORY, prefix="warren-letters-")  # noqa: SIM115 - see `__exit__`
         self.count = 0
 
     def __enter__(self) -> Spool:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
-        self.close()
+    def __exit__(self, *_: object) -> None:
+        self._file.close()
 
     def add(self, letter: FoundLetter) -> None:
         """Add a letter. Raises OSError where the disk is full."""
@@ -40,10 +39,6 @@ class Spool:
         self._file.seek(0)
         while size := self._file.read(4):
             yield _decoder.decode(self._file.read(int.from_bytes(size, "big")))
-
-    def close(self) -> None:
-        """Let go of the file."""
-        self._file.close()
 
 
 _encoder = msgspec.msgpack.Encoder()

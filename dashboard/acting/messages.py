@@ -17,7 +17,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages import inbox
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
-from brokers.messages.export import Exported
+from brokers.messages.export import ExportReport
 from brokers.messages.export import export as exporting
 from brokers.messages.look import Looked, LookRefusedError, planned
 from brokers.messages.look import look as looking
@@ -101,7 +101,7 @@ def export(
     *,
     offset: Start = None,
     take: bool = False,
-) -> Exported:
+) -> ExportReport:
     """Read letters into a spool. With `take`, those that can't be returned go to the inbox. Takes the power to look."""
     with _act(actor, "export", Power.LOOK, broker, vhost, queue, take=take or None) as done:
         if take:
@@ -226,7 +226,7 @@ def _act(
             try:
                 yield done
             except (LookRefusedError, QueueBusyError, QueueFullError) as error:
-                raise ActRefusedError(f"{error.sentence} {getattr(error, 'remedy', '')}".strip()) from error
+                raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
     except BrokerError as error:
         # Something may have been done before it: the trail says failed.
         raise ActRefusedError(failures.told(actor.rights, broker, error)) from error

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from brokers.messages.kept_deaths import with_deaths
-from brokers.messages.publishable import Rules, ready
+from brokers.messages.publish_checks import Rules, check_properties
 from brokers.messages.replay.outgoing import DROPPED_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.letter import Letter, LetterError, from_json, to_json
@@ -154,7 +154,7 @@ def check(entered: EnteredMessage) -> tuple[Letter, dict[str, str]]:
     if len(letter.properties) > _MOST_PROPERTIES:
         return letter, errors | {"headers": "Headers and properties have more than 128 KiB, which RabbitMQ refuses."}
     # What RabbitMQ would refuse whatever its version: all else has been checked.
-    refusal = ready(letter, Rules(version="", username="")).refusal
+    refusal = check_properties(letter, Rules(version="", username="")).refusal
     return letter, errors | ({"headers": refusal} if refusal else {})
 
 

@@ -12,14 +12,14 @@ from django.db import transaction
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
+from brokers.messages.errors import ReplayError
 from brokers.messages.groups import titles
 from brokers.messages.inbox import letters_of
 from brokers.messages.look import LookRefusedError
 from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.replay.dry import EXAMINED_AT_MOST, SEARCHED_AT_MOST, DryRun, dry_run, examined
-from brokers.messages.replay.errors import ReplayError
+from brokers.messages.replay.doubt_decisions import decide
+from brokers.messages.replay.dry import EXAMINED_AT_MOST, SEARCHED_AT_MOST, DryRun, dry_run, examine
 from brokers.messages.replay.inbox_source import letter_of
-from brokers.messages.replay.settling import decide
 from brokers.messages.replay.spec import spec_of
 from brokers.messages.replay.starting import start, target_words
 from brokers.rabbitmq.errors import BrokerError
@@ -60,7 +60,7 @@ def try_out(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
                     else dry_run(broker, request.spec, request.to_broker, actor.who)
                 )
             except (LookRefusedError, QueueBusyError, ReplayError) as error:
-                raise ActRefusedError(f"{error.sentence} {getattr(error, 'remedy', '')}".strip()) from error
+                raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
             done.sentence = (
                 f"{report.examined} letters were read, and none was sent." if report.examined else report.why
             )
@@ -76,7 +76,7 @@ def _try_inbox(broker: Broker, request: ReplayRequest) -> DryRun:
     vhost = request.vhost if request.to_vhost is None else request.to_vhost
     most = EXAMINED_AT_MOST if request.select.all else SEARCHED_AT_MOST
     letters = (letter_of(row) for row in rows[:most].iterator())
-    return examined(letters, request.spec, broker, (request.to_broker or broker, vhost), rows.count())
+    return examine(letters, request.spec, broker, (request.to_broker or broker, vhost), rows.count())
 
 
 def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: Tried | None = None) -> Job:

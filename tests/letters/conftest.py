@@ -3,14 +3,14 @@
 import pytest
 
 from brokers.messages import look
-from brokers.messages.replay import passes
+from brokers.messages.replay import queue_pass
 
 
 @pytest.fixture(autouse=True)
 def quick_starts(request, monkeypatch):
     """Do not wait until a classic queue has written its letters: no broker dies."""
     if request.node.get_closest_marker("faults") is None:
-        monkeypatch.setattr(passes, "IDLE_WITHIN_S", 0.0)
+        monkeypatch.setattr(queue_pass, "IDLE_WITHIN_S", 0.0)
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from collections import Counter
 import pika
 import pytest
 
-from brokers.messages.replay import ledger, passes
+from brokers.messages.replay import ledger, queue_pass
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.spec import Target
 from tests.letters.test_bad_ground import running, until
@@ -79,7 +79,7 @@ def test_letters_that_the_broker_had_not_written_are_said_to_be_missing(own_brok
     broker = own_broker.start()
     vhost = broker.make_vhost()
     if not waits:
-        monkeypatch.setattr(passes, "IDLE_WITHIN_S", 0.0)
+        monkeypatch.setattr(queue_pass, "IDLE_WITHIN_S", 0.0)
     dead_letters(broker, vhost, 3000)
     job = start(watched(broker), vhost, rate=300, target=Target("queue", queue="work"))
     with running(job) as done:

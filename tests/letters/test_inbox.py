@@ -208,7 +208,7 @@ def test_what_a_dead_process_left_on_the_broker_is_removed(broker: TestBroker, v
     short = Policy(vhost=vhost, name="short", pattern="dlq", definition={"max-length": 9})
     broker.api("PUT", f"policies/{vhost}/short", {"pattern": "dlq", "definition": short.definition})
     here = watched(broker)
-    with queue_lock.alone(here, vhost, "dlq") as hold:
+    with queue_lock.lock(here, vhost, "dlq") as hold:
         hold.protect(Guard.SAFETY_QUEUE, short)
         [policy] = [one for one in broker.api("GET", f"policies/{vhost}") if one["name"] != "short"]
         assert policy["definition"]["max-length"] == 9
@@ -354,9 +354,9 @@ def test_it_puts_no_more_letters_back_once_another_process_has_the_queue(
 def test_who_lost_a_queue_leaves_the_letters_of_the_next_one_alone() -> None:
     here, rows = stored(b"1")
     with ExitStack() as second:
-        with queue_lock.alone(here, "/", "dlq"):
+        with queue_lock.lock(here, "/", "dlq"):
             QueueHold.objects.update(claimed_until_ms=0)
-            second.enter_context(queue_lock.alone(here, "/", "dlq"))
+            second.enter_context(queue_lock.lock(here, "/", "dlq"))
             inbox_storage.leaving(rows, None)
         letter = InboxLetter.objects.get()
         assert (letter.place, letter.acknowledged) == (Place.LEAVING, False)

@@ -173,7 +173,7 @@ def test_two_people_look_one_after_the_other(any_broker: TestBroker, vhost: str,
     with connect(address_of(any_broker, vhost), "Warren tests") as connection:
         fill(connection, "dlq", BODIES)
     here = watched(any_broker)
-    with queue_lock.alone(here, vhost, "dlq"), ThreadPoolExecutor(1) as pool:
+    with queue_lock.lock(here, vhost, "dlq"), ThreadPoolExecutor(1) as pool:
         second = pool.submit(_look_in_a_thread, here, vhost)
         time.sleep(0.5)
         assert not second.done()

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.look_guard import guard_policy
 from brokers.messages.look_plan import (
     FeedingQueue,
     GiveBack,
@@ -23,6 +22,7 @@ from brokers.messages.look_plan import (
     plan,
 )
 from brokers.messages.look_words import words
+from brokers.messages.safety_net import guard_policy
 from brokers.rabbitmq.policy import pattern_matches
 from brokers.rabbitmq.structs import Policy
 from tests.letters.strategies import seeded

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from brokers.messages.look_guard import guard_policy
 from brokers.messages.look_plan import FeedingQueue, Guard, Method, QueueFacts, delivery_limit, plan
+from brokers.messages.safety_net import guard_policy
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table

@@ -12,9 +12,20 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages import facts, inbox, look, queue_lock, reader
+from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import QueueFacts
 from brokers.messages.models import InboxLetter, Place, QueueHold
-from brokers.messages.replay import dead_lettered_again, departures, ledger, mover, passes, queue_source, run
+from brokers.messages.replay import (
+    dead_lettered_again,
+    departures,
+    inbox_pass,
+    ledger,
+    mover,
+    queue_pass,
+    queue_source,
+    replay_pass,
+    run,
+)
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -146,35 +157,32 @@ class Letters(RuleBasedStateMachine):
         assert not self.at(b"back") - self.arrived
 
 
-def digest_of(letter):
-    return queue_source.digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
-
-
 @pytest.fixture
 def model(monkeypatch):
     """A broker in memory, in the place of all that Warren asks of a real one."""
     made = ModelBroker()
 
-    def known(_broker, _vhost, queue, wanted):
+    def read_queue(_broker, _vhost, queue, wanted):
         ready = len(made.queues[queue.encode()].ready)
-        return facts.KnownQueue(QueueFacts("4.0.5", "classic", wanted, ready))
+        return facts.QueueInfo(QueueFacts("4.0.5", "classic", wanted, ready))
 
-    monkeypatch.setattr(facts, "known", known)
+    monkeypatch.setattr(facts, "read_queue", read_queue)
     monkeypatch.setattr(facts, "address_of", lambda *_: None)
-    for module in (look, inbox, passes, run):
+    for module in (look, inbox, inbox_pass, queue_pass, run):
         monkeypatch.setattr(module, "connect", made.connect)
-    for module in (passes, run):
+    for module in (inbox_pass, queue_pass, run):
         monkeypatch.setattr(module, "amqp_address", lambda *_: None)
-    for module in (passes, departures):
+    for module in (queue_pass, departures):
         monkeypatch.setattr(module, "last_restart", lambda _: made.restarted_ms)
     for module in (mover, queue_source):
         monkeypatch.setattr(module, "wait", wait)
-    monkeypatch.setattr(passes, "_refuse_alarm", lambda _: None)
-    monkeypatch.setattr(passes, "_impersonates", lambda _: False)
+    for module in (inbox_pass, queue_pass):
+        monkeypatch.setattr(module, "refuse_alarm", lambda _: None)
+    monkeypatch.setattr(replay_pass, "_impersonates", lambda _: False)
     monkeypatch.setattr(run, "_rest", lambda running, _: running.check())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)
     monkeypatch.setattr(look, "_BACK_WITHIN_S", 0.0)
-    monkeypatch.setattr(passes, "_COUNTING_S", 0.0)
+    monkeypatch.setattr(queue_pass, "_COUNTING_S", 0.0)
     monkeypatch.setattr(dead_lettered_again, "_WAIT_S", 0.0)
     return made
 

@@ -11,7 +11,7 @@ import pytest
 
 from brokers.messages import look
 from brokers.messages.publish import Fate, Published, publish
-from brokers.messages.publishable import Rules, ready
+from brokers.messages.publish_checks import Rules, check_properties
 from brokers.rabbitmq.amqp.fields import Decimal, Field, Table
 from brokers.rabbitmq.amqp.letter import Letter, from_json, to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode, encode
@@ -174,11 +174,15 @@ def test_death_headers_stay_out_and_are_kept_under_our_name() -> None:
         (b"x-first-death-queue", text("work")),
         (b"mine", text("1")),
     )
-    made = ready(Letter(b"", b"", encode(Properties(headers=headers, user_id=b"bob")), b""), Rules("4.3.6", "ada"))
+    made = check_properties(
+        Letter(b"", b"", encode(Properties(headers=headers, user_id=b"bob")), b""), Rules("4.3.6", "ada")
+    )
     found = decode(made.properties)
     assert dict(found.headers or ()) == {b"mine": text("1"), b"x-warren-deaths": death}
     assert found.user_id is None
     assert (
-        decode(ready(Letter(b"", b"", encode(Properties(user_id=b"ada"))), Rules("", "ada")).properties).user_id
+        decode(
+            check_properties(Letter(b"", b"", encode(Properties(user_id=b"ada"))), Rules("", "ada")).properties
+        ).user_id
         == b"ada"
     )

@@ -5,7 +5,7 @@ import pytest
 
 from brokers.messages import inbox_storage
 from brokers.messages.models import InboxLetter
-from brokers.messages.replay import dead_lettered_again, ledger, settling
+from brokers.messages.replay import dead_lettered_again, doubt_decisions, ledger
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.spec import ChosenLetters, Target
 from brokers.messages.scan import scan
@@ -119,7 +119,7 @@ def test_letters_that_are_alike_go_again_with_a_key_each(broker, vhost, shop):
     job = replay(source, vhost, target=Target("exchange", exchange="orders", key="nobody"))
     ledger.mark(job.pk, {(line.page, line.place): LetterOutcome.DOUBT for line in ledger.lines(job.pk)})
     job.params["target"] = {"kind": "origin"}
-    assert go_on(settling.decide(job, None, "somebody", again=True)).counts["sent"] == 3
+    assert go_on(doubt_decisions.decide(job, None, "somebody", again=True)).counts["sent"] == 3
     again = {properties.headers["x-warren-replay-key"] for _, properties, _ in shop.take("work")}
     assert again == {line.entry.key.decode() for line in ledger.lines(job.pk)}
 
@@ -130,9 +130,9 @@ def test_a_person_settles_what_is_in_doubt(broker, vhost, shop):
     job = replay(source, vhost, first=3, target=Target("exchange", exchange="orders", key="nobody"))
     lines = [(line.page, line.place) for line in ledger.lines(job.pk)]
     ledger.mark(job.pk, dict.fromkeys(lines[:2], LetterOutcome.DOUBT))
-    assert go_on(settling.decide(job, lines[:1], "somebody", again=False)).counts["deleted"] == 1
+    assert go_on(doubt_decisions.decide(job, lines[:1], "somebody", again=False)).counts["deleted"] == 1
     job.params["target"] = {"kind": "origin"}
-    again = go_on(settling.decide(job, None, "somebody", again=True))
+    again = go_on(doubt_decisions.decide(job, None, "somebody", again=True))
     assert again.counts["sent"] == 1
     (_, properties, body), *rest = shop.take("work")
     assert (body, rest) == (b"b", [])

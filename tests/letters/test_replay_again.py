@@ -12,7 +12,7 @@ from brokers.jobs.models import Job
 from brokers.messages import inbox
 from brokers.messages.models import InboxLetter, LedgerPage, Place
 from brokers.messages.queue_lock import QueueLock
-from brokers.messages.replay import ledger, rescued, settling
+from brokers.messages.replay import doubt_decisions, ledger, safety_queue_letters
 from brokers.messages.replay.flight import Flight
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.spec import ChosenLetters, Target
@@ -71,7 +71,7 @@ def test_letters_of_the_inbox_that_arrived_are_deleted_there(broker, vhost, shop
     taken = inbox.take(source, vhost, "dead", 1, "somebody")
     job = replay(source, vhost, inbox=True, target=Target("exchange", exchange="orders", key="nobody"))
     ledger.mark(job.pk, {(line.page, line.place): LetterOutcome.DOUBT for line in ledger.lines(job.pk)})
-    assert go_on(settling.decide(job, None, "somebody", again=False)).counts["deleted"] == 1
+    assert go_on(doubt_decisions.decide(job, None, "somebody", again=False)).counts["deleted"] == 1
     assert InboxLetter.objects.get(pk=taken.ids[0]).place == Place.DISCARDED
 
 
@@ -103,7 +103,7 @@ def test_letters_that_another_replay_has_in_doubt_wait_for_a_person(broker, vhos
     assert (job.counts["sent"], job.counts["held"]) == (1, 1)
     (held,) = ledger.lines(job.pk, {LetterOutcome.HELD})
     assert held.entry.note == f"Replay {before.pk} may have sent it. Decide on that replay's page first."
-    go_on(settling.decide(before, None, "somebody", again=True))
+    go_on(doubt_decisions.decide(before, None, "somebody", again=True))
     (_, properties, _) = next(one for one in shop.take("work") if one[2] == b"a")
     assert properties.headers["x-warren-replay-key"] == first.entry.key.decode()
 
@@ -115,7 +115,7 @@ def test_what_a_cancelled_job_did_not_settle_is_still_in_doubt(broker, vhost, sh
     ledger.mark(job.pk, {(line.page, line.place): LetterOutcome.DOUBT for line in ledger.lines(job.pk)})
     job.params |= {"target": {"kind": "origin"}, "rate": 0.5}
     job.save()
-    made = settling.decide(job, None, "somebody", again=True)
+    made = doubt_decisions.decide(job, None, "somebody", again=True)
     canceller = threading.Thread(target=_cancel_once_some_are_sent, args=(made.pk,))
     canceller.start()
     made = go_on(made)
@@ -128,7 +128,7 @@ def test_what_a_cancelled_job_did_not_settle_is_still_in_doubt(broker, vhost, sh
     # One of the others is gone by now.
     shop.channel.basic_get("dead", auto_ack=True)
     job.params["rate"] = None
-    assert go_on(settling.decide(job, None, "somebody", again=True)).state == "done"
+    assert go_on(doubt_decisions.decide(job, None, "somebody", again=True)).state == "done"
     assert ledger.counts(job.pk) == {LetterOutcome.SENT_AGAIN: 5, LetterOutcome.MISSING: 1}
     assert shop.bodies("work") == [b"%d" % number for number in range(6) if number != sent]
 
@@ -204,7 +204,7 @@ def test_letters_that_a_crash_drove_out_of_their_queue_are_known_in_the_inbox(br
     doubles = [one for one in inbox_letters if bytes(one.body) in arrived]
     # Only where the target can't be looked at, somebody has to decide.
     assert len(doubles) == (0 if broker.release < (4, 0) else under_way)
-    assert {one.note for one in doubles} <= {rescued.MAY_BE_SENT}
+    assert {one.note for one in doubles} <= {safety_queue_letters.MAY_BE_SENT}
     assert {*arrived, *(bytes(one.body) for one in inbox_letters), *shop.bodies("dead")} == set(bodies)
     shop.close()
 

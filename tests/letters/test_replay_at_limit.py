@@ -5,7 +5,7 @@ import time
 import pytest
 
 from brokers.messages.models import InboxLetter, Place
-from brokers.messages.replay import mover, passes
+from brokers.messages.replay import mover, queue_pass
 from brokers.messages.replay.dry import dry_run
 from brokers.messages.replay.spec import ChosenLetters, Spec, Target
 from brokers.messages.scan import WantedLetters, scan
@@ -90,7 +90,7 @@ def test_a_replay_of_some_leaves_the_others_a_return(broker, vhost, monkeypatch)
     found = scan(source, vhost, "dead", 12, which=WantedLetters(keep=12)).letters
     chosen = ChosenLetters(digests=tuple(one.digest for one in found[1:]))
     # Each pass takes one of them.
-    for module in (mover, passes):
+    for module in (mover, queue_pass):
         monkeypatch.setattr(module, "PASS_AT_MOST_S", 0.2)
     job = replay(source, vhost, rate=10, select=chosen)
     assert (job.state, job.counts.get("to_inbox", 0)) == ("failed", 0)

@@ -8,7 +8,7 @@ import pytest
 from brokers.messages.replay import page as pages
 from brokers.messages.replay.flight import Flight
 from brokers.messages.replay.ledger import LetterOutcome
-from brokers.messages.replay.page import Moving, Page
+from brokers.messages.replay.page import Page, PageLetter
 from brokers.rabbitmq.amqp.errors import closed
 from tests.letters.test_replay import SENT, counts
 from tests.support.letters import Shop, replay, watched
@@ -20,7 +20,7 @@ def test_a_letter_that_went_alone_is_what_was_refused(letters, outcome):
     channel = SimpleNamespace(connection=None, error=None, publish=lambda *_: next(tags))
     out = SimpleNamespace(exchange=b"", routing_key=b"work", properties=b"")
     source = SimpleNamespace(letter=SimpleNamespace(body=b""))
-    flight, page = Flight(channel), Page(0, [Moving(source, None, out) for _ in range(letters)])
+    flight, page = Flight(channel), Page(0, [PageLetter(source, None, out) for _ in range(letters)])
     flight.publish(page)
     channel.error = closed(406, "PRECONDITION_FAILED - message size 17 is larger than 16", "there", connection=False)
     flight.give_up()

@@ -37,7 +37,7 @@ def here(broker: TestBroker, vhost: str) -> Broker:
 
 
 def test_a_safety_queue_is_classic_and_goes_once_nobody_reads(here: Broker, broker: TestBroker, vhost: str) -> None:
-    with queue_lock.alone(here, vhost, "dlq") as hold:
+    with queue_lock.lock(here, vhost, "dlq") as hold:
         assert hold.protect(Guard.SAFETY_QUEUE, None)
         assert [kind for name, kind in queues(broker, vhost) if name != "dlq"] == ["classic"]
     for _ in range(2):

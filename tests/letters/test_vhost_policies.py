@@ -71,7 +71,7 @@ def test_a_look_believes_no_limit_that_warren_had_raised(broker: TestBroker, vho
     here = watched(broker)
     known(here, vhost, "source")
     known(here, vhost, "dlq", QueueDetail(type="quorum", dead_letters_of=("source",), dead_letter_sources=1))
-    with queue_lock.alone(here, vhost, "dlq") as hold:
+    with queue_lock.lock(here, vhost, "dlq") as hold:
         hold.protect(Guard.RAISED_LIMIT, None)
         _wait_until_told(broker, vhost, 1_000_000)
     with pytest.raises(look.LookRefusedError) as refused:

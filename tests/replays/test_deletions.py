@@ -6,7 +6,7 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay import ledger, settling
+from brokers.messages.replay import doubt_decisions, ledger
 from brokers.messages.replay.ledger import Entry, LetterOutcome
 from brokers.messages.replay.spec import REPLAY, Settles, Spec, Target, params_of
 from brokers.registry.models import Broker
@@ -42,5 +42,5 @@ def test_a_deletion_never_sends_again() -> None:
 def test_a_letter_whose_deletion_is_in_doubt_was_not_sent_again() -> None:
     broker = make_broker()
     replay = ended(broker, Target())
-    settling.finish(ended(broker, Target("nowhere"), Settles(replay.pk, ((0, 0),))))
+    doubt_decisions.finish(ended(broker, Target("nowhere"), Settles(replay.pk, ((0, 0),))))
     assert ledger.counts(replay.pk) == {LetterOutcome.ARRIVED: 1}

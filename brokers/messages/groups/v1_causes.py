@@ -91,10 +91,6 @@ class Cause:
     message_type: str = ""
 
 
-class _Options(msgspec.Struct):
-    traceback: Any = None
-
-
 class _Body(msgspec.Struct):
     """Fields that tell of a failure: EasyNetQ's (upper case), Dramatiq's, Celery's results and plain ones."""
 

@@ -35,7 +35,7 @@ def count(connection: Connection, source: QueueSource, token: str, kept: int, se
     them would use up one of their returns or destroy them, and where the broker doesn't tell how many there are.
     """
     harmless = source.plan.guard in {Guard.NONE, Guard.RAISED_LIMIT} and not source.plan.changes.delivery_count
-    if source.known.facts.queue_type == "quorum" and not harmless:
+    if source.info.facts.queue_type == "quorum" and not harmless:
         return None
     queue, end = source.queue.encode(), sent_at + _WAIT_S
     channel = connection.channel()
@@ -48,7 +48,7 @@ def count(connection: Connection, source: QueueSource, token: str, kept: int, se
         return None
     if ready <= kept:
         return 0
-    if ready > (_MOST_OF_QUORUM if source.known.facts.queue_type == "quorum" else _MOST):
+    if ready > (_MOST_OF_QUORUM if source.info.facts.queue_type == "quorum" else _MOST):
         return None
     reader = Reader(connection, queue, ready, source.window)
     died_again, end, in_time = 0, time.monotonic() + _READ_WITHIN_S, True

@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from brokers.messages import look
-from brokers.messages.identity import digest
+from brokers.messages.errors import ReplayError
+from brokers.messages.facts import acting_management
+from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import Method
+from brokers.messages.queue_limits import limits_of, refusal
 from brokers.messages.replay.departures import Departures, departures, open_doubts
-from brokers.messages.replay.errors import ReplayError
-from brokers.messages.replay.fitting import overfull
 from brokers.messages.replay.letter_filter import LetterFilter
 from brokers.messages.replay.outgoing import DROPPED_HEADERS, Outgoing, Preparer
-from brokers.messages.replay.queue_source import refused
+from brokers.messages.replay.queue_source import refusal_of
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import headers_of
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.keys import StepBudget, exact
-from brokers.rabbitmq.management import Management
-from brokers.registry.connections import acting_client
+from brokers.rabbitmq.structs import Queue
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, read_topology
 
@@ -30,6 +32,9 @@ EXAMINED_AT_MOST = 5000
 # Where letters are chosen, so many are read to count them.
 SEARCHED_AT_MOST = 50_000
 _IN_INBOX = "It was moved to the inbox. Returning it to the queue would have destroyed it: it had reached its limit."
+
+# So many queues with a limit are asked for.
+_ASKED_AT_MOST = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +96,7 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
     max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.all else EXAMINED_AT_MOST
     facts, plan = look.planned(broker, spec.vhost, spec.queue, max_count)
     total = facts.ready or 0
-    refusal = refused(plan, facts, spec.queue)
+    refusal = refusal_of(plan, facts, spec.queue)
     if refusal:
         raise ReplayError(refusal)
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
@@ -102,7 +107,7 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
     if facts.queue_type == "classic" and not spec.select.all:
         # Reading a classic queue changes nothing, however many letters it has.
         max_count = SEARCHED_AT_MOST
-    judging = _judging(spec, broker, where)
+    forecast = _Forecast(spec, broker, where)
     taken = 0
 
     def add(message: look.FoundLetter) -> None:
@@ -111,36 +116,33 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
             taken += 1
             return
         letter = message.letter
-        judging.add(
+        forecast.add(
             Delivery(0, message.redelivered, letter.exchange, letter.routing_key, letter.properties, letter.body),
         )
 
     look.look(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add)
-    report = judging.result(total, *where)
+    report = forecast.result(total, *where)
     if not taken:
         return report
     return replace(report, examined=report.examined + taken, stay=(*report.stay, Stay(_IN_INBOX, taken)))
 
 
-def examined(letters: Iterable[Delivery], spec: Spec, source: Broker, where: tuple[Broker, str], total: int) -> DryRun:
+def examine(letters: Iterable[Delivery], spec: Spec, source: Broker, where: tuple[Broker, str], total: int) -> DryRun:
     """Say what would become of letters that were read, in the vhost `where` they would go. Raises BrokerError."""
-    judging = _judging(spec, source, where)
+    forecast = _Forecast(spec, source, where)
     for letter in letters:
-        judging.add(letter)
-    return judging.result(total, *where)
+        forecast.add(letter)
+    return forecast.result(total, *where)
 
 
-def _judging(spec: Spec, source: Broker, where: tuple[Broker, str]) -> _Judging:
-    queue = source, spec.vhost, spec.queue
-    departed = Departures(doubted=open_doubts(*queue)) if spec.inbox else departures(*queue)
-    return _Judging(spec, read_topology(*where), departed)
+class _Forecast:
+    """Works out, letter by letter, where each would go in the vhost `where`. Raises BrokerError."""
 
-
-class _Judging:
-    """Says of letters, one by one, where they would go. `known` tells which have left the queue before, or may have."""
-
-    def __init__(self, spec: Spec, topology: Topology, departed: Departures) -> None:
-        self._spec, self._topology, self._known = spec, topology, departed
+    def __init__(self, spec: Spec, source: Broker, where: tuple[Broker, str]) -> None:
+        queue = source, spec.vhost, spec.queue
+        # Letters that have left the queue before, or may have.
+        self._departed = Departures(doubted=open_doubts(*queue)) if spec.inbox else departures(*queue)
+        self._spec, self._topology = spec, read_topology(*where)
         self._preparer = Preparer(spec.target, "dry", hold_after=spec.hold_after, impersonates=True)
         self._filter = LetterFilter(spec.select)
         self._ways: Counter[tuple[str, str, tuple[str, ...]]] = Counter()
@@ -160,8 +162,7 @@ class _Judging:
         self._chosen += 1
         self._size += len(letter.body)
         outgoing = self._preparer.prepare(letter, "")
-        which = digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
-        why_held = self._known.judge(letter, which).note or outgoing.held
+        why_held = self._departed.judge(letter, digest_of(letter)).note or outgoing.held
         if why_held:
             self._stays[why_held] += 1
         elif not self._preparer.deletes:
@@ -232,8 +233,7 @@ def _with_room(report: DryRun, spec: Spec, topology: Topology, broker: Broker, v
         for name in way.queues
         if name in topology.queues
     ]
-    client = acting_client(broker)
-    return replace(report, full=overfull(Management(client.endpoint, client=client), vhost, reached, report.size))
+    return replace(report, full=_overfull(broker, vhost, reached, report.size))
 
 
 def lost_if_rejected(name: str, topology: Topology) -> str:
@@ -253,3 +253,26 @@ def lost_if_rejected(name: str, topology: Topology) -> str:
     where = f"exchange {dead.exchange}" if dead.exchange else "the default exchange"
     remedy = "Bind a queue to that exchange with this key first." if dead.exchange else f"Create a queue {key} first."
     return f"No queue gets key {key or '(empty)'} from {where}, to which {name} sends its dead letters. {remedy}"
+
+
+def _overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float) -> tuple[str, ...]:
+    """Return a sentence for each queue that would drop messages to take so many letters, of `size` bytes each.
+
+    Raises BrokerError.
+    """
+    more: Counter[str] = Counter()
+    for queue, count in reached:
+        if queue.type != "stream" and (queue.declared or queue.policy or queue.operator_policy):
+            more[queue.name] += count
+    management, sentences = acting_management(broker), []
+    for name, count in more.most_common(_ASKED_AT_MOST):
+        try:
+            record = management.queue(vhost, name)
+        except (ForbiddenError, NotFoundError):
+            continue
+        limits = limits_of(record)
+        # A queue that is seconds old tells no figures yet.
+        current = {"max-length": record.messages or 0, "max-length-bytes": record.message_bytes or 0}
+        sentence = refusal(name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)})
+        sentences += [sentence] if sentence else []
+    return tuple(sentences)

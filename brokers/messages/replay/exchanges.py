@@ -12,14 +12,14 @@ class Exchanges:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._known: dict[bytes, bool] = {b"": True}
+        self._answers: dict[bytes, bool] = {b"": True}
         self._channel: Channel | None = None
 
     def exist(self, exchange: bytes) -> bool:
         """Tell whether a message may be published there."""
-        exists = self._known.get(exchange)
+        exists = self._answers.get(exchange)
         if exists is None:
-            exists = self._known[exchange] = self._ask(exchange)
+            exists = self._answers[exchange] = self._ask(exchange)
         return exists
 
     def _ask(self, exchange: bytes) -> bool:

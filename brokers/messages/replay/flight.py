@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.outgoing import Outgoing, key_of
-from brokers.messages.replay.page import Moving, Page
+from brokers.messages.replay.page import Page, PageLetter
 from brokers.rabbitmq.amqp.channel import Channel, Returned
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 
@@ -20,7 +20,7 @@ class Flight:
         self.channel = channel
         self.connection = channel.connection
         self.proved = False
-        self._under_way: dict[int, Moving] = {}
+        self._under_way: dict[int, PageLetter] = {}
 
     def __len__(self) -> int:
         return len(self._under_way)
@@ -32,10 +32,8 @@ class Flight:
         """
         going = [letter for letter in page.letters if letter.outcome is LetterOutcome.INTENT]
         for letter in going:
-            out = letter.outgoing
-            page.last_tag = self.channel.publish(
-                out.exchange, out.routing_key, out.properties, letter.source.letter.body
-            )
+            out, body = letter.outgoing, letter.source.letter.body
+            page.last_tag = self.channel.publish(out.exchange, out.routing_key, out.properties, body)
             self._under_way[page.last_tag] = letter
         page.published = True
         return len(going)

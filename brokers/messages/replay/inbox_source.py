@@ -8,8 +8,8 @@ from brokers.jobs.running import Running
 from brokers.messages import inbox_storage
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay.ledger import LetterOutcome
-from brokers.messages.replay.page import Moving, Page, SourceLetter
-from brokers.messages.replay.rescued import MAY_BE_SENT
+from brokers.messages.replay.page import Page, PageLetter, SourceLetter
+from brokers.messages.replay.safety_queue_letters import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 
 _BATCH = 400
@@ -56,11 +56,10 @@ class InboxSource:
             self._last = rows[-1].pk
         return [SourceLetter(letter_of(row), bytes(row.digest), row=row, doubt=self._doubt(row)) for row in rows]
 
-    def claim(self, letters: list[Moving]) -> list[Moving]:
+    def claim(self, letters: list[PageLetter]) -> list[PageLetter]:
         """Return those that nobody else has: somebody may be putting letters back into their queue."""
-        ours = inbox_storage.leaving(
-            [letter.source.row for letter in letters if letter.source.row is not None], self._job
-        )
+        rows = [letter.source.row for letter in letters if letter.source.row is not None]
+        ours = inbox_storage.leaving(rows, self._job)
         return [letter for letter in letters if letter.source.row is not None and letter.source.row.pk in ours]
 
     def settle(self, page: Page) -> None:

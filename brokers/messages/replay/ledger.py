@@ -114,15 +114,10 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(list[Entry])
 
 
-def pack(entries: Sequence[Entry]) -> bytes:
-    """Return entries as a page stores them."""
-    return _encoder.encode(entries)
-
-
 def write(job_id: int, number: int, entries: Sequence[Entry], outcomes: bytes) -> None:
     """Write a page with its intent."""
     LedgerPage.objects.create(
-        job_id=job_id, number=number, written_ms=now_ms(), entries=pack(entries), outcomes=outcomes
+        job_id=job_id, number=number, written_ms=now_ms(), entries=_encoder.encode(entries), outcomes=outcomes
     )
 
 

@@ -6,7 +6,8 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from brokers.messages.identity import digest
+from brokers.messages.grouping import group_key
+from brokers.messages.identity import digest_of
 from brokers.messages.kept_deaths import with_deaths
 from brokers.messages.replay.spec import ChosenLetters
 from brokers.messages.text_search import forms_of
@@ -47,13 +48,13 @@ class LetterFilter:
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
         if any((chosen.headers, chosen.routing_key, *by_death)) and not self._by_headers(letter):
             return False
-        return not chosen.groups or self._grouped(letter)
+        return not chosen.groups or group_key(letter) in chosen.groups
 
     def _asked_for(self, letter: Delivery) -> bool:
-        which = digest(letter.exchange, letter.routing_key, letter.properties, letter.body)
-        if self._digests[which] <= 0:
+        digest = digest_of(letter)
+        if self._digests[digest] <= 0:
             return False
-        self._digests[which] -= 1
+        self._digests[digest] -= 1
         return True
 
     def _by_headers(self, letter: Delivery) -> bool:
@@ -82,27 +83,22 @@ class LetterFilter:
             and (chosen.died_before is None or (last.time or int(time.time())) < chosen.died_before)
         )
 
-    def _grouped(self, letter: Delivery) -> bool:
-        from brokers.messages.grouping import group_key  # noqa: PLC0415 - only where groups are chosen
-
-        return group_key(letter) in self._selection.groups
-
 
 class FormerKeys:
     """Replay keys, by digest (hex), of letters that were perhaps sent before. Letters that are alike have one each."""
 
     def __init__(self, keys: Mapping[str, Sequence[str]]) -> None:
-        self._left = {bytes.fromhex(which): list(those) for which, those in keys.items()}
+        self._left = {bytes.fromhex(digest): list(former) for digest, former in keys.items()}
 
-    def spend(self, which: bytes, key: bytes) -> None:
+    def spend(self, digest: bytes, key: bytes) -> None:
         """Note that a letter bears a key already."""
-        left, used = self._left.get(which, []), key.decode(errors="replace")
+        left, used = self._left.get(digest, []), key.decode(errors="replace")
         if used in left:
             left.remove(used)
 
-    def take(self, which: bytes) -> str:
+    def take(self, digest: bytes) -> str:
         """Return the key of the next letter with a digest; empty where it is to have a new one."""
-        left = self._left.get(which)
+        left = self._left.get(digest)
         return left.pop(0) if left else ""
 
 

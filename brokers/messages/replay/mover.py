@@ -7,7 +7,6 @@ are under way at most, so no more than their letters can be in doubt: one is con
 
 from __future__ import annotations
 
-import logging
 import time
 from collections import Counter, deque
 from collections.abc import Callable
@@ -23,13 +22,11 @@ from brokers.messages.replay.ledger import Entry, LetterOutcome
 from brokers.messages.replay.letter_filter import FormerKeys, LetterFilter
 from brokers.messages.replay.outgoing import Preparer
 from brokers.messages.replay.pace import Pace
-from brokers.messages.replay.page import GONE, NOT_CHOSEN, NOT_SENT, LetterSource, Moving, Page, SourceLetter
+from brokers.messages.replay.page import GONE, NOT_CHOSEN, NOT_SENT, LetterSource, Page, PageLetter, SourceLetter
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import too_slow
 from brokers.rabbitmq.amqp.wire import wait
 from brokers.rabbitmq.errors import BrokerError
-
-logger = logging.getLogger(__name__)
 
 PAGE = 200
 # The first letters of a pass go alone, so that a target that is blocked or refuses is met with few.
@@ -87,7 +84,7 @@ class Mover:
         self.sent_at: float | None = None
         self._connections = (reading, flight.connection)
         self._preparer = preparer
-        self._chooser, self._keys = choice
+        self._filter, self._keys = choice
         self._departures = departures
         self._limits = limits
         self._pace = pace
@@ -97,11 +94,11 @@ class Mover:
         # Of the first page of this pass: it makes the replay keys of the pass its own.
         self._first = self._number = ledger.next_number(self._job_id)
         self._keys_made = 0
-        self._ready: deque[Moving] = deque()
+        self._ready: deque[PageLetter] = deque()
         # The pages that are under way, the oldest first.
         self._pages: deque[Page] = deque()
         # Letters that a crash had left in doubt, and that are at their target: to be written down, then forgotten.
-        self._found: dict[tuple[int, int], SourceLetter] = {}
+        self._arrived: dict[tuple[int, int], SourceLetter] = {}
         self._began_at = time.monotonic()
 
     def run(self) -> None:
@@ -145,13 +142,13 @@ class Mover:
 
     @property
     def _is_over(self) -> bool:
-        if self._found or self._pages:
+        if self._arrived or self._pages:
             return False
         return self.too_long or self._has_failed or (not self._ready and (self.source.exhausted or self._has_enough))
 
     # Reading
 
-    def _next_letters(self) -> list[Moving]:
+    def _next_letters(self) -> list[PageLetter]:
         """Return the letters of the next page, as many as may go now; none where none has come."""
         room = self._room()
         if not room or (self.source.one_at_a_time and self._pages):
@@ -162,7 +159,7 @@ class Mover:
                 break
             for letter in came:
                 self._take_up(letter)
-        letters: list[Moving] = []
+        letters: list[PageLetter] = []
         while self._ready and len(letters) < room:
             if self._ready[0].is_large and letters:
                 break
@@ -187,7 +184,7 @@ class Mover:
 
     def _take_up(self, incoming: SourceLetter) -> None:
         """Prepare a letter that is to go, and keep the others."""
-        if not self._chooser.takes(incoming.letter):
+        if not self._filter.takes(incoming.letter):
             self.examined += 1
             self.source.keep((incoming,), NOT_CHOSEN)
             return
@@ -196,7 +193,7 @@ class Mover:
         if verdict.line is not None:
             # It stands in the ledger as what it is: in doubt, not delivered, held back.
             if outcome is LetterOutcome.FOUND:
-                self._found[verdict.line] = incoming
+                self._arrived[verdict.line] = incoming
             else:
                 self.source.keep((incoming,), note or f"Replay {self._job_id}: {LetterOutcome(outcome or 0).words}")
             return
@@ -215,7 +212,7 @@ class Mover:
     def _is_wanted(self, incoming: SourceLetter) -> bool:
         """Count a new letter; keep it where enough were taken up, or where its copy was the one that was chosen."""
         self.examined += 1
-        if self.taken >= self._limits.wanted or not self._chooser.spend(incoming.digest):
+        if self.taken >= self._limits.wanted or not self._filter.spend(incoming.digest):
             self.source.keep((incoming,), NOT_CHOSEN)
             return False
         self.taken += 1
@@ -224,7 +221,7 @@ class Mover:
             self.source.stop()
         return True
 
-    def _prepared(self, incoming: SourceLetter, outcome: LetterOutcome | None, note: str) -> Moving:
+    def _prepared(self, incoming: SourceLetter, outcome: LetterOutcome | None, note: str) -> PageLetter:
         self._keys_made += 1
         key = self._keys.take(incoming.digest)
         outgoing = self._preparer.prepare(incoming.letter, f"{self._first}-{self._keys_made}", key)
@@ -243,7 +240,7 @@ class Mover:
             message_id=outgoing.message_id,
             lasting=self.source.lasting(incoming),
         )
-        return Moving(incoming, entry, outgoing, outcome)
+        return PageLetter(incoming, entry, outgoing, outcome)
 
     def _outcome(self, why_held: str, exchange: bytes, properties: bytes) -> tuple[LetterOutcome, str]:
         """Return what becomes of a new letter, as far as that is known before it is published."""
@@ -259,7 +256,7 @@ class Mover:
 
     # Writing and sending
 
-    def _may_go_beside(self, coming: list[Moving]) -> bool:
+    def _may_go_beside(self, coming: list[PageLetter]) -> bool:
         """Tell whether letters may be sent before those under way are confirmed."""
         alone = any(page.letters[0].is_large for page in self._pages) or not coming or coming[0].is_large
         return self.flight.proved and not alone
@@ -276,9 +273,9 @@ class Mover:
             if time.monotonic() > end:
                 raise too_slow(self.flight.connection.where, _CONFIRMED_WITHIN_S)
 
-    def _turn(self, coming: list[Moving]) -> None:
+    def _turn(self, coming: list[PageLetter]) -> None:
         """Commit what became of confirmed pages together with the next page; then let go of them, and publish it."""
-        done, arrived = [page for page in self._pages if not self.flight.awaits(page)], self._found
+        done, arrived = [page for page in self._pages if not self.flight.awaits(page)], self._arrived
         if not done and not coming and not arrived:
             return
         with self.running.transaction():
@@ -290,7 +287,7 @@ class Mover:
                 self.source.settle(page)
                 ledger.settle(self._job_id, page.number, page.outcomes)
             ledger.mark(self._job_id, dict.fromkeys(arrived, LetterOutcome.SENT))
-        self._pages, self._found = deque(page for page in self._pages if page not in done), {}
+        self._pages, self._arrived = deque(page for page in self._pages if page not in done), {}
         if coming:
             self._pages.append(following)
             self._number += 1
@@ -306,15 +303,14 @@ class Mover:
     def _let_go(self, page: Page) -> None:
         for letter in page.letters:
             self.counts[letter.outcome] += 1
-        gone = page.with_outcome(GONE)
+        gone = [letter.source for letter in page.letters if letter.outcome in GONE]
         if gone:
             self.sent_at = time.monotonic()
-            self.source.forget([letter.source for letter in gone])
+            self.source.forget(gone)
         for letter in page.letters:
             if letter.outcome not in GONE:
-                self.source.keep(
-                    (letter.source,), letter.entry.note or f"Replay {self._job_id}: {letter.outcome.words}"
-                )
+                why = letter.entry.note or f"Replay {self._job_id}: {letter.outcome.words}"
+                self.source.keep((letter.source,), why)
 
     def _end(self) -> None:
         """Write down what the target has confirmed, and return what stays. Raises BrokerError."""

@@ -36,7 +36,7 @@ class SourceLetter:
 
 
 @dataclass(slots=True)
-class Moving:
+class PageLetter:
     """A letter of a page: how it is to be published, and what became of it."""
 
     source: SourceLetter
@@ -58,7 +58,7 @@ class Page:
     """
 
     number: int
-    letters: list[Moving]
+    letters: list[PageLetter]
     published: bool = False
     last_tag: int = 0
 
@@ -66,10 +66,6 @@ class Page:
     def outcomes(self) -> bytes:
         """One byte a letter."""
         return bytes([letter.outcome for letter in self.letters])
-
-    def with_outcome(self, outcomes: frozenset[LetterOutcome]) -> list[Moving]:
-        """Return the letters with one of these outcomes."""
-        return [letter for letter in self.letters if letter.outcome in outcomes]
 
 
 class LetterSource(Protocol):
@@ -93,7 +89,7 @@ class LetterSource(Protocol):
     def read(self) -> Sequence[SourceLetter]:
         """Return the letters that have come since. Raises BrokerError."""
 
-    def claim(self, letters: list[Moving]) -> list[Moving]:
+    def claim(self, letters: list[PageLetter]) -> list[PageLetter]:
         """Return those that nobody else takes. Called in the transaction that writes them into the ledger."""
 
     def settle(self, page: Page) -> None:

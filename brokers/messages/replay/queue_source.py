@@ -8,15 +8,15 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from brokers.messages import facts, inbox_storage, look, queue_lock
-from brokers.messages.identity import digest, lasting
+from brokers.messages.errors import ReplayError
+from brokers.messages.identity import digest_of, lasting
 from brokers.messages.look_plan import GiveBack, Guard, Method, QueueFacts, WayToLook, may_return
 from brokers.messages.look_plan import plan as plan_of
 from brokers.messages.look_words import words
 from brokers.messages.models import InboxLetter
 from brokers.messages.reader import ConsumerChannel, Reader
-from brokers.messages.replay.errors import ReplayError
 from brokers.messages.replay.ledger import LetterOutcome
-from brokers.messages.replay.page import NOT_CHOSEN, NOT_SENT, Moving, Page, SourceLetter
+from brokers.messages.replay.page import NOT_CHOSEN, NOT_SENT, Page, PageLetter, SourceLetter
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.wire import wait
@@ -36,14 +36,14 @@ class QueueSource:
         vhost: str,
         queue: str,
         by_whom: str,
-        info: facts.KnownQueue,
+        info: facts.QueueInfo,
         plan: WayToLook,
         hold: queue_lock.QueueLock,
         *,
         archives: bool = False,
     ) -> None:
         self.queue = queue
-        self.known = info
+        self.info = info
         self.plan = plan
         self.hold = hold
         # How many letters were read and how many of them went back, left the queue, or went to the inbox.
@@ -72,7 +72,7 @@ class QueueSource:
     @property
     def window(self) -> int:
         """How many letters may be unacknowledged on a channel."""
-        return look.window_of(self.plan, self.known)
+        return look.window_of(self.plan, self.info)
 
     @property
     def exhausted(self) -> bool:
@@ -113,12 +113,9 @@ class QueueSource:
         self.read_count += len(letters)
         if self.plan.guard is Guard.HEAD_FIRST:
             self._plan_by(letters[0])
-        return [
-            SourceLetter(letter, digest(letter.exchange, letter.routing_key, letter.properties, letter.body), consumer)
-            for letter in letters
-        ]
+        return [SourceLetter(letter, digest_of(letter), consumer) for letter in letters]
 
-    def claim(self, letters: list[Moving]) -> list[Moving]:
+    def claim(self, letters: list[PageLetter]) -> list[PageLetter]:
         """Return all: whoever holds the queue has them. Those for the inbox are stored together with their ledger."""
         leaving = [letter.source for letter in letters if self._archives and letter.outcome is LetterOutcome.DELETED]
         if leaving:
@@ -177,7 +174,7 @@ class QueueSource:
 
         A quorum queue delivers returned letters first: who returns only some of them puts those behind the others.
         """
-        if self.known.facts.queue_type != "quorum":
+        if self.info.facts.queue_type != "quorum":
             return
         kept, gone = (self.read_count - self.gone, self.gone) if ready is None else (self.kept, self.gone)
         count = self._highest_count + self.plan.changes.delivery_count if kept and ready is not None else None
@@ -185,8 +182,8 @@ class QueueSource:
 
     def _plan_by(self, letter: Delivery) -> None:
         """Plan anew with the delivery count of the first letter, which was the only one to be read by then."""
-        info = replace(self.known, facts=replace(self.known.facts, highest_count=inbox_storage.count_of(letter) or 0))
-        self.known, self.plan = look.protected(self.hold, *_planned(self._broker, info))
+        info = replace(self.info, facts=replace(self.info.facts, highest_count=inbox_storage.count_of(letter) or 0))
+        self.info, self.plan = look.protect(self.hold, *_plan(self._broker, info))
         self.reader.widen(self.window)
 
     def _keep_all(self, consumer: ConsumerChannel, letters: Sequence[Delivery], why: str) -> None:
@@ -207,7 +204,7 @@ class QueueSource:
 
     def _survives(self, letter: Delivery) -> bool:
         """Tell whether a letter can go back."""
-        facts, guard = self.known.facts, self.plan.guard
+        facts, guard = self.info.facts, self.plan.guard
         if facts.queue_type != "quorum":
             return True
         times = inbox_storage.count_of(letter)
@@ -234,7 +231,7 @@ class QueueSource:
 
 
 @contextmanager
-def held(
+def lock_source(
     broker: Broker,
     vhost: str,
     queue: str,
@@ -251,21 +248,21 @@ def held(
 
     Raises ReplayError where the queue can't be read, QueueBusyError and BrokerError.
     """
-    with queue_lock.alone(broker, vhost, queue, job_id=job_id) as hold:
+    with queue_lock.lock(broker, vhost, queue, job_id=job_id) as hold:
         # What the plan stands on is read once nobody else can change the queue's letters.
-        info = facts.known(broker, vhost, queue, 1_000_000_000)
+        info = facts.read_queue(broker, vhost, queue, 1_000_000_000)
         if () < release_of(info.facts.version) <= (4, 0):
             # Up to there no letter behind the first was returned more often.
             info = replace(info, facts=replace(info.facts, highest_count=highest_count))
-        info, plan = _planned(broker, info)
-        refusal = refused(plan, info.facts, queue)
+        info, plan = _plan(broker, info)
+        refusal = refusal_of(plan, info.facts, queue)
         if refusal:
             raise ReplayError(refusal)
-        info, plan = look.protected(hold, info, plan)
+        info, plan = look.protect(hold, info, plan)
         yield QueueSource(broker, vhost, queue, by_whom, info, plan, hold, archives=archives)
 
 
-def refused(plan: WayToLook, queue_facts: QueueFacts, queue: str) -> str:
+def refusal_of(plan: WayToLook, queue_facts: QueueFacts, queue: str) -> str:
     """Say why no replay can read a queue; empty where one can."""
     if plan.method is Method.REFUSE:
         wording = words(plan, queue_facts, queue)
@@ -275,7 +272,7 @@ def refused(plan: WayToLook, queue_facts: QueueFacts, queue: str) -> str:
     return ""
 
 
-def _planned(broker: Broker, info: facts.KnownQueue) -> tuple[facts.KnownQueue, WayToLook]:
+def _plan(broker: Broker, info: facts.QueueInfo) -> tuple[facts.QueueInfo, WayToLook]:
     """Return the plan to read a queue, behind a policy where that is needed and the acting user may write one."""
     plan = plan_of(info.facts)
     if plan.guard not in {Guard.NONE, Guard.HEAD_FIRST} and facts.may_write_policies(broker):

@@ -7,15 +7,16 @@ import time
 
 from brokers.jobs.running import Running
 from brokers.messages.durable import durable
+from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import ledger
 from brokers.messages.replay.arrivals import recognise
 from brokers.messages.replay.dead_lettered_again import result
-from brokers.messages.replay.errors import ReplayError
+from brokers.messages.replay.inbox_pass import InboxPass
 from brokers.messages.replay.inbox_source import return_what_was_not_confirmed
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.pace import Pace
-from brokers.messages.replay.passes import InboxPass, QueuePass, left_in
+from brokers.messages.replay.queue_pass import QueuePass, left_in
 from brokers.messages.replay.spec import spec_of
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError

@@ -12,10 +12,10 @@ from collections.abc import Iterable
 import msgspec
 
 from brokers.jobs.models import Job, JobState
+from brokers.messages.errors import ReplayError
 from brokers.messages.replay import ledger
-from brokers.messages.replay.errors import ReplayError
 from brokers.messages.replay.ledger import LetterOutcome
-from brokers.messages.replay.spec import ChosenLetters, Settles, Target, spec_of
+from brokers.messages.replay.spec import HOLD_NONE, ChosenLetters, Settles, Target, spec_of
 from brokers.messages.replay.starting import start
 from brokers.registry.models import Broker
 
@@ -50,7 +50,7 @@ def decide(job: Job, lines: Iterable[tuple[int, int]] | None, by_whom: str, *, a
         keys={which: tuple(those) for which, those in keys.items()},
         first=len(doubts),
         canary=0,
-        hold_after=1_000_000,
+        hold_after=HOLD_NONE,
         settles=Settles(job.pk, tuple((line.page, line.place) for line in doubts)),
     )
     target = Broker.objects.filter(pk=spec.target.broker_id).first() if spec.target.broker_id else None

@@ -43,14 +43,14 @@ class Rules:
 
 
 @dataclass(frozen=True, slots=True)
-class Ready:
+class CheckedProperties:
     """Properties as they are to be sent; `refusal` is a sentence where the message can't be."""
 
     properties: bytes
     refusal: str = ""
 
 
-def ready(letter: Letter, rules: Rules) -> Ready:
+def check_properties(letter: Letter, rules: Rules) -> CheckedProperties:
     """Return a message's properties without what must not be published.
 
     These are a broker's own death headers, and the CC and BCC of a message that has them: those queues had their copy.
@@ -59,7 +59,7 @@ def ready(letter: Letter, rules: Rules) -> Ready:
     properties = letter.properties
     if len(letter.body) > rules.largest:
         size = f"{len(letter.body) / _MIB:,.1f}"
-        return Ready(
+        return CheckedProperties(
             properties, f"Its body has {size} MiB; RabbitMQ {rules.version} takes {rules.largest // _MIB} MiB at most."
         )
     try:
@@ -67,24 +67,26 @@ def ready(letter: Letter, rules: Rules) -> Ready:
         headers = decoded.headers or ()
         for name, value in headers:
             if name in _COPIES and value.tag != "A":
-                return Ready(properties, f"Its header {name.decode()} is no array, so RabbitMQ would refuse it.")
+                return CheckedProperties(
+                    properties, f"Its header {name.decode()} is no array, so RabbitMQ would refuse it."
+                )
         if decoded.expiration is not None and not _EXPIRATION.fullmatch(decoded.expiration):
             text = decoded.expiration[:40].decode(errors="replace")
-            return Ready(properties, f"Its expiration is {text!r}; it must be a number of milliseconds.")
+            return CheckedProperties(properties, f"Its expiration is {text!r}; it must be a number of milliseconds.")
         if decoded.expiration is not None and int(decoded.expiration) > _LONGEST_MS:
-            return Ready(properties, "Its expiration is more than ten years, which RabbitMQ refuses.")
+            return CheckedProperties(properties, "Its expiration is more than ten years, which RabbitMQ refuses.")
         if decoded.delivery_mode not in {None, 1, 2} and release_of(rules.version) < (4, 0):
-            return Ready(properties, f"Its delivery_mode is {decoded.delivery_mode}; it must be 1 or 2.")
+            return CheckedProperties(properties, f"Its delivery_mode is {decoded.delivery_mode}; it must be 1 or 2.")
         foreign = decoded.user_id is not None and decoded.user_id != rules.username.encode()
         drop = frozenset({"user_id"}) if foreign and not rules.impersonates else frozenset()
         died = any(name in DROPPED_HEADERS and name not in _COPIES for name, _ in headers)
         if not drop and not died and all(name != _OFFSET for name, _ in headers):
-            return Ready(properties)
+            return CheckedProperties(properties)
         dropped = (DROPPED_HEADERS if died else frozenset()) | {_OFFSET}
         history = _history(properties) if died else {}
-        return Ready(edited(properties, drop=drop, drop_headers=dropped, set_headers=history))
+        return CheckedProperties(edited(properties, drop=drop, drop_headers=dropped, set_headers=history))
     except CodecError as error:
-        return Ready(properties, f"Its properties can't be read: {error}")
+        return CheckedProperties(properties, f"Its properties can't be read: {error}")
 
 
 def shortened(properties: bytes) -> bytes:

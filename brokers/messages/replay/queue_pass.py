@@ -1,41 +1,28 @@
-"""One pass of a replay over its queue, or over the letters of its queue that are in the inbox."""
+"""One pass of a replay over its queue: count the letters, move them, and account for those that are missing."""
 
 from __future__ import annotations
 
-import logging
 import math
 import time
 
-from django.db.models import Count, Max
-
-from brokers.jobs.models import Job
 from brokers.jobs.running import Running, Stop
 from brokers.leases import now_ms
 from brokers.messages import facts, look
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import dead_lettered_again, ledger
-from brokers.messages.replay.departures import CAME_AGAIN, Departures, departures, last_restart, open_doubts
-from brokers.messages.replay.errors import ReplayError
-from brokers.messages.replay.exchanges import Exchanges
-from brokers.messages.replay.flight import Flight
-from brokers.messages.replay.inbox_source import InboxSource
+from brokers.messages.replay.departures import CAME_AGAIN, Departures, departures, last_restart
 from brokers.messages.replay.ledger import LetterOutcome
-from brokers.messages.replay.letter_filter import FormerKeys, LetterFilter
 from brokers.messages.replay.mover import PASS_AT_MOST_S, Mover, PassLimits
-from brokers.messages.replay.outgoing import Preparer
 from brokers.messages.replay.pace import Pace
-from brokers.messages.replay.page import LetterSource
-from brokers.messages.replay.queue_source import QueueSource, held
+from brokers.messages.replay.queue_source import QueueSource, lock_source
+from brokers.messages.replay.replay_pass import ReplayPass, refuse_alarm
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import lost
-from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, UnreachableError
-from brokers.rabbitmq.management import Management
-from brokers.registry.connections import acting_client, amqp_address
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError
+from brokers.registry.connections import amqp_address
 from brokers.registry.models import Broker
-
-logger = logging.getLogger(__name__)
 
 _COUNTING_S = 3.0
 # So long a classic queue is waited for that has not written its letters.
@@ -45,140 +32,7 @@ _HELD_AT_MOST_S = 75.0
 _ASKED_AGAIN_AFTER_S = 2.0
 
 
-class _Pass:
-    """What both kinds have in common. `moved_at`: when something was last sent, by the monotonic clock."""
-
-    def __init__(self, running: Running, spec: Spec, source: Broker, target: Broker, pace: Pace) -> None:
-        self.running = running
-        self.spec = spec
-        self.source = source
-        self.target = target
-        self.pace = pace
-        self.target_vhost = spec.vhost if spec.target.vhost is None else spec.target.vhost
-        # A broker that fails between two letters has the whole patience of the replay again.
-        self.moved_at = time.monotonic()
-        self._name = f"Warren: replay {running.job.pk}"
-
-    def why_missing(self) -> str:
-        """Say how many letters nobody can account for, and what is known of them; empty where there is none."""
-        return ""
-
-    def taken_to_inbox(self) -> int:
-        """Count the letters of the queue that went to the inbox since the replay began."""
-        since = InboxLetter.objects.filter(broker=self.source, taken_ms__gte=self.running.job.started_ms or 0)
-        return since.filter(vhost=self.spec.vhost, queue=self.spec.queue).count()
-
-    def _move(
-        self,
-        source: LetterSource,
-        connections: tuple[Connection, Connection],
-        departed: Departures,
-        total: int,
-        limits: PassLimits,
-    ) -> Mover:
-        """Send letters, and save the counts. Raises Stop, ReplayError and BrokerError."""
-        running, spec, publishing = self.running, self.spec, connections[1]
-        publisher = publishing.channel()
-        publisher.confirm()
-        chooser, keys, extra = self._read_ledger()
-
-        def save() -> None:
-            running.save(counts=self._counts(mover, total + extra), progress={"waits_for": ""})
-
-        mover = Mover(
-            running,
-            source,
-            Flight(publisher),
-            connections[0],
-            Preparer(spec.target, spec.token, hold_after=spec.hold_after, impersonates=_impersonates(self.target)),
-            (chooser, keys),
-            departed,
-            limits,
-            self.pace,
-            Exchanges(publishing).exist,
-            save,
-        )
-        try:
-            mover.run()
-        finally:
-            if mover.sent_at is not None or mover.too_long:
-                self.moved_at = time.monotonic()
-            running.save(counts=self._counts(mover, total + extra))
-        return mover
-
-    def _read_ledger(self) -> tuple[LetterFilter, FormerKeys, int]:
-        """Return the choice of letters without those that went in earlier passes, and how many came again in these."""
-        chooser, keys, extra = LetterFilter(self.spec.select), FormerKeys(self.spec.keys), 0
-        for line in ledger.lines(self.running.job.pk):
-            chooser.spend(line.entry.digest)
-            keys.spend(line.entry.digest, line.entry.key)
-            extra += line.entry.note == CAME_AGAIN
-        return chooser, keys, extra
-
-    def _counts(self, mover: Mover, total: int) -> dict[str, int]:
-        """Return the counts as people and programs get them."""
-        by = mover.counts
-        counts = {"deleted": by[LetterOutcome.DELETED]} if self.spec.target.kind == "nowhere" else {}
-        if by[LetterOutcome.SENT_BEFORE]:
-            counts["sent_before"] = by[LetterOutcome.SENT_BEFORE]
-        return counts | {
-            "total": total + mover.came_again,
-            "sent": sum(by[outcome] for outcome in ledger.ARRIVED),
-            "in_doubt": by[LetterOutcome.DOUBT],
-            "unroutable": mover.failed,
-            "held": by[LetterOutcome.HELD],
-        }
-
-    def _stop_after(self, mover: Mover) -> None:
-        """Raise ReplayError where as many letters failed as are allowed to."""
-        if self.spec.stop_after is not None and mover.failed >= self.spec.stop_after:
-            raise ReplayError(
-                f"It stopped after {mover.failed} letters that could not be delivered. "
-                f"What was not sent is still in the {'inbox' if self.spec.inbox else 'queue'}."
-            )
-
-    def note(self, progress: dict[str, int]) -> None:
-        """Save progress at once, so that it is known after a crash too."""
-        running = self.running
-        running.save(progress=progress)
-        with running.transaction():
-            Job.objects.filter(pk=running.job.pk).update(progress=running.progress)
-
-
-class InboxPass(_Pass):
-    """Sends letters that are in the inbox."""
-
-    def run(self) -> bool:
-        """Run one pass; tell whether all is done."""
-        running, spec = self.running, self.spec
-        _refuse_alarm(self.target)
-        here = InboxLetter.objects.filter(broker=self.source, vhost=spec.vhost, queue=spec.queue, place=Place.HERE)
-        if "total" not in running.progress:
-            summary = here.aggregate(count=Count("pk"), last=Max("pk"))
-            # Those that are taken into the inbox later stay.
-            self.note({"total": min(summary["count"], spec.first or summary["count"]), "last": summary["last"] or 0})
-        total = running.progress["total"]
-        written = ledger.counts(running.job.pk).total()
-        canary = spec.canary and not running.job.confirmed
-        to_send = (min(total, spec.canary) if canary else total) - written
-        source = InboxSource(
-            running, spec.vhost, spec.queue, running.progress.get("last"), settles=spec.settles is not None
-        )
-        departed, limits = Departures(), PassLimits(max(0, to_send), spec.stop_after)
-        if spec.settles is None:
-            departed.doubted = open_doubts(self.source, spec.vhost, spec.queue, running.job.pk)
-        with connect(amqp_address(self.target, self.target_vhost), f"{self._name}, publishing") as publishing:
-            try:
-                mover = self._move(source, (publishing, publishing), departed, total, limits)
-            finally:
-                running.save(counts={"left": here.count()})
-        self._stop_after(mover)
-        if canary and written + mover.taken >= spec.canary and spec.canary < total:
-            running.need_yes(dead_lettered_again.question(running.counts))
-        return True
-
-
-class QueuePass(_Pass):
+class QueuePass(ReplayPass):
     """Sends letters of a queue."""
 
     def __init__(self, running: Running, spec: Spec, source: Broker, target: Broker, pace: Pace) -> None:
@@ -213,13 +67,13 @@ class QueuePass(_Pass):
     def run(self) -> bool:
         """Run one pass; tell whether all is done."""
         running, spec, job = self.running, self.spec, self.running.job
-        _refuse_alarm(self.target)
+        refuse_alarm(self.target)
         passes, highest_count = int(running.progress.get("passes", 0)), ledger.highest_count(job.pk)
         self.note({"passes": passes + 1, "heard": running.progress.get("heard", 0)})
         source: QueueSource | None = None
         try:
             with (
-                held(
+                lock_source(
                     self.source,
                     spec.vhost,
                     spec.queue,
@@ -229,7 +83,7 @@ class QueuePass(_Pass):
                     highest_count=None if highest_count is None else highest_count + passes,
                     archives=spec.target.kind == "inbox",
                 ) as source,
-                connect(amqp_address(self.source, spec.vhost, source.known.node), f"{self._name}, reading") as reading,
+                connect(amqp_address(self.source, spec.vhost, source.info.node), f"{self._name}, reading") as reading,
                 connect(amqp_address(self.target, self.target_vhost), f"{self._name}, publishing") as publishing,
             ):
                 if self._has_read and not spec.select.all and source.spends_last_return:
@@ -337,7 +191,7 @@ class QueuePass(_Pass):
         left = left_in(reading, source.queue.encode(), max(source.kept, expected))
         source.note_return(left)
         self.running.save(counts={"left": left})
-        reported = source.known.told.messages
+        reported = source.info.record.messages
         if reported is not None and reported <= source.read_count and left <= source.kept:
             self.running.save(progress={"read_whole_ms": self._pass_began_ms})
         restarted_ms = last_restart(self.source)
@@ -356,14 +210,14 @@ class QueuePass(_Pass):
         """
         ready, _ = look.count(reading, source.queue)
         if ready is None:
-            return source.known.facts.ready or 0
-        if source.known.facts.queue_type != "classic":
+            return source.info.facts.ready or 0
+        if source.info.facts.queue_type != "classic":
             return ready
-        record, end = source.known.told, time.monotonic() + IDLE_WITHIN_S
+        record, end = source.info.record, time.monotonic() + IDLE_WITHIN_S
         while (not record.idle_since or (record.messages_ready or 0) < ready) and time.monotonic() < end:
             # Even a question over AMQP would keep it busy.
             self._rest(_ASKED_AGAIN_AFTER_S / 2, reading)
-            record = facts.known(self.source, self.spec.vhost, self.spec.queue, 0).told
+            record = facts.read_queue(self.source, self.spec.vhost, self.spec.queue, 0).record
         return look.count(reading, source.queue)[0] or ready
 
     def _rest(self, seconds: float, connection: Connection) -> None:
@@ -381,7 +235,7 @@ class QueuePass(_Pass):
             ready, _ = look.count(reading, source.queue)
             if (ready or 0) > source.kept:
                 return True
-            record = facts.known(self.source, self.spec.vhost, self.spec.queue, 0).told
+            record = facts.read_queue(self.source, self.spec.vhost, self.spec.queue, 0).record
             # A broker that has just started has no figures yet. That doesn't mean that the queue is empty.
             unknown = record.messages is None and self._broke_at > self._began_at
             if not unknown and (record.messages or 0) <= source.kept:
@@ -402,9 +256,9 @@ class QueuePass(_Pass):
             self._reasons.append(f"Since then {taken:,} went to the inbox.")
         if restarted_ms is not None and restarted_ms >= (job.started_ms or 0):
             self._reasons.append("RabbitMQ was restarted since, and loses what it had not written to disk.")
-        if source.known.facts.expires_ms is not None:
+        if source.info.facts.expires_ms is not None:
             self._reasons.append("Messages of this queue expire.")
-        if source.known.facts.consumers:
+        if source.info.facts.consumers:
             self._reasons.append("The queue has consumers, which may have taken them.")
         return True
 
@@ -425,30 +279,3 @@ def left_in(connection: Connection, queue: bytes, least: int) -> int:
     except ForbiddenError:
         return least
     return ready
-
-
-def _refuse_alarm(broker: Broker) -> None:
-    """Raise UnreachableError while an alarm blocks publishers: what is sent to them now would be in doubt."""
-    client = acting_client(broker)
-    try:
-        nodes = Management(client.endpoint, client=client).nodes()
-    except ForbiddenError:
-        return  # an acting user without the tag monitoring: the connection will tell
-    for node in nodes:
-        short = "memory" if node.mem_alarm else "disk space" if node.disk_free_alarm else ""
-        if short:
-            raise UnreachableError(
-                ErrorKind.REFUSED_REQUEST,
-                f"{broker.name} takes no messages: {node.name} is short of {short}.",
-                "Free some, or wait for the consumers. The replay goes on by itself.",
-            )
-
-
-def _impersonates(broker: Broker) -> bool:
-    """Tell whether the acting user may publish messages that bear another user's name."""
-    client = acting_client(broker)
-    try:
-        return "impersonator" in Management(client.endpoint, client=client).whoami().tag_set
-    except BrokerError as error:
-        logger.info("Whether Warren may keep user_id at %s is unknown: %s", broker.name, error)
-        return False
