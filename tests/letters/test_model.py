@@ -28,6 +28,7 @@ from brokers.messages.replay import (
 )
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.spec import Target
+from brokers.rabbitmq import structs
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode
 from brokers.rabbitmq.errors import BrokerError
@@ -161,10 +162,13 @@ class Letters(RuleBasedStateMachine):
 def model(monkeypatch):
     """A broker in memory, in the place of all that Warren asks of a real one."""
     made = ModelBroker()
+    # The management API of a broker that has just started has none.
+    made.has_figures = True
 
     def read_queue(_broker, _vhost, queue, wanted):
         ready = len(made.queues[queue.encode()].ready)
-        return facts.QueueInfo(QueueFacts("4.0.5", "classic", wanted, ready))
+        record = structs.Queue(messages=ready if made.has_figures else None)
+        return facts.QueueInfo(QueueFacts("4.0.5", "classic", wanted, ready), record=record)
 
     monkeypatch.setattr(facts, "read_queue", read_queue)
     monkeypatch.setattr(facts, "address_of", lambda *_: None)
