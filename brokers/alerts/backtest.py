@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import numpy as np
 
 from brokers.alerts.evaluate import run
-from brokers.alerts.machine import Changes, Stage, Watched, nothing
+from brokers.alerts.machine import ActiveObjects, Changes, Slots, Stage, nothing
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.reading import RuleReader, Slots
+from brokers.alerts.reading import RuleReader
 from brokers.alerts.rule import STALENESS, CompiledRule
-from brokers.alerts.selection import Gone, gone_of, slots_of
+from brokers.alerts.selection import RemovedObjects, gone_of, slots_of
 from brokers.measures.read import read_each
 from brokers.measures.registry import Form, measure
 from brokers.registry.models import Broker
@@ -50,8 +50,8 @@ def backtest(rule: CompiledRule, broker: Broker, directory: Directory, start_ms:
 
 
 def _changes(
-    rule: CompiledRule, broker_id: int, slots: Slots, gone: Gone, start_ms: int, end_ms: int
-) -> tuple[list[Changes], Watched]:
+    rule: CompiledRule, broker_id: int, slots: Slots, gone: RemovedObjects, start_ms: int, end_ms: int
+) -> tuple[list[Changes], ActiveObjects]:
     """Take a rule through the history as the live evaluation does: each time from the last moment on, to see gaps.
 
     Return what changed, and the objects that are not inactive at the end.
@@ -84,11 +84,7 @@ def _candidates(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int,
     """
     name, kind = rule.measure, rule.watches.kind
     definition = measure(kind, name)
-    made_of = (
-        definition.needs
-        if definition is not None and definition.form is Form.DERIVED and definition.bounds is None
-        else ()
-    )
+    made_of = definition.needs if definition and definition.form is Form.DERIVED and definition.bounds is None else ()
     candidates = []
     for first in range(0, len(slots), 2_000):
         part = slots[first : first + 2_000]
@@ -102,7 +98,7 @@ def _candidates(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int,
 
 
 def _episodes(
-    broker: Broker, directory: Directory, rule: CompiledRule, changes: Sequence[Changes], open_yet: Watched
+    broker: Broker, directory: Directory, rule: CompiledRule, changes: Sequence[Changes], open_yet: ActiveObjects
 ) -> Iterator[Episode]:
     kind = rule.watches.kind
     began: dict[int, int] = {}

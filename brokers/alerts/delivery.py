@@ -47,7 +47,7 @@ def wait_ms(tries: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Tried:
+class Receipt:
     """How one try went: what the receiver said, or why it failed. `missing` and `again_ms` are as in DeliveryError."""
 
     sentence: str
@@ -145,7 +145,7 @@ def deliver_due(channel_id: int) -> None:
             return
 
 
-def send_test(channel: Channel) -> Tried:
+def send_test(channel: Channel) -> Receipt:
     """Send a test to a channel, once, and return what came back. It takes up to ten seconds."""
     now = now_ms()
     message = Message(
@@ -169,14 +169,14 @@ def send_test(channel: Channel) -> Tried:
     return _deliver(notification, lease, once=True)
 
 
-def _deliver(notification: Notification, lease: Lease, *, once: bool = False) -> Tried:
+def _deliver(notification: Notification, lease: Lease, *, once: bool = False) -> Receipt:
     """Make one try and write down how it went."""
     message = message_of(notification.message)
     if notification.outcome == Outcome.SENT:
         message, holds = _still_true(notification, message)
         if not holds:
             lease.release(next_try_ms=None)
-            return Tried("", is_delivered=True)
+            return Receipt("", is_delivered=True)
     began = now_ms()
     receipt = attempt(notification.channel, message, notification.key)
     with transaction.atomic():
@@ -184,12 +184,12 @@ def _deliver(notification: Notification, lease: Lease, *, once: bool = False) ->
     return receipt
 
 
-def attempt(channel: Channel, message: Message, key: str) -> Tried:
+def attempt(channel: Channel, message: Message, key: str) -> Receipt:
     """Send one message over a channel, and say what came back. Nothing is written down."""
     try:
-        return Tried(KINDS[channel.kind].send(settings_of(channel), message, key)[:_SENTENCE_MOST], is_delivered=True)
+        return Receipt(KINDS[channel.kind].send(settings_of(channel), message, key)[:_SENTENCE_MOST], is_delivered=True)
     except DeliveryError as error:
-        return Tried(
+        return Receipt(
             error.sentence[:_SENTENCE_MOST],
             is_delivered=False,
             is_refused=error.refused,
@@ -198,7 +198,7 @@ def attempt(channel: Channel, message: Message, key: str) -> Tried:
         )
     except Exception as error:
         logger.exception("A notification to %s broke off.", channel.name)
-        return Tried(f"It broke off: {type(error).__name__}. The log has the details.", is_delivered=False)
+        return Receipt(f"It broke off: {type(error).__name__}. The log has the details.", is_delivered=False)
 
 
 def _still_true(notification: Notification, message: Message) -> tuple[Message, bool]:
@@ -215,7 +215,7 @@ def _still_true(notification: Notification, message: Message) -> tuple[Message, 
     return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
 
 
-def _settle(notification: Notification, lease: Lease, receipt: Tried, began_ms: int, *, once: bool) -> None:
+def _settle(notification: Notification, lease: Lease, receipt: Receipt, began_ms: int, *, once: bool) -> None:
     now, tries = now_ms(), notification.tries + 1
     is_sent = notification.outcome == Outcome.SENT
     is_repeated = is_sent and not notification.message.get("recipients")

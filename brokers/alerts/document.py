@@ -149,9 +149,7 @@ class RuleDocument(BaseModel):
         if is_flag and not self._splits_flag():
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
         if definition is not None and definition.unit == "ratio" and self.measure not in _MAY_EXCEED_ONE:
-            too_much = next(
-                (level for level in (self.above, self.below, self.clear) if level is not None and level > 1), None
-            )
+            too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
             if too_much is not None:
                 return f"{self.measure} is a share between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
         if self.above is not None and self.clear is not None and self.clear > self.above:
@@ -213,8 +211,8 @@ def plain(document: RuleDocument) -> dict[str, Any]:
     fields = document.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     if len(fields.get("is", ())) == 1:
         fields["is"] = fields["is"][0]
-    return {name: _whole(value) for name, value in fields.items()}
+    return {name: _without_decimals(value) for name, value in fields.items()}
 
 
-def _whole(value: object) -> object:
+def _without_decimals(value: object) -> object:
     return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < 2**53 else value

@@ -10,11 +10,11 @@ from django.db import transaction
 from django.db.models import F
 
 from brokers.alerts import memory, record
-from brokers.alerts.machine import Changes, Watched, nothing, step
+from brokers.alerts.machine import ActiveObjects, Changes, nothing, step
 from brokers.alerts.models import Watch
 from brokers.alerts.reading import Moments, RuleReader
 from brokers.alerts.rule import STALENESS, CompiledRule, needs_earlier_polls, rules_on
-from brokers.alerts.selection import Gone, Selections, union, with_missing
+from brokers.alerts.selection import RemovedObjects, Selections, union, with_missing
 from brokers.by_broker import ByBroker
 from brokers.collect.models import PollState
 from brokers.leases import now_ms
@@ -103,7 +103,9 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
     return written
 
 
-def run(rule: CompiledRule, moments: Moments, active: Watched, gone: Gone) -> tuple[Watched, list[Changes]]:
+def run(
+    rule: CompiledRule, moments: Moments, active: ActiveObjects, gone: RemovedObjects
+) -> tuple[ActiveObjects, list[Changes]]:
     """Take a rule through some moments; return what it remembers then, and what changed at each."""
     history = []
     for at_ms, values in moments:
@@ -122,7 +124,7 @@ def _watch(broker: Broker, newest_ms: int) -> Watch:
     return watch
 
 
-def _is_ahead(before: Watched, rule: CompiledRule, until_ms: int, *, is_mixed: bool) -> bool:
+def _is_ahead(before: ActiveObjects, rule: CompiledRule, until_ms: int, *, is_mixed: bool) -> bool:
     """Tell whether a rule was evaluated by a clock that was ahead, and can go on from the newest poll.
 
     Predictions can't where the log has polls of this time already: their line would go through both. They go on when

@@ -34,7 +34,7 @@ class Stage(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Watched:
+class ActiveObjects:
     """The objects that are not inactive, by slot ascending; arrays of one length.
 
     `lasted_ms`: for how long the condition has been seen to hold (pending) or to be over (recovering). `known_ms`: the
@@ -65,15 +65,15 @@ class Changes:
         return len(self.slots)
 
 
-def nothing(at_ms: int = 0) -> Watched:
+def nothing(at_ms: int = 0) -> ActiveObjects:
     """Return what is remembered where nothing is pending or fires."""
     none = np.empty(0, np.int64)
-    return Watched(at_ms, np.empty(0, np.uint32), np.empty(0, np.int8), none, none, np.empty(0))
+    return ActiveObjects(at_ms, np.empty(0, np.uint32), np.empty(0, np.int8), none, none, np.empty(0))
 
 
 def step(
-    rule: Condition, previous: Watched, at_ms: int, slots: Slots, values: Values, gone: Slots | None = None
-) -> tuple[Watched, Changes | None]:
+    rule: Condition, previous: ActiveObjects, at_ms: int, slots: Slots, values: Values, gone: Slots | None = None
+) -> tuple[ActiveObjects, Changes | None]:
     """Take one moment in: the values of the objects that the rule watches, `slots` ascending.
 
     `gone` are objects that no longer exist: their alerts end. Returns what is remembered, and what changed.
@@ -114,7 +114,7 @@ def step(
     )
     kept = after != Stage.INACTIVE
     known_ms = np.where(holds | over, at_ms, np.where(is_known, 0, known_ms))
-    return Watched(at_ms, active[kept], after[kept], lasted[kept], known_ms[kept], peak[kept]), changes
+    return ActiveObjects(at_ms, active[kept], after[kept], lasted[kept], known_ms[kept], peak[kept]), changes
 
 
 def _at(chosen: Slots, slots: Slots, values: NDArray[_T], missing: object) -> NDArray[_T]:

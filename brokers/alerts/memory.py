@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 import numpy as np
 
-from brokers.alerts.machine import Watched
+from brokers.alerts.machine import ActiveObjects
 
 
 class _Stored(msgspec.Struct, array_like=True):
@@ -22,40 +22,27 @@ class _Stored(msgspec.Struct, array_like=True):
 
 
 # By rule and revision: an edited rule begins anew.
-Memory = Mapping[tuple[int, int], Watched]
-_TYPES = (np.uint32, np.int8, np.int64, np.int64, np.float64)
+Memory = Mapping[tuple[int, int], ActiveObjects]
+# In the order of the fields of both `_Stored` and `ActiveObjects`.
+_COLUMNS = {"slots": np.uint32, "stages": np.int8, "lasted_ms": np.int64, "known_ms": np.int64, "peak": np.float64}
 
 
 def encode(memory: Memory) -> bytes:
     """Return what is remembered as bytes."""
-    return msgspec.msgpack.encode(
-        [
-            _Stored(
-                *key,
-                active.at_ms,
-                *(
-                    column.tobytes()
-                    for column in (active.slots, active.stages, active.lasted_ms, active.known_ms, active.peak)
-                ),
-            )
-            for key, active in memory.items()
-        ]
-    )
+    rows = [
+        _Stored(*key, active.at_ms, *(getattr(active, name).tobytes() for name in _COLUMNS))
+        for key, active in memory.items()
+    ]
+    return msgspec.msgpack.encode(rows)
 
 
-def decode(data: bytes) -> dict[tuple[int, int], Watched]:
-    """Return what `encode` was given. What can't be read counts as nothing remembered: open alerts are then found."""
+def decode(data: bytes) -> dict[tuple[int, int], ActiveObjects]:
+    """Return what `encode` was given. Raises MsgspecError or ValueError where it can't be read."""
     if not data:
         return {}
     return {
-        (row.rule_id, row.revision): Watched(
-            row.at_ms,
-            *(
-                np.frombuffer(column, dtype).copy()
-                for column, dtype in zip(
-                    (row.slots, row.stages, row.lasted_ms, row.known_ms, row.peak), _TYPES, strict=True
-                )
-            ),
+        (row.rule_id, row.revision): ActiveObjects(
+            row.at_ms, *(np.frombuffer(getattr(row, name), dtype).copy() for name, dtype in _COLUMNS.items())
         )
         for row in msgspec.msgpack.decode(data, type=list[_Stored])
     }

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from brokers.alerts import broker_outages
 from brokers.alerts.condition import Condition, Values
+from brokers.alerts.machine import Slots
 from brokers.alerts.problems import PROBLEMS, problem_values
 from brokers.alerts.rule import STALENESS, CompiledRule, has_measure
 from brokers.alerts.selection import union
@@ -26,7 +27,6 @@ from brokers.series.latest_snapshot import present
 from brokers.series.metrics import Kind
 from brokers.series.snapshots import rows_between
 
-Slots = NDArray[np.uint32]
 # From one poll to the next, what most rates need is so near.
 LIVE_MS = 30_000
 # A prediction is a line through the last hour, drawn anew each minute.
@@ -118,9 +118,8 @@ class RuleReader:
         snapshot = present(self.broker_id)
         if snapshot is None or not self.after_ms < snapshot.at_ms <= self.until_ms:
             return Moments(np.empty(0, np.int64), slots, np.empty((len(slots), 0)))
-        return Moments(
-            np.array([snapshot.at_ms], np.int64), slots, problem_values(snapshot, kind, name, slots)[:, None]
-        )
+        values = problem_values(snapshot, kind, name, slots)
+        return Moments(np.array([snapshot.at_ms], np.int64), slots, values[:, None])
 
     def _polls(self, kind: Kind, slots: Slots, names: Sequence[str]) -> Many:
         """Read paces apart: they take the minute before, which would be read of all the others too."""
@@ -176,7 +175,7 @@ class RuleReader:
 
 
 def staleness(broker_id: int, after_ms: int, until_ms: int) -> Moments:
-    """Return for how many seconds a broker had not answered at the moments that matter: see `unanswered`."""
+    """Return for how many seconds a broker had not answered at the moments that matter: see `broker_outages`."""
     moments = list(broker_outages.moments(broker_id, after_ms, until_ms))
     times, values = [at_ms for at_ms, _ in moments], [seconds for _, seconds in moments]
     return Moments(np.array(times, np.int64), np.zeros(1, np.uint32), np.array([values], np.float64))

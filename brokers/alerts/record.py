@@ -10,7 +10,7 @@ import numpy as np
 from django.db.models import Max
 
 from brokers.alerts import memory
-from brokers.alerts.machine import Changes, Stage, Watched
+from brokers.alerts.machine import ActiveObjects, Changes, Stage
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Watch
 from brokers.alerts.rule import CompiledRule
 from brokers.registry.models import Broker
@@ -28,7 +28,7 @@ GONE, BY_RULE, CHANGED = "gone", "rule", "changed"
 _WRITTEN = ["state", "value", "peak", "fired_ms", "ended_ms", "ended_by"]
 
 
-def remembered(watch: Watch) -> dict[tuple[int, int], Watched]:
+def remembered(watch: Watch) -> dict[tuple[int, int], ActiveObjects]:
     """Return what a broker's rules remember; where that can't be read, what the open alerts tell."""
     try:
         return memory.decode(bytes(watch.memory))
@@ -36,13 +36,13 @@ def remembered(watch: Watch) -> dict[tuple[int, int], Watched]:
         return _from_alerts(watch)
 
 
-def _from_alerts(watch: Watch) -> dict[tuple[int, int], Watched]:
+def _from_alerts(watch: Watch) -> dict[tuple[int, int], ActiveObjects]:
     by_rule: dict[tuple[int, int], list[Alert]] = {}
     rows = Alert.objects.filter(broker_id=watch.broker_id, state__in=OPEN).select_related("rule").order_by("slot")
     for alert in rows:
         by_rule.setdefault((alert.rule_id, alert.rule.revision), []).append(alert)
     return {
-        key: Watched(
+        key: ActiveObjects(
             watch.at_ms,
             np.array([alert.slot for alert in alerts], np.uint32),
             np.array([_STAGES[AlertPhase(alert.state)] for alert in alerts], np.int8),
@@ -78,7 +78,7 @@ def write(broker: Broker, directory: Directory, by_rule: Sequence[tuple[Compiled
         for slot, before, after, value, peak, gone in _rows(moment):
             alert = alerts.get((rule.id, slot))
             if alert is None:
-                alert = alerts[rule.id, slot] = _opened(broker, directory, rule, slot, moment.at_ms)
+                alert = alerts[rule.id, slot] = _new_alert(broker, directory, rule, slot, moment.at_ms)
                 alert.severity = severities[rule.key]
                 written.append(alert)
             elif alert.pk is not None:
@@ -119,7 +119,7 @@ def note_errors(rules: Iterable[CompiledRule], errors: dict[int, str]) -> None:
         Rule.objects.filter(id=rule_id).exclude(error=sentence).update(error=sentence)
 
 
-def _opened(broker: Broker, directory: Directory, rule: CompiledRule, slot: int, at_ms: int) -> Alert:
+def _new_alert(broker: Broker, directory: Directory, rule: CompiledRule, slot: int, at_ms: int) -> Alert:
     kind = rule.watches.kind
     subject = None if kind is Kind.BROKER else directory.known(kind, slot)
     return Alert(

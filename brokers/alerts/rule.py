@@ -1,15 +1,16 @@
-"""A rule as it is evaluated: typed, hashable, apart from its row. And those that are on, read when one changed."""
+"""Rules as they are evaluated: typed, hashable, apart from their rows. They are read again only after a change."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 
 from django.db.models import Count, Max, Sum
 
 from brokers.alerts.condition import Condition, condition_of
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.selection import Watches, watches
+from brokers.alerts.selection import RuleScope, watches
 from brokers.measures.registry import measure
 from brokers.series.metrics import RATES, Kind
 
@@ -22,14 +23,14 @@ class CompiledRule:
     """What a rule watches, and when it fires. `id` and `revision` are 0 for one that is not stored."""
 
     measure: str
-    watches: Watches
+    watches: RuleScope
     condition: Condition
     id: int = 0
     revision: int = 0
 
     @property
     def key(self) -> tuple[int, int]:
-        """What it remembers belongs to: an edited rule begins anew."""
+        """The key of what the rule remembers: an edited rule begins anew."""
         return self.id, self.revision
 
 
@@ -51,14 +52,12 @@ def evaluated(rule: Rule) -> CompiledRule:
     return CompiledRule(rule.measure, watches(rule), condition_of(rule), rule.pk or 0, rule.revision)
 
 
-_held: tuple[object, tuple[CompiledRule, ...]] = (None, ())
-
-
 def rules_on() -> tuple[CompiledRule, ...]:
     """Return the rules that are on. One cheap query while none of them changes."""
-    global _held  # noqa: PLW0603 - a process keeps them
-    stands = Rule.objects.filter(enabled=True).aggregate(Count("id"), Max("changed_ms"), Sum("revision"), Sum("id"))
-    signature = tuple(stands.values())
-    if signature != _held[0]:
-        _held = signature, tuple(evaluated(rule) for rule in Rule.objects.filter(enabled=True).order_by("id"))
-    return _held[1]
+    totals = Rule.objects.filter(enabled=True).aggregate(Count("id"), Max("changed_ms"), Sum("revision"), Sum("id"))
+    return _read_rules(tuple(totals.values()))
+
+
+@lru_cache(maxsize=1)
+def _read_rules(_signature: tuple[object, ...]) -> tuple[CompiledRule, ...]:
+    return tuple(evaluated(rule) for rule in Rule.objects.filter(enabled=True).order_by("id"))

@@ -11,18 +11,18 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.alerts.machine import Slots
 from brokers.alerts.models import Rule
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import Directory, KnownObject
 from brokers.series.metrics import Kind
 
-Slots = NDArray[np.uint32]
 # The broker itself is no object of the registry.
-_WHOLE: Slots = np.zeros(1, np.uint32)
+_THE_BROKER: Slots = np.zeros(1, np.uint32)
 
 
 @dataclass(frozen=True, slots=True)
-class Watches:
+class RuleScope:
     """What a rule watches; an empty pattern takes all.
 
     `dead_letters` takes dead-letter queues only, `consumed` all but those.
@@ -40,26 +40,26 @@ class Watches:
         return not self.broker or fnmatchcase(name, self.broker)
 
 
-def watches(rule: Rule) -> Watches:
+def watches(rule: Rule) -> RuleScope:
     """Return what a stored rule watches.
 
     Messages of a dead-letter queue wait for a person: rules on their time lag take those that are asked for.
     """
     consumed = rule.measure == "time_lag" and not (rule.dead_letters or rule.object)
-    return Watches(Kind(rule.kind), rule.broker, rule.vhost, rule.object, rule.dead_letters, consumed)
+    return RuleScope(Kind(rule.kind), rule.broker, rule.vhost, rule.object, rule.dead_letters, consumed)
 
 
-def slots_of(scope: Watches, directory: Directory, *, existing: bool = True) -> Slots:
+def slots_of(scope: RuleScope, directory: Directory, *, existing: bool = True) -> Slots:
     """Return the objects of a broker that match, by slot ascending: those that exist, or those that did too."""
     if scope.kind is Kind.BROKER:
-        return _WHOLE
+        return _THE_BROKER
     test = matcher(scope)
     objects = directory.by_slot.get(scope.kind, {}).values()
     slots = [entry.slot for entry in objects if (entry.gone_ms is None or not existing) and test(entry)]
     return np.array(sorted(slots), dtype=np.uint32)
 
 
-def matcher(scope: Watches) -> Callable[[KnownObject], bool]:
+def matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
     """Return a test of objects."""
     # Vhosts are their own name, and have no other vhost.
     vhosts = re.compile(translate(scope.vhost)).match if scope.vhost else None
@@ -85,7 +85,7 @@ def holds_letters(queue: KnownObject) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Gone:
+class RemovedObjects:
     """Objects that no longer exist, and since when: Unix milliseconds."""
 
     slots: Slots
@@ -96,8 +96,8 @@ class Gone:
         return self.slots[self.since_ms <= moment_ms]
 
 
-def with_missing(gone: Gone, active: Slots, watched: Slots) -> Gone:
-    """Return what is gone, with those of the held objects that are watched no more.
+def with_missing(gone: RemovedObjects, active: Slots, watched: Slots) -> RemovedObjects:
+    """Return what is gone, with those of the `active` objects that are no longer watched.
 
     The directory let go of them, or they are no dead-letter queues any more.
     """
@@ -105,14 +105,16 @@ def with_missing(gone: Gone, active: Slots, watched: Slots) -> Gone:
     if not missing:
         return gone
     slots, since = [*gone.slots.tolist(), *missing], [*gone.since_ms.tolist(), *([0] * len(missing))]
-    return Gone(np.array(slots, np.uint32), np.array(since, np.int64))
+    return RemovedObjects(np.array(slots, np.uint32), np.array(since, np.int64))
 
 
-def gone_of(kind: Kind, directory: Directory) -> Gone:
+def gone_of(kind: Kind, directory: Directory) -> RemovedObjects:
     """Return the objects of a kind that no longer exist."""
     objects = directory.by_slot.get(kind, {}).values()
     gone = sorted((entry.slot, entry.gone_ms) for entry in objects if entry.gone_ms is not None)
-    return Gone(np.array([slot for slot, _ in gone], np.uint32), np.array([since for _, since in gone], np.int64))
+    return RemovedObjects(
+        np.array([slot for slot, _ in gone], np.uint32), np.array([since for _, since in gone], np.int64)
+    )
 
 
 @dataclass(slots=True)
@@ -121,47 +123,45 @@ class Selections:
 
     directory: Directory | None = None
     revision: int = -1
-    seen: dict[str, dict[int, KnownObject]] = field(default_factory=dict)
-    held: dict[Watches, Slots] = field(default_factory=dict)
-    left: dict[Kind, Gone] = field(default_factory=dict)
+    objects: dict[str, dict[int, KnownObject]] = field(default_factory=dict)
+    slots: dict[RuleScope, Slots] = field(default_factory=dict)
+    removed: dict[Kind, RemovedObjects] = field(default_factory=dict)
 
-    def of(self, scope: Watches, directory: Directory) -> Slots:
+    def of(self, scope: RuleScope, directory: Directory) -> Slots:
         """Return `slots_of`."""
         self._renew(directory)
-        slots = self.held.get(scope)
-        if slots is None:
-            slots = self.held[scope] = slots_of(scope, directory)
-        return slots
+        if scope not in self.slots:
+            self.slots[scope] = slots_of(scope, directory)
+        return self.slots[scope]
 
-    def gone(self, kind: Kind, directory: Directory) -> Gone:
+    def gone(self, kind: Kind, directory: Directory) -> RemovedObjects:
         """Return `gone_of`, computed once for each revision of the directory."""
         self._renew(directory)
-        gone = self.left.get(kind)
-        if gone is None:
-            gone = self.left[kind] = gone_of(kind, directory)
-        return gone
+        if kind not in self.removed:
+            self.removed[kind] = gone_of(kind, directory)
+        return self.removed[kind]
 
     def _renew(self, directory: Directory) -> None:
         if directory is self.directory and directory.revision == self.revision:
             return
-        self.left.clear()
+        self.removed.clear()
         if directory is not self.directory:
-            self.held.clear()
+            self.slots.clear()
         for kind, by_slot in directory.by_slot.items():
-            before = self.seen.get(kind, {})
+            before = self.objects.get(kind, {})
             fresh = [entry for slot, entry in by_slot.items() if before.get(slot) is not entry]
             touched = np.array([*(entry.slot for entry in fresh), *(before.keys() - by_slot.keys())], np.uint32)
             if len(touched):
-                self.seen[kind] = dict(by_slot)
+                self.objects[kind] = dict(by_slot)
                 self._match(kind, touched, [entry for entry in fresh if entry.gone_ms is None])
         self.directory, self.revision = directory, directory.revision
 
     def _match(self, kind: str, touched: Slots, fresh: Sequence[KnownObject]) -> None:
-        for scope, slots in self.held.items():
+        for scope, slots in self.slots.items():
             if scope.kind == kind:
                 test = matcher(scope)
                 matching = np.array([entry.slot for entry in fresh if test(entry)], np.uint32)
-                self.held[scope] = np.union1d(slots[~np.isin(slots, touched)], matching)
+                self.slots[scope] = np.union1d(slots[~np.isin(slots, touched)], matching)
 
 
 def union(many: Iterable[Slots]) -> Slots:

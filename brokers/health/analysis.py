@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from brokers.by_broker import ByBroker
 from brokers.health.dead_letters import DeadLetters, dead_letters
 from brokers.health.details import decoded
-from brokers.health.losing import losing
+from brokers.health.message_loss import loss_rates
+from brokers.health.models import NewestOnly
 from brokers.health.nodes import FIGURES, NodeFigures, short_names
-from brokers.health.on_purpose import newest_only
 from brokers.health.queues import QueueGroup, groups, in_trouble
 from brokers.lag.state import ConsumerState
 from brokers.measures.current_values import column
@@ -75,7 +75,7 @@ def analyse(snapshot: LatestSnapshot) -> Analysed:
     cached = _analysed.get(snapshot.broker_id)
     if cached is not None and cached[0] is snapshot:
         return cached[1]
-    lost = losing(snapshot, newest_only(snapshot.broker_id), {} if cached is None else cached[1].lost)
+    lost = loss_rates(snapshot, _newest_only(snapshot.broker_id), {} if cached is None else cached[1].lost)
     troubles = groups(snapshot, in_trouble(snapshot), lost)
     vhosts = snapshot.table(Kind.VHOST)
     analysis = Analysed(
@@ -146,3 +146,8 @@ def _vhost(snapshot: LatestSnapshot, row: int, troubles: Sequence[QueueGroup]) -
         losing=sum(group.queues for group in running if group.loses),
         trouble=max(others, default=None),
     )
+
+
+def _newest_only(broker_id: int) -> frozenset[tuple[str, str]]:
+    """Return the vhosts and names of the queues of a broker that keep only their newest messages on purpose."""
+    return frozenset(NewestOnly.objects.filter(broker_id=broker_id).values_list("vhost", "name"))

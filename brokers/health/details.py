@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TypeVar
 
 import msgspec
@@ -30,28 +31,22 @@ class Traits:
     paused: bool = False
 
 
-_held: dict[bytes, Traits] = {}
-_HELD_AT_MOST = 50_000
-
-
 def traits(queue: KnownObject) -> Traits:
     """Return what kind of queue it is. Many queues share one definition."""
-    cached = _held.get(queue.detail)
-    if cached is None:
-        detail = decoded(queue.detail, QueueDetail)
-        letters = detail.holds_letters
-        limit = limit_of(detail)
-        cached = Traits(
-            holds_letters=letters,
-            needs_consumer=not letters and detail.type not in {None, "stream"} and not detail.waits,
-            loses_above=None if limit is None or limit.dead_letters else limit,
-            broken=detail.state in DOWN or detail.state == "minority",
-            paused=detail.state == "paused",
-        )
-        if len(_held) >= _HELD_AT_MOST:
-            _held.clear()
-        _held[queue.detail] = cached
-    return cached
+    return _traits(queue.detail)
+
+
+@lru_cache(maxsize=50_000)
+def _traits(raw: bytes) -> Traits:
+    detail = decoded(raw, QueueDetail)
+    letters, limit = detail.holds_letters, limit_of(detail)
+    return Traits(
+        holds_letters=letters,
+        needs_consumer=not letters and detail.type not in {None, "stream"} and not detail.waits,
+        loses_above=None if limit is None or limit.dead_letters else limit,
+        broken=detail.state in DOWN or detail.state == "minority",
+        paused=detail.state == "paused",
+    )
 
 
 def decoded(raw: bytes, kind: type[T]) -> T:

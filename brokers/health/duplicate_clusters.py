@@ -33,11 +33,8 @@ def is_same(cluster: Cluster, other: Cluster) -> bool:
     apart = [abs(at_ms - other.started_ms[node]) for node, at_ms in cluster.started_ms.items()]
     distances = [distance for distance in apart if not math.isnan(distance)]
     if not distances:
-        return (
-            bool(cluster.identity.cluster)
-            and cluster.identity.cluster == other.identity.cluster
-            and not cluster.identity.unnamed
-        )
+        name = cluster.identity.cluster
+        return bool(name) and name == other.identity.cluster and not cluster.identity.unnamed
     return max(distances) <= _STARTED_WITHIN_MS
 
 

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
 
 from brokers.collect.asking.capability_cache import decode, without_prometheus
 from brokers.collect.state import Condition, state_of
@@ -66,7 +65,7 @@ def judge(
         return [Problem(Code.NEVER_REACHED, Severity.CRITICAL, weight=100)] if failures else []
     problems = _silence(condition, no_room=no_room)
     if condition is not Condition.UNREACHABLE:
-        problems += _whole(analysis, away, unexposed=unexposed)
+        problems += _broker(analysis, away, unexposed=unexposed)
         for node in analysis.nodes:
             problems += _node(node)
         if blocked:
@@ -76,10 +75,10 @@ def judge(
         closed = tuple(vhost.name for vhost in analysis.vhosts if vhost.readable is False)
         if closed:
             problems.append(Problem(Code.VHOST_CLOSED, Severity.NOTICE, vhosts=closed, value=len(closed)))
-    return worst_first(problems)
+    return sorted(problems, key=lambda problem: (rank(problem.severity), -problem.weight))
 
 
-def _whole(analysis: Analysed, away: Away | None, *, unexposed: bool) -> list[Problem]:
+def _broker(analysis: Analysed, away: Away | None, *, unexposed: bool) -> list[Problem]:
     """Return what is wrong with the broker as a whole."""
     problems = []
     # A node that is known to be down says it all.
@@ -92,11 +91,6 @@ def _whole(analysis: Analysed, away: Away | None, *, unexposed: bool) -> list[Pr
     if any(node.partitions for node in analysis.nodes):
         problems.append(Problem(Code.PARTITION, Severity.CRITICAL, weight=90))
     return problems
-
-
-def worst_first(problems: Sequence[Problem]) -> list[Problem]:
-    """Order by severity, then by weight."""
-    return sorted(problems, key=lambda problem: (rank(problem.severity), -problem.weight))
 
 
 def rank(severity: Severity) -> int:

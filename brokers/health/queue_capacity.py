@@ -38,7 +38,7 @@ def limit_of(detail: QueueDetail) -> Limit | None:
     def setting(name: str) -> object:
         return in_effect(name, detail.arguments, detail.effective_policy, detail.type)
 
-    messages, size = _whole(setting("max-length")), _whole(setting("max-length-bytes"))
+    messages, size = _integer(setting("max-length")), _integer(setting("max-length-bytes"))
     if detail.type == "stream" or (messages is None and size is None):
         return None
     overflow = setting("overflow")
@@ -51,7 +51,7 @@ def limit_of(detail: QueueDetail) -> Limit | None:
     return Limit(messages, refuses, letters, size, headers=detail.type == "quorum")
 
 
-def _whole(value: object) -> int | None:
+def _integer(value: object) -> int | None:
     return value if isinstance(value, int) and not isinstance(value, bool) else None
 
 

@@ -83,8 +83,8 @@ def groups(
 ) -> tuple[QueueGroup, ...]:
     """Return the queues of a broker that are in trouble, a group for each kind of trouble and vhost.
 
-    `states` comes from `in_trouble`, `lost` from `losing`. A queue is in one group: that it doesn't run says all, and a
-    group that loses messages has the state of its consumers too.
+    `states` comes from `in_trouble`, `lost` from `loss_rates`. A queue is in one group only: being down comes first,
+    and a group that loses messages has the state of its consumers too.
     """
     objects = snapshot.table(Kind.QUEUE).objects
     broken = {row for row, queue in enumerate(objects) if traits(queue).broken}

@@ -36,6 +36,6 @@ def kind_of(name: str) -> JobKind:
     return _kinds[name]
 
 
-def known() -> list[str]:
+def names() -> list[str]:
     """Return the names of the kinds that this process can run."""
     return list(_kinds)

@@ -66,9 +66,7 @@ class Job(models.Model):
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(
-                fields=["source"],
-                condition=Q(state__in=[str(state) for state in LIVE]) & ~Q(source=""),
-                name="job_source",
+                fields=["source"], condition=Q(state__in=list(map(str, LIVE))) & ~Q(source=""), name="job_source"
             ),
         ]
         indexes: ClassVar[list[models.Index]] = [models.Index(fields=["state"], name="job_state")]

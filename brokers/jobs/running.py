@@ -60,7 +60,7 @@ class Running:
         self.sentence = ""
         self._lease = lease
         self._ending = ending
-        self._asked = ""
+        self._request = ""
         self._lost = False
         self._unsaved = False
         self._sync_at = 0.0
@@ -73,11 +73,11 @@ class Running:
             self._sync()
         if self._lost:
             raise Stop(Reason.LOST)
-        if self._asked == JobRequest.CANCEL:
+        if self._request == JobRequest.CANCEL:
             raise Stop(Reason.CANCELLED)
         if self._ending.is_set():
             raise Stop(Reason.ENDING)
-        if self._asked == JobRequest.PAUSE:
+        if self._request == JobRequest.PAUSE:
             raise Stop(Reason.PAUSED)
 
     def save(self, *, counts: Mapping[str, Any] | None = None, progress: Mapping[str, Any] | None = None) -> None:
@@ -143,5 +143,5 @@ class Running:
             self._lease.renew(counts=self.counts, progress=self.progress, **({"interruptions": 0} if moved else {}))
             self._unsaved = False
         request = Job.objects.filter(pk=self.job.pk, claim=self._lease.token).values_list("asked", flat=True).first()
-        self._lost, self._asked = request is None, request or ""
+        self._lost, self._request = request is None, request or ""
         self._sync_at = time.monotonic() + SYNC_S

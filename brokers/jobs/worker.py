@@ -120,12 +120,12 @@ _STOPPED = {
 def _waiting() -> list[int]:
     """Return the jobs that nobody runs and that this process can run."""
     free = leases.free(leases.now_ms(), LEASE_MS)
-    rows = Job.objects.filter(free, state__in=_TAKEN_UP, kind__in=kinds.known())
+    rows = Job.objects.filter(free, state__in=_TAKEN_UP, kind__in=kinds.names())
     return list(rows.order_by("id").values_list("id", flat=True))
 
 
 def _take(job_id: int) -> Lease | None:
-    # Who finds a job running finds that its worker died.
+    # A job that is free and still marked as running has lost its worker.
     died = Case(When(state=JobState.RUNNING, then=1), default=0, output_field=IntegerField())
     return leases.take(
         Job.objects.filter(pk=job_id),
@@ -146,7 +146,7 @@ def _settle(job_id: int, lease: Lease, state: JobState, sentence: str, **saved: 
         for name, value in saved.items():
             setattr(job, name, value)
         job.claim, job.claimed_until_ms, job.interruptions = "", 0, 0
-        state = asked_meanwhile(state, JobRequest(job.asked))
+        state = state_after_request(state, JobRequest(job.asked))
         job.asked = JobRequest.NOTHING
         if state in {JobState.DONE, JobState.FAILED, JobState.CANCELLED}:
             end(job, state, sentence or ("It was cancelled." if state is JobState.CANCELLED else ""))
@@ -155,7 +155,7 @@ def _settle(job_id: int, lease: Lease, state: JobState, sentence: str, **saved: 
         job.save()
 
 
-def asked_meanwhile(state: JobState, request: JobRequest) -> JobState:
+def state_after_request(state: JobState, request: JobRequest) -> JobState:
     """Return where a job stands that stopped as `state`, by what a person asked of it since."""
     if state in {JobState.DONE, JobState.FAILED, JobState.CANCELLED}:
         return state

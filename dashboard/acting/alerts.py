@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from django.http import Http404
 
-from brokers.alerts import applying, rules, silences
+from brokers.alerts import rule_import, rule_storage, silences
 from brokers.alerts.channels import services
-from brokers.alerts.delivery import Tried, send_test
+from brokers.alerts.delivery import Receipt, send_test
 from brokers.alerts.document import RuleDocument, document_of, plain, rule_of
 from brokers.alerts.files import Difference
 from brokers.alerts.models import OPEN, Alert, Channel, Rule, Silence
@@ -39,28 +39,28 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
         same = Rule.objects.filter(name=document.name).exclude(pk=rule.pk if rule else 0)
         if same.exists():
             raise ActRefusedError(f"There is a rule called {document.name!r} already.")
-        missing = applying.missing_channels([document])
+        missing = rule_import.missing_channels([document])
         if missing:
             raise ActRefusedError(missing[document.name])
-        stored = rules.store(rule_of(document, rule), actor.who)
+        stored = rule_storage.store(rule_of(document, rule), actor.who)
         done.sentence = "It is evaluated at each poll." if stored.enabled else "It is off."
     return stored
 
 
 def apply_rules(actor: Actor, documents: Sequence[RuleDocument], *, prune: bool = False) -> Difference:
     """Apply a file of rules. Raises ActRefusedError, RefusedError."""
-    planned = applying.compare(documents)
+    planned = rule_import.compare(documents)
     with act(
         actor,
         "rule.apply",
         needs=Role.ADMINISTRATOR,
         subject=f"{len(documents)} rules",
-        intent={**applying.summary(planned), "prune": prune},
+        intent={**rule_import.summary(planned), "prune": prune},
     ) as done:
-        missing = applying.missing_channels(documents)
+        missing = rule_import.missing_channels(documents)
         if missing:
             raise ActRefusedError(" ".join(f"{name}: {sentence}" for name, sentence in missing.items()))
-        diff = applying.apply(documents, actor.who, prune=prune)
+        diff = rule_import.apply(documents, actor.who, prune=prune)
         deleted = f", {len(diff.others)} deleted" if prune and diff.others else ""
         done.sentence = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
     return diff
@@ -70,14 +70,14 @@ def switch_rule(actor: Actor, rule: Rule, on: bool) -> None:
     """Switch a rule on or off. Its open alerts end."""
     with act(actor, "rule.on" if on else "rule.off", needs=Role.ADMINISTRATOR, subject=rule.name):
         rule.enabled = on
-        rules.store(rule, actor.who)
+        rule_storage.store(rule, actor.who)
 
 
 def delete_rule(actor: Actor, rule: Rule) -> None:
     """Delete a rule with its alerts and their history."""
     intent = {"before": plain(document_of(rule))}
     with act(actor, "rule.delete", needs=Role.ADMINISTRATOR, subject=rule.name, intent=intent):
-        rules.remove(rule)
+        rule_storage.remove(rule)
 
 
 def acknowledge(actor: Actor, alerts: Sequence[Alert], comment: str = "") -> int:
@@ -222,7 +222,7 @@ def delete_channel(actor: Actor, channel: Channel) -> None:
         services.remove(channel)
 
 
-def test_channel(actor: Actor, channel: Channel) -> Tried:
+def test_channel(actor: Actor, channel: Channel) -> Receipt:
     """Send a test now; return what came back, or why it failed."""
     with act(actor, "channel.test", needs=Role.ADMINISTRATOR, subject=channel.name) as done:
         receipt = send_test(channel)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from django.db import transaction
 
-from brokers.alerts import rules
+from brokers.alerts import rule_storage
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS, SealedError, Secrets
 from brokers.registry.models import Broker
@@ -63,7 +63,7 @@ def edit(actor: Actor, broker: Broker, entered: form.EnteredBroker, before: Brok
         with transaction.atomic():
             edited = services.edit(broker.pk, settings, broker.revision)
             if edited.name != before.name:
-                rules.rename_broker(edited, before.name)
+                rule_storage.rename_broker(edited, before.name)
         done.sentence = "Saved." if changed else "Saved without changes."
     return edited
 

@@ -23,15 +23,20 @@ from brokers.alerts.receivers import receivers
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.notifying import messages
-from dashboard.notifying.figures import figures
-from dashboard.notifying.groups import is_time, is_time_for_ends
-from dashboard.notifying.waiting import failing, just_over, to_remind_of, to_tell_again, told, untold
+from dashboard.notifying.waiting import failing, just_over, not_notified, notified, to_remind_of, to_tell_again
 from dashboard.queries.alerts.current_values import update_values
 
 # The names that a rule and a broker had when a message was written.
 _RULE, _BROKER = KT("message__rule"), KT("message__broker")
 # Rows in one statement; SQLite takes some 32,000 values.
 _BATCH = 5000
+
+# Objects that follow the first within seconds come in the same message. Where none came for a tick, all are there.
+WAIT_MS, SETTLED_MS = 10_000, 6_000
+# What joins a group that was told is told together, at most this often.
+AGAIN_MS = 300_000
+# While others still fire, ends of so short a time are told together.
+ENDS_WAIT_MS = 180_000
 
 
 def compose(now: int | None = None) -> int:
@@ -43,7 +48,7 @@ def compose(now: int | None = None) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class _HeldBack:
+class _Suppression:
     """What keeps alerts from being told now: silences, alerts that explain others, and what a queue does regularly."""
 
     now_ms: int
@@ -57,68 +62,67 @@ class _HeldBack:
         return self.causes.of(alert, self.now_ms) is None and not self.habits.has(alert)
 
 
-def _held_back(now: int) -> _HeldBack:
+def _suppression(now: int) -> _Suppression:
     causes = Alert.objects.filter(may_be_causes(now)).select_related("rule")
-    return _HeldBack(now, list(silences.in_force(now)), Causes(causes), Habits(now))
+    return _Suppression(now, list(silences.in_force(now)), Causes(causes), Habits(now))
 
 
 def _tell_firing(now: int) -> int:
-    waiting = (rows.order_by().values_list("rule_id", "broker_id").distinct() for rows in (untold(), to_tell_again()))
+    due = not_notified(), to_tell_again()
+    waiting = (rows.order_by().values_list("rule_id", "broker_id").distinct() for rows in due)
     groups = sorted({group for rows in waiting for group in rows})
     channels = list(Channel.objects.filter(enabled=True)) if groups else []
     if not channels:
         return 0
     # What was told ahead of now was told before our clock was set back.
     last = (
-        told()
+        notified()
         .filter(state__in=OPEN, told_ms__lte=now)
         .order_by()
         .values_list("rule_id", "broker_id")
         .annotate(Max("told_ms"))
     )
     told_ms = {(rule_id, broker_id): at_ms for rule_id, broker_id, at_ms in last}
-    held_back, written = _held_back(now), 0
+    suppression, written = _suppression(now), 0
     for rule_id, broker_id in groups:
         rule = Rule.objects.get(pk=rule_id)
         to = receivers(rule, channels)
         if not to:
             continue
-        firing = {
-            alert.pk: alert for rows in (untold(), to_tell_again()) for alert in read_group(rows, rule, broker_id)
-        }
-        alerts = [alert for alert in firing.values() if held_back.lets_pass(alert)]
+        firing = {alert.pk: alert for rows in due for alert in read_group(rows, rule, broker_id)}
+        alerts = [alert for alert in firing.values() if suppression.lets_pass(alert)]
         fired = [alert.fired_ms or now for alert in alerts]
         if alerts and is_time(min(fired), max(fired), told_ms.get((rule_id, broker_id)), now):
             update_values(alerts, now)
-            message = messages.firing(alerts, now, figures(alerts))
+            message = messages.firing(alerts, now, messages.context_of(alerts))
             written += _write(Notification.Kind.FIRING, message, alerts, to, now)
     return written
 
 
 def _look_at_silences(now: int) -> None:
-    """Have what is still open where a silence is over told again."""
+    """Where a silence has ended, notify again of the alerts that it covered and that are still open."""
     for silence in just_over(now):
         with transaction.atomic():
             if not Silence.objects.filter(pk=silence.pk, done=False).update(done=True):
                 continue
             if silence.ends_ms <= silence.starts_ms:  # taken back before it began
                 continue
-            alerts = told().filter(state__in=OPEN, told_ms__lt=silence.ends_ms).select_related("rule", "broker")
+            alerts = notified().filter(state__in=OPEN, told_ms__lt=silence.ends_ms).select_related("rule", "broker")
             ids = [alert.pk for alert in alerts if silences.covers(silence, alert)]
             for first in range(0, len(ids), _BATCH):
                 Alert.objects.filter(pk__in=ids[first : first + _BATCH]).update(tell_again=True)
 
 
 def _remind(now: int) -> None:
-    """Have told again what still fires after hours. Who acknowledged it, or silenced it, is not reminded."""
+    """Notify again of what still fires after hours, unless it was acknowledged or silenced."""
     for group in list(to_remind_of(now)):
-        firing = told().filter(state=AlertPhase.FIRING, rule=group["rule_id"], broker=group["broker_id"])
+        firing = notified().filter(state=AlertPhase.FIRING, rule=group["rule_id"], broker=group["broker_id"])
         firing.filter(acknowledged_ms=None).update(tell_again=True)
 
 
 def _tell_ends(now: int) -> int:
     """Say of each group what ended, to whoever was told that it fired: at once where nothing of it fires any more."""
-    over = told().exclude(state__in=OPEN)
+    over = notified().exclude(state__in=OPEN)
     groups = over.order_by().values_list("rule_id", "broker_id").annotate(Min("ended_ms"))
     written = 0
     for rule_id, broker_id, first_ms in list(groups):
@@ -133,7 +137,7 @@ def _tell_ends(now: int) -> int:
         if not alerts:
             continue
         message = messages.resolved(alerts, now, incidents(alerts, set(still)), len(still))
-        written += _write(Notification.Kind.RESOLVED, message, alerts, told_of(alerts), now)
+        written += _write(Notification.Kind.RESOLVED, message, alerts, notified_channels(alerts), now)
     return written
 
 
@@ -153,7 +157,7 @@ def _tell_failures(now: int) -> int:
     return written
 
 
-def told_of(alerts: Sequence[Alert]) -> QuerySet[Channel]:
+def notified_channels(alerts: Sequence[Alert]) -> QuerySet[Channel]:
     """Return the channels that were told that a group's alerts fire."""
     return Channel.objects.filter(enabled=True, pk__in=beginnings(alerts).values("channel"))
 
@@ -243,3 +247,22 @@ def notify(
     ]
     Notification.objects.bulk_create(rows)
     return len(rows)
+
+
+def is_time(first_ms: int, last_ms: int, told_ms: int | None, now_ms: int) -> bool:
+    """Tell whether a group's new alerts, which fired between two moments, are told now.
+
+    `told_ms` is when the group was last told; None where nothing of what was told fires any more. Moments that lie
+    ahead are of a clock that was set back, and count by their distance.
+    """
+    if told_ms is not None and abs(now_ms - told_ms) < AGAIN_MS:
+        return False
+    return abs(now_ms - last_ms) >= SETTLED_MS or abs(now_ms - first_ms) >= WAIT_MS
+
+
+def is_time_for_ends(first_ms: int, told_ms: int | None, now_ms: int) -> bool:
+    """Tell whether some ends are told though other objects of the group still fire.
+
+    `first_ms` is when the first of them was over, `told_ms` when ends of the group were told last.
+    """
+    return abs(now_ms - first_ms) >= ENDS_WAIT_MS and (told_ms is None or abs(now_ms - told_ms) >= AGAIN_MS)

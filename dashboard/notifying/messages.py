@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import math
 from collections.abc import Callable, Mapping, Sequence
 
 from django.conf import settings
@@ -11,11 +12,14 @@ from django.urls import reverse
 from brokers.alerts.message import MOST_OBJECTS, Message, Object
 from brokers.alerts.models import Alert, AlertSeverity, Channel, Notification
 from brokers.alerts.rule import STALENESS
+from brokers.collect.models import PollState
 from brokers.rabbitmq.errors import clipped
+from brokers.series.latest_snapshot import present
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.addresses import object_url
+from dashboard.queries.alerts.current_values import value_now
 
 MOST_LINES = 10
 _PLURALS = {Kind.QUEUE: "queues", Kind.VHOST: "vhosts", Kind.EXCHANGE: "exchanges", Kind.NODE: "nodes"}
@@ -155,3 +159,40 @@ def _link(kind: Notification.Kind, alerts: Sequence[Alert]) -> str:
         return f"{settings.PUBLIC_URL}{object_url(alerts[0])}"
     page = "pages:alerts" if kind == Notification.Kind.FIRING else "pages:alert_history"
     return f"{settings.PUBLIC_URL}{reverse(page)}"
+
+
+def context_of(alerts: Sequence[Alert]) -> dict[int, str]:
+    """Return, by alert id, what helps beside the compared figure. All alerts are of one rule and one broker.
+
+    That is how many messages wait and how many consumers there are, or why the broker does not answer, if known.
+    """
+    first = alerts[0]
+    if first.rule.measure == STALENESS:
+        state = PollState.objects.filter(broker=first.broker_id).first()
+        return {first.pk: clipped(state.error_sentence.rstrip("."), 300)} if state and state.error_sentence else {}
+    snapshot = present(first.broker_id) if first.kind == Kind.QUEUE else None
+    if snapshot is None:
+        return {}
+
+    def describe(alert: Alert) -> str:
+        ready, consumers = (value_now(snapshot, Kind.QUEUE, alert.slot, name) for name in ("ready", "consumers"))
+        parts = (
+            "" if first.rule.measure in {"ready", "total"} else _ready(ready),
+            "" if first.rule.dead_letters else _consumers(consumers),
+        )
+        return ", ".join(filter(None, parts))
+
+    # More are not named one by one.
+    return {alert.pk: describe(alert) for alert in alerts} if len(alerts) <= MOST_OBJECTS else {}
+
+
+def _ready(count: float) -> str:
+    if math.isnan(count):
+        return ""
+    return "1 message waits" if count == 1 else f"{formats.count(count)} messages wait"
+
+
+def _consumers(count: float) -> str:
+    if math.isnan(count):
+        return ""
+    return "no consumer" if count == 0 else f"{formats.count(count)} consumer{'' if count == 1 else 's'}"

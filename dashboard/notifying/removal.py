@@ -1,4 +1,4 @@
-"""A rule or a broker is deleted, and its alerts with it: who was told that something fires is told that it is over.
+"""When a rule or a broker is deleted with its alerts, channels that heard that they fire hear that they are over.
 
 Nobody could do so afterwards, and an incident that a notification opened elsewhere would stay open for ever.
 """
@@ -24,13 +24,13 @@ def tell_end(instance: Rule | Broker, **_: Any) -> None:
     # Each process of Django imports this module, few delete anything.
     from brokers.alerts.delivery import LEASE_MS  # noqa: PLC0415
     from dashboard.notifying import messages  # noqa: PLC0415
-    from dashboard.notifying.compose import beginnings, incidents, notify, read_group, told_of  # noqa: PLC0415
-    from dashboard.notifying.waiting import told  # noqa: PLC0415
+    from dashboard.notifying.compose import beginnings, incidents, notified_channels, notify, read_group  # noqa: PLC0415
+    from dashboard.notifying.waiting import notified  # noqa: PLC0415
 
     now, is_rule = now_ms(), isinstance(instance, Rule)
-    groups = told().filter(**{"rule" if is_rule else "broker": instance})
+    groups = notified().filter(**{"rule" if is_rule else "broker": instance})
     for rule_id, broker_id in list(groups.order_by().values_list("rule_id", "broker_id").distinct()):
-        alerts = read_group(told(), Rule.objects.get(pk=rule_id), broker_id)
+        alerts = read_group(notified(), Rule.objects.get(pk=rule_id), broker_id)
         for alert in alerts:
             if alert.state in OPEN:
                 alert.ended_ms, alert.ended_by = now, "rule" if is_rule else "broker"
@@ -39,6 +39,6 @@ def tell_end(instance: Rule | Broker, **_: Any) -> None:
         waiting = beginnings(alerts).filter(leases.free(now, LEASE_MS), outcome=Notification.Outcome.DUE)
         # One that is being sent now may arrive.
         heard = beginnings(alerts).filter(Q(tries__gt=0) | ~leases.free(now, LEASE_MS)).values("channel")
-        to = list(told_of(alerts).filter(pk__in=heard))
+        to = list(notified_channels(alerts).filter(pk__in=heard))
         waiting.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
         notify(Notification.Kind.RESOLVED, messages.resolved(alerts, now, incidents(alerts)), to, now)

@@ -16,16 +16,16 @@ FAILS_MS = 300_000
 def anything_to_tell(now: int) -> bool:
     """Tell whether a notification may have to be written. Raises DatabaseError."""
     return (
-        untold().exists()
+        not_notified().exists()
         or to_tell_again().exists()
-        or told().exclude(state__in=OPEN).exists()
+        or notified().exclude(state__in=OPEN).exists()
         or just_over(now).exists()
         or to_remind_of(now).exists()
         or failing(now).exists()
     )
 
 
-def untold() -> QuerySet[Alert]:
+def not_notified() -> QuerySet[Alert]:
     """Return what fires and nobody was told of. Who acknowledged an alert knows of it."""
     return Alert.objects.filter(state=AlertPhase.FIRING, told_ms=None, acknowledged_ms=None, broker__paused=False)
 
@@ -35,7 +35,7 @@ def to_tell_again() -> QuerySet[Alert]:
     return Alert.objects.filter(state=AlertPhase.FIRING, tell_again=True, acknowledged_ms=None, broker__paused=False)
 
 
-def told() -> QuerySet[Alert]:
+def notified() -> QuerySet[Alert]:
     """Return what somebody was told of, and not yet of its end."""
     return Alert.objects.filter(told_ms__isnull=False, end_told_ms=None)
 
@@ -48,7 +48,7 @@ def to_remind_of(now: int) -> QuerySet[Any, Any]:
     if settings.WARREN_REMIND_HOURS <= 0:
         return Alert.objects.none().values("rule_id", "broker_id")
     before_ms = now - settings.WARREN_REMIND_HOURS * 3_600_000
-    firing = told().filter(state=AlertPhase.FIRING, acknowledged_ms=None, broker__paused=False, tell_again=False)
+    firing = notified().filter(state=AlertPhase.FIRING, acknowledged_ms=None, broker__paused=False, tell_again=False)
     waits = Notification.objects.filter(
         rule=OuterRef("rule"), broker=OuterRef("broker"), outcome=Notification.Outcome.DUE
     )

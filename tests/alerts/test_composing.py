@@ -15,7 +15,7 @@ from brokers.alerts.channels.apprise.services import incidents_of
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.message import message_of
 from brokers.alerts.models import Alert, AlertPhase, Notification, Rule, Silence
-from brokers.alerts.rules import store
+from brokers.alerts.rule_storage import store
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard import formats

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts import rules, silences
+from brokers.alerts import rule_storage, silences
 from brokers.alerts.backtest import backtest
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
 from brokers.alerts.rule import evaluated
-from brokers.alerts.selection import Selections, Watches, slots_of
+from brokers.alerts.selection import RuleScope, Selections, slots_of
 from brokers.collect.models import PollState
 from brokers.leases import now_ms
 from brokers.registry import slots
@@ -163,13 +163,13 @@ def test_a_changed_rule_begins_anew() -> None:
     poll(broker, 0, ready=[200])
     evaluate(broker.id)
     rule.above = 150
-    rules.store(rule, "ada")
+    rule_storage.store(rule, "ada")
     assert Alert.objects.get().ended_by == "changed"
     poll(broker, 1, ready=[200])
     evaluate(broker.id)
     assert list(Alert.objects.order_by("id").values_list("state", flat=True)) == ["ended", "firing"]
     rule.note = "Call Ada."
-    rules.store(rule, "ada")
+    rule_storage.store(rule, "ada")
     assert Alert.objects.filter(state="firing").exists()
 
 
@@ -180,7 +180,7 @@ def test_open_alerts_take_the_new_severity_of_their_rule() -> None:
     poll(broker, 0, ready=[200])
     evaluate(broker.id)
     rule.severity = "critical"
-    rules.store(rule, "ada")
+    rule_storage.store(rule, "ada")
     alert = Alert.objects.get()
     assert (alert.state, alert.severity) == ("pending", "critical")
 
@@ -263,7 +263,7 @@ def test_rules_and_silences_follow_a_broker_to_its_new_name() -> None:
     evaluate(broker.id)
     broker.name = "live"
     broker.save()
-    rules.rename_broker(broker, "prod")
+    rule_storage.rename_broker(broker, "prod")
     assert {alert.rule: alert.state for alert in Alert.objects.all()} == {named: "firing", other: "ended"}
     assert Rule.objects.get(pk=named.pk).broker == Silence.objects.get().broker == "live"
 
@@ -272,7 +272,7 @@ def test_selections_follow_queues_that_come_and_go() -> None:
     broker = make_broker()
     declare(broker, ["orders", "mails"])
     directory, held = Directory(broker.id), Selections()
-    wanted = Watches(Kind.QUEUE, object="o*")
+    wanted = RuleScope(Kind.QUEUE, object="o*")
     directory.refresh()
     assert held.of(wanted, directory).tolist() == [0]
     slots.assign(broker, Kind.QUEUE, [ObjectName("shop", "old"), ObjectName("shop", "new")], START)

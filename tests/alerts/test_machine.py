@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.alerts.condition import Condition
-from brokers.alerts.machine import Stage, Watched, nothing, step
+from brokers.alerts.machine import ActiveObjects, Stage, nothing, step
 from brokers.lag.state import ConsumerState
 from tests.states.playing import seen
 from tests.support.beats import Act
@@ -16,7 +16,9 @@ ABOVE_100 = Condition(above=100, for_ms=60_000)
 SLOT = np.array([7], np.uint32)
 
 
-def play(rule: Condition, values: list[float], *, every_ms: int = 10_000, held: Watched | None = None) -> list[str]:
+def play(
+    rule: Condition, values: list[float], *, every_ms: int = 10_000, held: ActiveObjects | None = None
+) -> list[str]:
     """Return the changes of one object as `seconds before>after`."""
     held, found = held or nothing(), []
     for place, value in enumerate(values, 1):

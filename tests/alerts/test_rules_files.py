@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.alerts import applying
+from brokers.alerts import rule_import
 from brokers.alerts.document import document_of, rule_of
 from brokers.alerts.files import RulesFileError, read_rules, write_rules
 from brokers.alerts.models import Alert, Channel, Rule
@@ -117,15 +117,15 @@ def test_every_template_survives_a_file() -> None:
 @pytest.mark.django_db
 def test_applying_changes_what_differs_and_nothing_else() -> None:
     wanted = read_rules(FILE.encode())
-    assert "on-call" in applying.missing_channels(wanted)["Orders wait"]
+    assert "on-call" in rule_import.missing_channels(wanted)["Orders wait"]
     Channel.objects.create(name="on-call", kind="email", changed_ms=1)
-    assert not applying.missing_channels(wanted)
-    assert len(applying.apply(wanted, "ada").added) == 2
-    assert applying.compare(wanted).changes == 0
+    assert not rule_import.missing_channels(wanted)
+    assert len(rule_import.apply(wanted, "ada").added) == 2
+    assert rule_import.compare(wanted).changes == 0
     wanted[0].above = 400
-    found = applying.compare(wanted)
+    found = rule_import.compare(wanted)
     assert found.changed[0][1] == {"above": (300, 400)}
-    applying.apply(wanted[:1], "ada", prune=True)
+    rule_import.apply(wanted[:1], "ada", prune=True)
     assert [(rule.name, rule.above, rule.revision) for rule in Rule.objects.all()] == [("Orders wait", 400, 2)]
     assert document_of(Rule.objects.get()) == wanted[0]
     assert not Alert.objects.exists()

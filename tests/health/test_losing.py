@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.health.losing import losing
+from brokers.health.message_loss import loss_rates
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.codec import Frame, Table
@@ -42,7 +42,7 @@ def lost(
     table = PresentTable(SLOTS, [KnownObject(4, "/", "a", msgspec.json.encode(detail), 0, None)], _columns(figures))
     none = np.empty(0, dtype=np.int64)
     shown = LatestSnapshot(1, 1, now_s * 1000, 5_000, True, 1, {Kind.QUEUE: table}, none, (), tuple(frames))
-    return losing(shown, before=before).get(0, 0.0)
+    return loss_rates(shown, before=before).get(0, 0.0)
 
 
 @pytest.mark.parametrize("taken", [0.0, 3.0])

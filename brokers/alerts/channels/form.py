@@ -48,11 +48,8 @@ def enter(
     texts, as forms have them. Raises FormError where no settings can be made of it at all.
     """
     fields = {field.name: field for field in fields_of(kind)}
-    unknown = {
-        name: f"A channel of the kind {kind.name} has no such setting." for name in entered if name not in fields
-    }
-    if unknown:
-        raise FormError(unknown)
+    if unknown := [name for name in entered if name not in fields]:
+        raise FormError(dict.fromkeys(unknown, f"A channel of the kind {kind.name} has no such setting."))
     # What `visible` shows of a secret is None: it stays as well.
     typed = {
         name: value for name, value in entered.items() if value not in ("", None) or fields[name].input != "secret"
@@ -103,17 +100,8 @@ def _field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
     plain, meta = get_args(hint)[:2] if get_origin(hint) is Annotated else (hint, msgspec.Meta())
     extra = meta.extra or {}
     choices = tuple(get_args(plain)) if get_origin(plain) is Literal else ()
-    shape: Any = (
-        "choice"
-        if choices
-        else "secret"
-        if extra.get("secret")
-        else "long"
-        if extra.get("long")
-        else "number"
-        if plain is int
-        else "text"
-    )
+    shapes = {"choice": choices, "secret": extra.get("secret"), "long": extra.get("long"), "number": plain is int}
+    shape: Any = next((name for name, fits in shapes.items() if fits), "text")
     listed = get_origin(plain) in {tuple, list}
     usual = "" if info.default is msgspec.NODEFAULT else str(info.default)
     return Field(

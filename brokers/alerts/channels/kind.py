@@ -52,7 +52,7 @@ class ChannelKind:
     """One kind of channel.
 
     `problems` returns a sentence for each field that can't be used, and `place` where secrets go: when that changes
-    they must be entered again. `shown` names the receiver on a line without secrets. `send` delivers a message under
+    they must be entered again. `describe` names the receiver on a line without secrets. `send` delivers a message under
     its key, which is the same at each try, and returns what the receiver said. It raises DeliveryError.
     """
 
@@ -62,7 +62,7 @@ class ChannelKind:
     settings: type[Settings]
     problems: Callable[[Any], dict[str, str]] = field(repr=False)
     place: Callable[[Any], Hashable] = field(repr=False)
-    shown: Callable[[Any], str] = field(repr=False)
+    describe: Callable[[Any], str] = field(repr=False)
     send: Callable[[Any, Message, str], str] = field(repr=False)
     # How often a message is sent again while it holds; 0: once.
     repeat_ms: int = 0

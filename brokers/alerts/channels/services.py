@@ -55,7 +55,7 @@ def shown_settings(channel: Channel) -> dict[str, object]:
 def receiver(channel: Channel) -> str:
     """Return where a channel leads, on a line without secrets; empty where its settings can't be opened."""
     try:
-        return _kind(channel).shown(settings_of(channel))
+        return _kind(channel).describe(settings_of(channel))
     except DeliveryError:
         return ""
 
@@ -83,7 +83,7 @@ def remove(channel: Channel) -> None:
 
 
 def tell_undelivered(channel_id: int, told_by_ms: int | None = None) -> None:
-    """Have open alerts told anew that this channel did not deliver, nor any other, and that none still tries to.
+    """Have open alerts notified again where this channel gave up, and no other delivered them or still tries to.
 
     `told_by_ms`: only those whose notification was written by then.
     """
@@ -103,7 +103,7 @@ def tell_undelivered(channel_id: int, told_by_ms: int | None = None) -> None:
 
 
 def _give_up(channel: Channel) -> None:
-    """Send nothing of what waits: who switches a channel on again next week wants no news of today.
+    """Drop the waiting notifications: if the channel is switched on again next week, they are out of date.
 
     Other channels get the open alerts in it.
     """
@@ -147,7 +147,7 @@ def _save(
         try:
             before = settings_of(channel) if channel.sealed else None
         except DeliveryError:
-            # Its key is lost, and who was told so enters them again.
+            # Their key is lost, so the person enters them again.
             before = None
         entered, wrong = enter(_kind(channel), settings, before)
         problems |= wrong

@@ -10,7 +10,7 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from brokers.alerts import applying
+from brokers.alerts import rule_import
 from brokers.alerts.backtest import Episode, backtest
 from brokers.alerts.document import RuleDocument, rule_of
 from brokers.alerts.durations import seconds_of
@@ -60,8 +60,8 @@ class Command(WarrenCommand):
                 "The file has no rules, and --prune would delete all that there are. Nothing was changed."
             )
         if options["dry_run"]:
-            diff = applying.compare(documents)
-            problems = applying.missing_channels(documents)
+            diff = rule_import.compare(documents)
+            problems = rule_import.missing_channels(documents)
             self._difference(diff, prune=options["prune"])
             if problems:
                 raise CommandError("\n".join(f"{name}: {sentence}" for name, sentence in problems.items()))

@@ -1,6 +1,6 @@
 """Prometheus Alertmanager, which groups, routes and silences by itself."""
 
-from brokers.alerts.channels.alertmanager.settings import Alertmanager, place, problems, shown
+from brokers.alerts.channels.alertmanager.settings import Alertmanager, describe, place, problems
 from brokers.alerts.channels.alertmanager.transport import REPEAT_MS, send
 from brokers.alerts.channels.kind import ChannelKind
 
@@ -11,7 +11,7 @@ KIND = ChannelKind(
     Alertmanager,
     problems,
     place,
-    shown,
+    describe,
     send,
     repeat_ms=REPEAT_MS,
 )

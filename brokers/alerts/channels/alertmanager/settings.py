@@ -37,6 +37,6 @@ def place(settings: Alertmanager) -> Hashable:
     return origin(settings.url), settings.ca_pem
 
 
-def shown(settings: Alertmanager) -> str:
+def describe(settings: Alertmanager) -> str:
     """Name its address."""
     return settings.url

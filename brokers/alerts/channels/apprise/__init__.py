@@ -4,7 +4,7 @@ It makes its own calls, past our guard: so only services whose hosts nobody can 
 """
 
 from brokers.alerts.channels.apprise.services import SERVICES
-from brokers.alerts.channels.apprise.settings import Service, place, problems, shown
+from brokers.alerts.channels.apprise.settings import Service, describe, place, problems
 from brokers.alerts.channels.apprise.transport import send
 from brokers.alerts.channels.kind import ChannelKind
 
@@ -15,6 +15,6 @@ KIND = ChannelKind(
     Service,
     problems,
     place,
-    shown,
+    describe,
     send,
 )

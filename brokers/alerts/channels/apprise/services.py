@@ -89,7 +89,7 @@ def open_service(url: str, message: Message | None = None, incident: str = "") -
 
     `incident` is one of `incidents_of` the message.
     """
-    # Only who uses it pays for it, and for this one of its 200 plugins.
+    # Importing is slow: load Apprise only when it is used, and only one of its 200 plugins.
     import apprise  # noqa: PLC0415
 
     service = SERVICES[service_of(url)]

@@ -44,6 +44,6 @@ def place(service: Service) -> Hashable:
     return service.url
 
 
-def shown(service: Service) -> str:
+def describe(service: Service) -> str:
     """Name the service."""
     return SERVICES[service_of(service.url)].name

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 import time
+from typing import Any
+from urllib.parse import quote
 
-from brokers.alerts.channels.apprise.payloads import add_text, close_alert
+import requests
+
 from brokers.alerts.channels.apprise.services import incidents_of, open_service, service_of
-from brokers.alerts.channels.apprise.settings import Service, shown
+from brokers.alerts.channels.apprise.settings import Service, describe
 from brokers.alerts.channels.kind import DeliveryError
-from brokers.alerts.channels.outgoing import is_refusal
+from brokers.alerts.channels.outgoing import is_refusal, pause_ms
 from brokers.alerts.message import Message
 from brokers.rabbitmq.errors import clipped
 
@@ -19,13 +22,16 @@ _TYPES = {"critical": "failure", "warning": "warning"}
 # Names of queues are others' text: one of these would call everybody in a chat.
 _CALLS = re.compile(r"@(?=everyone|here|channel|all\b)")
 
+_OPSGENIE = {"us": "https://api.opsgenie.com/v2/alerts", "eu": "https://api.eu.opsgenie.com/v2/alerts"}
+_TIMEOUT_S = (4.0, 6.0)
+
 
 def send(service: Service, message: Message, _key: str) -> str:
     """Hand a message to the service. Raises DeliveryError.
 
     An end is sent once for each incident that it closes; `missing` has those that are still open.
     """
-    name, incidents = shown(service), incidents_of(service.url, message)
+    name, incidents = describe(service), incidents_of(service.url, message)
     began = time.monotonic()
     for done, incident in enumerate(incidents):
         if done and time.monotonic() - began >= CLOSES_S:
@@ -49,14 +55,14 @@ def _send(service: Service, message: Message, incident: str, name: str) -> None:
     plugin = apprise[0]
     match service_of(service.url):
         case "opsgenie" if message.is_over and plugin.action == "map":
-            close_alert(plugin, text)
+            _close_alert(plugin, text)
             return
         case "pagerduty":
             # The summary is what its titles are made of.
             plugin.details.setdefault("text", text)
             title, text = "", title
         case "slack":
-            add_text(plugin, title)
+            _add_text(plugin, title)
             title = ""
     result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if result:
@@ -72,3 +78,38 @@ def _send(service: Service, message: Message, incident: str, name: str) -> None:
 
 def _plain(text: str) -> str:
     return _CALLS.sub("@\u200b", text)
+
+
+def _close_alert(opsgenie: Any, note: str) -> None:
+    """Close an alert at Opsgenie by its alias. Raises DeliveryError.
+
+    Apprise closes by the id of the request that opened it, which is not the alert's.
+    """
+    url = f"{_OPSGENIE[opsgenie.region_name]}/{quote(opsgenie.alias, safe='')}/close"
+    try:
+        answer = requests.post(
+            url,
+            params={"identifierType": "alias"},
+            json={"source": "Warren", "note": clipped(note, 20_000)},
+            headers={"Authorization": f"GenieKey {opsgenie.apikey}"},
+            timeout=_TIMEOUT_S,
+            allow_redirects=False,
+        )
+    except requests.RequestException as error:
+        raise DeliveryError(f"Opsgenie can't be reached: {type(error).__name__}.") from None
+    if answer.status_code >= 300:
+        raise DeliveryError(
+            f"Opsgenie did not close the alert: it answered {answer.status_code}.",
+            refused=is_refusal(answer.status_code),
+            again_ms=pause_ms(answer.headers.get("Retry-After", "")),
+        )
+
+
+def _add_text(slack: Any, text: str) -> None:
+    """Give Slack's messages a text beside their attachment: notifications on phones show nothing else."""
+    send = slack._send  # noqa: SLF001 - Apprise has no option for it
+
+    def with_text(url: str, payload: dict[str, Any], *more: Any, **options: Any) -> Any:
+        return send(url, {"text": text, **payload} if "attachments" in payload else payload, *more, **options)
+
+    slack._send = with_text  # noqa: SLF001

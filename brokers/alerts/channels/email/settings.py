@@ -69,7 +69,7 @@ def place(email: Email) -> Hashable:
     return email.host.lower(), email.real_port, email.security, email.ca_pem
 
 
-def shown(email: Email) -> str:
+def describe(email: Email) -> str:
     """Name the recipients on a line."""
     first, *others = email.recipients
     return f"{first} and {len(others)} more" if others else first

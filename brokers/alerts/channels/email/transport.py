@@ -30,7 +30,7 @@ def send(email: Email, message: Message, key: str) -> str:
         try:
             server = _server(email)
             try:
-                refused = server.send_message(written(email, message, key), to_addrs=to)
+                refused = server.send_message(build_email(email, message, key), to_addrs=to)
                 # It has the message by now, whatever it answers to this.
                 with suppress(smtplib.SMTPException, OSError):
                     server.quit()
@@ -50,7 +50,7 @@ def send(email: Email, message: Message, key: str) -> str:
     return f"{where} took the message."
 
 
-def written(email: Email, message: Message, key: str) -> EmailMessage:
+def build_email(email: Email, message: Message, key: str) -> EmailMessage:
     """Return the e-mail; the same each time, for the same key."""
     mail = EmailMessage()
     mail["Subject"] = clipped(message.title, _TITLE_MOST)

@@ -1,7 +1,9 @@
 """A POST of JSON to any address, signed where a secret is set."""
 
 from brokers.alerts.channels.kind import ChannelKind
-from brokers.alerts.channels.webhook.settings import Webhook, place, problems, shown
+from brokers.alerts.channels.webhook.settings import Webhook, describe, place, problems
 from brokers.alerts.channels.webhook.transport import send
 
-KIND = ChannelKind("webhook", "Webhook", "JSON by POST to an address of yours.", Webhook, problems, place, shown, send)
+KIND = ChannelKind(
+    "webhook", "Webhook", "JSON by POST to an address of yours.", Webhook, problems, place, describe, send
+)

@@ -73,7 +73,7 @@ def place(webhook: Webhook) -> Hashable:
     return origin(webhook.url), webhook.header.lower(), webhook.ca_pem
 
 
-def shown(webhook: Webhook) -> str:
+def describe(webhook: Webhook) -> str:
     """Name the receiver's host."""
     return origin(webhook.url)
 

@@ -86,9 +86,7 @@ def _values(message: Message, key: str) -> dict[str, Value]:
 
 def _object(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Times as text, as everywhere in our API."""
-    return {
-        (name.removesuffix("_ms")): _time(value) if name.endswith("_ms") else value for name, value in fields.items()
-    }
+    return {name.removesuffix("_ms"): _time(value) if name.endswith("_ms") else value for name, value in fields.items()}
 
 
 def _time(at_ms: int) -> str:

@@ -27,6 +27,6 @@ def send(webhook: Webhook, message: Message, key: str) -> str:
 
 
 def signature(secret: str, content: bytes, at_s: int) -> str:
-    """Return what proves to who knows the secret that Warren sent this body, and when: `t=1700000000,v1=…`."""
+    """Return the proof, for whoever knows the secret, that Warren sent this body and when: `t=1700000000,v1=…`."""
     signed = hmac.digest(secret.encode(), f"{at_s}.".encode() + content, "sha256")
     return f"t={at_s},v1={signed.hex()}"

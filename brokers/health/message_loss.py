@@ -28,7 +28,7 @@ _LEAST_MS, _ENOUGH_MS = 15_000, 120_000
 _BEAT_MS = 6_000
 
 
-def losing(
+def loss_rates(
     snapshot: LatestSnapshot, intended: Collection[tuple[str, str]] = (), before: Mapping[int, float] | None = None
 ) -> dict[int, float]:
     """Return the queues that are full and lose messages, by their row in the present's queue table: messages a second.

@@ -37,7 +37,7 @@ def store(rule: Rule, by_whom: str) -> Rule:
 @transaction.atomic
 def remove(rule: Rule) -> None:
     """Delete a rule with its alerts and their history."""
-    _outrun()
+    _invalidate_evaluations()
     rule.delete()
 
 
@@ -59,7 +59,7 @@ def rename_broker(broker: Broker, before: str) -> None:
 
 
 def _end_alerts(rule: Rule, ended_by: str, broker: Broker | None = None) -> None:
-    _outrun()
+    _invalidate_evaluations()
     moment = now_ms()
     rows = Alert.objects.filter(rule=rule, state__in=OPEN, **({"broker": broker} if broker else {}))
     alerts = list(rows)
@@ -73,6 +73,6 @@ def _end_alerts(rule: Rule, ended_by: str, broker: Broker | None = None) -> None
     rows.update(state=AlertPhase.ENDED, ended_ms=moment, ended_by=ended_by)
 
 
-def _outrun() -> None:
+def _invalidate_evaluations() -> None:
     """Make evaluations that began with the rule as it was write nothing."""
     Watch.objects.update(version=F("version") + 1)

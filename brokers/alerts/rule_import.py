@@ -7,7 +7,7 @@ from typing import Any
 
 from django.db import transaction
 
-from brokers.alerts import rules
+from brokers.alerts import rule_storage
 from brokers.alerts.document import RuleDocument, rule_of
 from brokers.alerts.files import Difference, difference
 from brokers.alerts.models import Channel, Rule
@@ -35,10 +35,10 @@ def apply(documents: Sequence[RuleDocument], by_whom: str, *, prune: bool = Fals
     diff = compare(documents)
     stored = {rule.name: rule for rule in Rule.objects.all()}
     for document in (*diff.added, *(document for document, _ in diff.changed)):
-        rules.store(rule_of(document, stored.get(document.name)), by_whom)
+        rule_storage.store(rule_of(document, stored.get(document.name)), by_whom)
     if prune:
         for name in diff.others:
-            rules.remove(stored[name])
+            rule_storage.remove(stored[name])
     return diff
 
 
