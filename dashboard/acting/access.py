@@ -41,7 +41,7 @@ class UnconfirmedError(ActRefusedError):
 
 
 @dataclass
-class Applied:
+class AppliedPlan:
     """A plan that was applied, or goes on in a job. The passwords are nowhere else: show them now."""
 
     plan: Plan
@@ -62,7 +62,7 @@ def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
     Raises RefusedError (403), ActRefusedError where the broker does not answer, and EditError.
     """
     require(actor.rights, Role.ADMINISTRATOR, broker)
-    with _told():
+    with _as_refusal():
         return make(broker, edits, actor.who)
 
 
@@ -103,7 +103,7 @@ def apply(
     in_background: bool = True,
     on_page: bool = False,
     password: str = "",
-) -> Applied:
+) -> AppliedPlan:
     """Apply a plan, or go on with one that stopped. Long ones go on in a job, unless `in_background` is False.
 
     `confirmed` is the name that was typed; None where nobody is to be asked. `password`: see `gets_password`.
@@ -115,7 +115,7 @@ def apply(
         raise UnconfirmedError(f"This change needs a confirmation. Type {expected} to confirm. Nothing changed.")
     if password and not gets_password(plan):
         raise ActRefusedError("A password can be chosen for one user at a time. Nothing changed.")
-    applied = Applied(plan)
+    applied = AppliedPlan(plan)
     try:
         with act(
             actor,
@@ -125,7 +125,7 @@ def apply(
             subject=f"plan {plan.pk}",
             intent=_intent(plan),
         ) as done:
-            with _told():
+            with _as_refusal():
                 lease = applying.claim(plan, actor.who)
             calls = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE)
             long = in_background and calls.count() > AT_ONCE
@@ -157,12 +157,12 @@ def apply(
 def undo(actor: Actor, plan: Plan) -> Plan:
     """Plan the way back from what a plan did. Raises RefusedError (403) and ActRefusedError."""
     require(actor.rights, Role.ADMINISTRATOR, plan.broker)
-    with _told():
+    with _as_refusal():
         return plan_undo(plan, actor.who)
 
 
 @contextmanager
-def _told() -> Iterator[None]:
+def _as_refusal() -> Iterator[None]:
     """Turn what a plan and a broker refuse into a sentence for the person."""
     try:
         yield

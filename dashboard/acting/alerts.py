@@ -186,14 +186,8 @@ def end_silence(actor: Actor, silence: Silence) -> None:
     name = silences.named(silence.broker)
     broker = Broker.objects.filter(name=name).first() if name else None
     vhost = silences.named(silence.vhost) if broker else ""
-    with act(
-        actor,
-        "alert.unsilence",
-        needs=Role.OPERATOR,
-        broker=broker,
-        vhost=vhost,
-        subject=silence.object or silence.reason,
-    ):
+    subject = silence.object or silence.reason
+    with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject):
         silences.end(silence)
 
 

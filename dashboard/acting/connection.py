@@ -109,7 +109,7 @@ def result_of(steps: list[StepShown]) -> tuple[str, str]:
 def _run(place: Endpoint, outbox: queue.Queue[StepShown | None], last: str) -> None:
     try:
         for step in connect_check.check(place):
-            outbox.put(_shown(step))
+            outbox.put(_report(step))
             if step.name == last:
                 break
     except Exception:
@@ -119,7 +119,7 @@ def _run(place: Endpoint, outbox: queue.Queue[StepShown | None], last: str) -> N
     outbox.put(None)
 
 
-def _shown(step: CheckStep) -> StepShown:
+def _report(step: CheckStep) -> StepShown:
     milliseconds = f"{step.seconds * 1000:,.0f} ms" if step.seconds >= 0.001 else "under 1 ms"
     took = "" if step.verdict is connect_check.Verdict.IDLE else milliseconds
     commands = "\n".join(step.commands)

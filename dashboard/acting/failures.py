@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.rights import Rights
 
 
@@ -16,3 +20,12 @@ def told(rights: Rights, broker: Broker, error: BrokerError) -> str:
     return (
         f"{broker.name} refused this, or can't be reached. Whoever administers it finds the reason in the audit trail."
     )
+
+
+@contextmanager
+def as_refusal(rights: Rights, broker: Broker) -> Iterator[None]:
+    """Turn a BrokerError into an ActRefusedError with the sentence that this person may read."""
+    try:
+        yield
+    except BrokerError as error:
+        raise ActRefusedError(told(rights, broker, error)) from error

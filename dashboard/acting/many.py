@@ -20,7 +20,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import Act, Actor, ActRefusedError
 from dashboard.acting import failures
 from dashboard.acting.messages import refuse_while_replayed
-from dashboard.acting.operations import EMPTIES, IN_TRAIL, ManyDone, audited, keep_way_back, note_result, signed
+from dashboard.acting.operations import EMPTIES, IN_TRAIL, BatchResult, audited, keep_way_back, note_result, with_reason
 
 KIND: Final = "operations.many"
 # More than these go on in a job.
@@ -40,7 +40,7 @@ class Tally:
     undo: list[dict[str, Any]] = field(default_factory=list)
 
     @property
-    def tried(self) -> int:
+    def answered(self) -> int:
         """How many there was an answer for."""
         return self.done + self.gone + len(self.failed)
 
@@ -59,8 +59,8 @@ class Tally:
             sentences.append(f"{self.gone:,} {'was' if self.gone == 1 else 'were'} gone already.")
         if self.failed:
             sentences.append(f"{len(self.failed):,} failed. {' '.join(self.failed[:_SAID])}")
-        if self.tried < self.total:
-            sentences.append(f"{self.total - self.tried:,} skipped.")
+        if self.answered < self.total:
+            sentences.append(f"{self.total - self.answered:,} skipped.")
         return " ".join(sentences)
 
     def do(
@@ -91,13 +91,13 @@ class Tally:
 
 def run_many(
     actor: Actor, broker: Broker, operation: Operation, targets: Sequence[Mapping[str, Any]]
-) -> ManyDone | Job:
+) -> BatchResult | Job:
     """Do an operation to several things of one vhost: one entry in the audit trail, which undoes them together.
 
     Returns the job that does it where there are many. Raises InvalidValuesError, RefusedError (403) and
     ActRefusedError.
     """
-    every = [signed(actor, operation.read(target)) for target in targets]
+    every = [with_reason(actor, operation.read(target)) for target in targets]
     names = [values["name"] for values in every]
     place = {"vhost": every[0]["vhost"], "name": names[0] if len(names) == 1 else f"{len(names):,} at once"}
     with audited(actor, broker, operation.name, operation, place, names=names[:IN_TRAIL]) as (done, calls):
@@ -112,7 +112,7 @@ def run_many(
         done.sentence = tally.report(operation)
         if len(tally.failed) == len(every):
             raise ActRefusedError(done.sentence)
-    return ManyDone(done.entry_id, done.sentence, undoable, tuple(tally.failed))
+    return BatchResult(done.entry_id, done.sentence, undoable, tuple(tally.failed))
 
 
 def _queue(actor: Actor, broker: Broker, operation: Operation, every: Sequence[Mapping[str, Any]], done: Act) -> Job:
@@ -141,7 +141,7 @@ def run(running: Running) -> None:
     calls = Calls(acting_client(broker))
     hidden = f"{broker.name} refused this, or can't be reached."
     try:
-        for values in params["every"][tally.tried :]:
+        for values in params["every"][tally.answered :]:
             running.check()
             reached = tally.do(
                 broker, calls, operation, values, lambda error: error.sentence if params["whole"] else hidden

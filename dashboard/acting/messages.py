@@ -46,10 +46,8 @@ def plan(
 ) -> tuple[QueueFacts, WayToLook]:
     """Return how a queue can be looked at. No act: nothing is read. Takes the power to look."""
     require_power(actor.rights, Power.LOOK, broker, vhost)
-    try:
+    with failures.as_refusal(actor.rights, broker):
         return planned(broker, vhost, queue, max_count, raise_limit=raise_limit)
-    except BrokerError as error:
-        raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
 
 
 def look(
@@ -152,8 +150,8 @@ def publish(
 ) -> Counter[Fate]:
     """Publish messages, and count what became of them; `told` hears it of each. Takes the power to replay.
 
-    Where the broker fails in the middle, `told` has heard of every message that was sent. Who does not see all of the
-    broker is not told its own sentences.
+    Where the broker fails in the middle, `told` has heard of every message that was sent. People who don't see
+    the whole broker don't get its own sentences.
     """
     sees_all_vhosts = actor.rights.sees_whole(broker.pk)
     if any(len(name.encode()) > LONGEST_NAME for name in (exchange, key or "")):
@@ -208,28 +206,19 @@ def refuse_while_replayed(broker: Broker, vhost: str, queue: str) -> None:
 
 @contextmanager
 def _act(
-    actor: Actor, verb: str, power: Power, broker: Broker, vhost: str, subject: str, **intent: object
+    actor: Actor, verb: str, power: Power, broker: Broker, vhost: str, subject: str, **details: object
 ) -> Iterator[Act]:
     """Run an audited act on a queue or exchange. Raises RefusedError and ActRefusedError."""
-    details = {name: value for name, value in intent.items() if value is not None}
-    try:
-        with act(
-            actor,
-            f"letters.{verb}",
-            needs=None,
-            power=power,
-            broker=broker,
-            vhost=vhost,
-            subject=subject,
-            intent=details,
-        ) as done:
-            try:
-                yield done
-            except (LookRefusedError, QueueBusyError, QueueFullError) as error:
-                raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
-    except BrokerError as error:
-        # Something may have been done before it: the trail says failed.
-        raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
+    action, intent = f"letters.{verb}", {name: value for name, value in details.items() if value is not None}
+    with (
+        # Outside of the act, so that the trail says *failed*: something may have been done before the error.
+        failures.as_refusal(actor.rights, broker),
+        act(actor, action, needs=None, power=power, broker=broker, vhost=vhost, subject=subject, intent=intent) as done,
+    ):
+        try:
+            yield done
+        except (LookRefusedError, QueueBusyError, QueueFullError) as error:
+            raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
 
 
 def _before(counts: Counter[Fate]) -> str:

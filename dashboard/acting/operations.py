@@ -53,7 +53,7 @@ def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str
 
     Raises InvalidValuesError, RefusedError (403) and ActRefusedError.
     """
-    values = signed(actor, operation.read(entered))
+    values = with_reason(actor, operation.read(entered))
     with audited(actor, broker, operation.name, operation, values) as (done, calls):
         if operation.name in EMPTIES:
             refuse_while_replayed(broker, values["vhost"], values["name"])
@@ -67,13 +67,13 @@ def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str
 
 
 @dataclass(frozen=True, slots=True)
-class ManyDone(Done):
+class BatchResult(Done):
     """What an operation did to several things. `failed` says of each that it failed at what was wrong."""
 
     failed: tuple[str, ...] = ()
 
 
-def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequence[Step]) -> ManyDone:
+def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequence[Step]) -> BatchResult:
     """Do several operations: one entry in the audit trail, which undoes them together.
 
     All are in one vhost, or with an empty one anywhere on the broker. Takes the role administrator there. It ends at
@@ -107,7 +107,7 @@ def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequ
         undoable = keep_way_back(done, undo)
         note_result(done, calls, undo if undoable else ())
         done.sentence = f"{completed:,} of {len(steps):,} changes made.{problem}"
-    return ManyDone(done.entry_id, done.sentence, undoable, (problem,) if problem else ())
+    return BatchResult(done.entry_id, done.sentence, undoable, (problem,) if problem else ())
 
 
 def definitions_of(actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
@@ -117,10 +117,8 @@ def definitions_of(actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
     and ActRefusedError.
     """
     require(actor.rights, Role.ADMINISTRATOR, broker, vhost)
-    try:
+    with failures.as_refusal(actor.rights, broker):
         definitions = Calls(acting_client(broker)).read("definitions", vhost) if vhost else whole_definitions(broker)
-    except BrokerError as error:
-        raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
     if definitions is None:
         raise ActRefusedError(f"{broker.name} has no vhost {vhost} now.")
     # URIs of shovels and upstreams have passwords, which may reach beyond the vhost.
@@ -171,9 +169,8 @@ def undo(actor: Actor, broker: Broker, entry_id: int) -> Done:
 
 def _widest(steps: Sequence[Step]) -> Operation:
     """Return the operation that takes the widest right: it decides who may do them all."""
-    return max(
-        (OPERATIONS[step.operation] for step in steps), key=lambda operation: operation.right is Right.MANAGE_BROKER
-    )
+    operations = (OPERATIONS[step.operation] for step in steps)
+    return max(operations, key=lambda operation: operation.right is Right.MANAGE_BROKER)
 
 
 def _refuse_loss(broker: Broker, calls: Calls, step: Step, steps: Sequence[Step]) -> None:
@@ -220,8 +217,9 @@ def audited(
     actor: Actor, broker: Broker, action: str, operation: Operation, values: Mapping[str, Any], **more: Any
 ) -> Iterator[tuple[Act, Calls]]:
     """Run an audited operation. What the broker refuses becomes a sentence for the person."""
-    try:
-        with act(
+    with (
+        failures.as_refusal(actor.rights, broker),
+        act(
             actor,
             action,
             **needs(operation),
@@ -230,13 +228,12 @@ def audited(
             also=Place(broker) if operation.right is Right.MANAGE_BROKER else None,
             subject=subject_of(values),
             intent={"values": dict(values), **more},
-        ) as done:
-            yield done, Calls(acting_client(broker))
-    except BrokerError as error:
-        raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
+        ) as done,
+    ):
+        yield done, Calls(acting_client(broker))
 
 
-def signed(actor: Actor, values: dict[str, Any]) -> dict[str, Any]:
+def with_reason(actor: Actor, values: dict[str, Any]) -> dict[str, Any]:
     """Return values in which a reason that is left empty says who did it."""
     return (
         {**values, "reason": values["reason"] or f"Closed in Warren by {actor.who}"} if "reason" in values else values

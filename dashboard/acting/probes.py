@@ -21,12 +21,11 @@ QUEUE_TYPES = ("quorum", "classic")
 
 def probe(actor: Actor, broker: Broker, options: Probe) -> list[ProbeRound]:
     """Send a message through each node, and return how that went. Takes the role operator on the vhost."""
-    with act(
-        actor, "probe.run", needs=Role.OPERATOR, broker=broker, vhost=options.vhost, intent=asdict(options)
-    ) as done:
+    intent = asdict(options)
+    with act(actor, "probe.run", needs=Role.OPERATOR, broker=broker, vhost=options.vhost, intent=intent) as done:
         _check(broker, options)
         rounds = services.probe(broker, options)
-        failed = [round_ for round_ in rounds if round_.failed]
+        failed = [attempt for attempt in rounds if attempt.failed]
         done.sentence = f"It ended at the step {failed[0].failed}." if failed else "The message went all the way."
     return rounds
 

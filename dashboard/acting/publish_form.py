@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Any, Final
+
+from django.http import QueryDict
 
 from brokers.messages.kept_deaths import with_deaths
 from brokers.messages.publish_checks import Rules, check_properties
@@ -29,16 +31,6 @@ _LONGEST: Final = 255
 _PERSISTENT: Final = 2
 # Headers and properties go in one AMQP frame, which RabbitMQ limits to 131,072 bytes unless it is set otherwise.
 _MOST_PROPERTIES: Final = 131_000
-
-
-class Posted(Protocol):
-    """A form's fields, as Django has them."""
-
-    def get(self, name: str, default: str) -> str | None:
-        """Return one field."""
-
-    def __contains__(self, name: object) -> bool:
-        """Tell whether a field was sent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +63,7 @@ class EnteredMessage:
         return f"\n{self.body}" if self.body.startswith("\n") else self.body
 
 
-def read(form: Posted, *, posted: bool) -> EnteredMessage:
+def read(form: QueryDict, *, posted: bool) -> EnteredMessage:
     """Return the fields of a form that was posted, or of the address that leads to it."""
 
     def text(name: str) -> str:

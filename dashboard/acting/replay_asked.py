@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -105,6 +107,11 @@ class ReplayRequest:
         return Target(kind, vhost=self.to_vhost, broker_id=broker_id)
 
     @property
+    def target_vhost(self) -> str:
+        """The vhost to which the letters go."""
+        return self.vhost if self.to_vhost is None else self.to_vhost
+
+    @property
     def spec(self) -> Spec:
         """What the job is to do."""
         return Spec(
@@ -138,19 +145,20 @@ def check_names(rights: Rights, broker: Broker, request: ReplayRequest) -> int |
         if not ready:
             raise NotThereError("queue", f"The inbox has no letters of {request.queue}.")
     else:
-        with _opened(rights, broker, request.vhost, "vhost") as source:
+        with _connect(rights, broker, request.vhost, "vhost") as source:
             ready = _count(rights, source, broker, request.vhost, request.queue, "queue")
-    target, vhost = request.to_broker or broker, request.vhost if request.to_vhost is None else request.to_vhost
+    target, vhost = request.to_broker or broker, request.target_vhost
     if request.to_queue is not None or request.to_exchange is not None or (target, vhost) != (broker, request.vhost):
-        with _opened(rights, target, vhost, "to_broker" if request.to_vhost is None else "to_vhost") as connection:
+        with _connect(rights, target, vhost, "to_broker" if request.to_vhost is None else "to_vhost") as connection:
             if request.to_queue is not None:
                 _count(rights, connection, target, vhost, request.to_queue, "to_queue")
             elif request.to_exchange:
-                _check_exchange(rights, connection, target, vhost, request.to_exchange)
+                with _lookup(rights, target, "to_exchange", f"exchange {request.to_exchange} in vhost {vhost}"):
+                    connection.channel().exchange_exists(request.to_exchange.encode())
     return ready
 
 
-def _opened(rights: Rights, broker: Broker, vhost: str, field: str) -> Connection:
+def _connect(rights: Rights, broker: Broker, vhost: str, field: str) -> Connection:
     try:
         return connect(amqp_address(broker, vhost), "Warren: names of a replay")
     except BrokerError as error:
@@ -160,25 +168,19 @@ def _opened(rights: Rights, broker: Broker, vhost: str, field: str) -> Connectio
 
 
 def _count(rights: Rights, connection: Connection, broker: Broker, vhost: str, queue: str, field: str) -> int | None:
-    try:
+    with _lookup(rights, broker, field, f"queue {queue} in vhost {vhost}"):
         return connection.channel().count(queue.encode())[0]
-    except ForbiddenError:
-        # 4.2.6 and 4.3.0 want the right to configure a queue for this question.
-        return None
-    except BrokerError as error:
-        if error.status == _NOT_FOUND:
-            raise NotThereError(field, f"{broker.name} has no queue {queue} in vhost {vhost}.") from error
-        raise NotThereError(field, told(rights, broker, error)) from error
+    return None
 
 
-def _check_exchange(rights: Rights, connection: Connection, broker: Broker, vhost: str, exchange: str) -> None:
+@contextmanager
+def _lookup(rights: Rights, broker: Broker, field: str, what: str) -> Iterator[None]:
+    """Turn a failed question for a queue or an exchange into NotThereError. A forbidden one is no error."""
     try:
-        connection.channel().exchange_exists(exchange.encode())
+        yield
     except ForbiddenError:
-        # As above. Publishing will tell.
+        # 4.2.6 and 4.3.0 want the right to configure it for this question. The replay itself will tell.
         return
     except BrokerError as error:
-        if error.status == _NOT_FOUND:
-            sentence = f"{broker.name} has no exchange {exchange} in vhost {vhost}."
-            raise NotThereError("to_exchange", sentence) from error
-        raise NotThereError("to_exchange", told(rights, broker, error)) from error
+        sentence = f"{broker.name} has no {what}." if error.status == _NOT_FOUND else told(rights, broker, error)
+        raise NotThereError(field, sentence) from error

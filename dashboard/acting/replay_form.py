@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import math
-from collections.abc import Sequence
 from dataclasses import dataclass, field, fields, replace
-from typing import Protocol
+
+from django.http import QueryDict
 
 from brokers.messages.replay.spec import ChosenLetters
 from brokers.registry.models import Broker
@@ -16,16 +16,6 @@ _MOST_LETTERS = 10_000
 _LARGEST = 2**53
 _DIGEST_LENGTH = 32
 _TARGETS = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})
-
-
-class Posted(Protocol):
-    """A form's fields, as Django has them."""
-
-    def get(self, name: str, default: str) -> str | None:
-        """Return one field."""
-
-    def getlist(self, name: str) -> Sequence[str]:
-        """Return a field that is there several times."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +61,10 @@ class EnteredReplay:
 
 
 @dataclass(slots=True)
-class _Reading:
+class _NumberReader:
     errors: dict[str, str] = field(default_factory=dict)
 
-    def whole(self, name: str, text: str) -> int | None:
+    def count(self, name: str, text: str) -> int | None:
         """Read a count of 1 or more; blank is none."""
         if not text:
             return None
@@ -103,7 +93,7 @@ def rate_of(text: str) -> float | None:
         return math.nan
 
 
-def read(posted: Posted) -> EnteredReplay:
+def read(posted: QueryDict) -> EnteredReplay:
     """Return the fields of a form, or of the address that leads to it (`group`, `digest` several times)."""
     texts = {
         field.name: (posted.get(field.name, "") or "").replace("\x00", "")
@@ -121,14 +111,14 @@ def read(posted: Posted) -> EnteredReplay:
 
 def ask(entered: EnteredReplay, to_broker: Broker | None) -> tuple[ReplayRequest, dict[str, str]]:
     """Return what is asked for, and a sentence for each field that can't be used."""
-    reading = _Reading()
+    numbers = _NumberReader()
     away: Away = "inbox" if entered.to == "inbox" else "nowhere" if entered.to == "nowhere" else ""
     if entered.to == "queue" and not entered.to_queue:
-        reading.errors["to_queue"] = "Enter the queue's name."
+        numbers.errors["to_queue"] = "Enter the queue's name."
     if entered.header_value and not entered.header:
-        reading.errors["header"] = "Enter the header's name."
+        numbers.errors["header"] = "Enter the header's name."
     if any(len(digest) != _DIGEST_LENGTH or not set(digest) <= set("0123456789abcdef") for digest in entered.digests):
-        reading.errors["digests"] = "These letters can no longer be identified. Select them again."
+        numbers.errors["digests"] = "These letters can no longer be identified. Select them again."
     request = ReplayRequest(
         vhost=entered.vhost,
         queue=entered.queue,
@@ -139,12 +129,12 @@ def ask(entered: EnteredReplay, to_broker: Broker | None) -> tuple[ReplayRequest
         key=(entered.key or None) if entered.to == "exchange" else None,
         to_vhost=None if away else entered.to_vhost or None,
         to_broker=None if away else to_broker,
-        first=reading.whole("first", entered.first),
-        rate=reading.rate("rate", entered.rate),
-        canary=reading.whole("canary", entered.canary) or 0,
-        stop_after=reading.whole("stop_after", entered.stop_after),
+        first=numbers.count("first", entered.first),
+        rate=numbers.rate("rate", entered.rate),
+        canary=numbers.count("canary", entered.canary) or 0,
+        stop_after=numbers.count("stop_after", entered.stop_after),
         select=ChosenLetters(
-            digests=entered.digests if "digests" not in reading.errors else (),
+            digests=entered.digests if "digests" not in numbers.errors else (),
             groups=entered.groups,
             headers={entered.header: entered.header_value} if entered.header else {},
             routing_key=entered.routing_key,
@@ -155,4 +145,4 @@ def ask(entered: EnteredReplay, to_broker: Broker | None) -> tuple[ReplayRequest
         inbox=bool(entered.inbox),
         often=bool(entered.often),
     )
-    return request, reading.errors
+    return request, numbers.errors

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Literal
 
@@ -22,9 +23,8 @@ from brokers.messages.replay.dry import EXAMINED_AT_MOST, SEARCHED_AT_MOST, DryR
 from brokers.messages.replay.inbox_source import letter_of
 from brokers.messages.replay.spec import spec_of
 from brokers.messages.replay.starting import start, target_words
-from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, ActRefusedError, act
+from dashboard.accounts.audit import Act, Actor, ActRefusedError, act
 from dashboard.accounts.guards import Place, require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import failures
@@ -41,42 +41,29 @@ _STOPPING_S = 3.0
 def try_out(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
     """Say what a replay would do, and send nothing. Takes the same rights, and raises the same errors, as `replay`."""
     request = _checked(actor, broker, request)
-    try:
-        with act(
-            actor,
-            "letters.dry_run",
-            needs=None,
-            power=Power.REPLAY,
-            broker=broker,
-            vhost=request.vhost,
-            subject=request.queue,
-            intent=_to(broker, request),
-        ) as done:
-            ready = check_names(actor.rights, broker, request)
-            try:
-                report = (
-                    _try_inbox(broker, request)
-                    if request.inbox
-                    else dry_run(broker, request.spec, request.to_broker, actor.who)
-                )
-            except (LookRefusedError, QueueBusyError, ReplayError) as error:
-                raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
-            done.sentence = (
-                f"{report.examined} letters were read, and none was sent." if report.examined else report.why
-            )
-    except BrokerError as error:
-        # The trail has its own sentence, for those who see the whole broker.
-        raise ActRefusedError(failures.told(actor.rights, request.to_broker or broker, error)) from error
+    with (
+        # Outside of the act: the trail keeps the broker's own sentence, for those who see the whole broker.
+        failures.as_refusal(actor.rights, request.to_broker or broker),
+        _act_on_queue(actor, "letters.dry_run", broker, request, _to(broker, request)) as done,
+    ):
+        ready = check_names(actor.rights, broker, request)
+        try:
+            if request.inbox:
+                report = _try_inbox(broker, request)
+            else:
+                report = dry_run(broker, request.spec, request.to_broker, actor.who)
+        except (LookRefusedError, QueueBusyError, ReplayError) as error:
+            raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+        done.sentence = f"{report.examined} letters were read, and none was sent." if report.examined else report.why
     # The management API counts messages with a delay.
     return report if ready is None else replace(report, total=max(ready, report.examined))
 
 
 def _try_inbox(broker: Broker, request: ReplayRequest) -> DryRun:
     rows = letters_of(broker, request.vhost, request.queue)
-    vhost = request.vhost if request.to_vhost is None else request.to_vhost
     most = EXAMINED_AT_MOST if request.select.all else SEARCHED_AT_MOST
     letters = (letter_of(row) for row in rows[:most].iterator())
-    return examine(letters, request.spec, broker, (request.to_broker or broker, vhost), rows.count())
+    return examine(letters, request.spec, broker, (request.to_broker or broker, request.target_vhost), rows.count())
 
 
 def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: Tried | None = None) -> Job:
@@ -87,23 +74,15 @@ def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: Tried
     `forecast` is kept with it: what a dry run said before.
     """
     request = _checked(actor, broker, request)
-    with act(
-        actor,
-        "letters.replay",
-        needs=None,
-        power=Power.REPLAY,
-        broker=broker,
-        vhost=request.vhost,
-        subject=request.queue,
-        intent={
-            **_to(broker, request),
-            "first": request.first,
-            "rate": request.rate,
-            "canary": request.canary or None,
-            "chosen": not request.select.all,
-            "also_replayed_often": request.often or None,
-        },
-    ) as done:
+    intent = {
+        **_to(broker, request),
+        "first": request.first,
+        "rate": request.rate,
+        "canary": request.canary or None,
+        "chosen": not request.select.all,
+        "also_replayed_often": request.often or None,
+    }
+    with _act_on_queue(actor, "letters.replay", broker, request, intent) as done:
         check_names(actor.rights, broker, request)
         with transaction.atomic():
             job = start(broker, request.spec, actor.who, request.to_broker)
@@ -121,18 +100,9 @@ def settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, a
     `again`: they are sent once more. Else they count as arrived, and are deleted from their queue. Raises RefusedError,
     ActRefusedError, and BusyError where the queue is being replayed.
     """
-    spec = spec_of(job.params)
-    with act(
-        actor,
-        "letters.send_again" if again else "letters.count_as_arrived",
-        needs=None,
-        power=Power.REPLAY,
-        broker=job.broker,
-        vhost=spec.vhost,
-        subject=f"replay {job.pk}",
-        intent={"letters": "all in doubt" if lines is None else len(lines)},
-        also=_target(job) if again else None,
-    ) as done:
+    action = "letters.send_again" if again else "letters.count_as_arrived"
+    intent = {"letters": "all in doubt" if lines is None else len(lines)}
+    with _act_on_job(actor, action, job, intent, sends=again) as done:
         try:
             with transaction.atomic():
                 settling_job = decide(job, lines, actor.who, again=again)
@@ -149,20 +119,7 @@ def set_rate(actor: Actor, job: Job, rate: float | None) -> None:
     """
     if rate is not None and not 0 < rate <= MOST_A_SECOND:
         raise ActRefusedError(RATE_SENTENCE)
-    with (
-        act(
-            actor,
-            "letters.set_replay_rate",
-            needs=None,
-            power=Power.REPLAY,
-            broker=job.broker,
-            vhost=str(job.params.get("vhost", "")),
-            subject=f"replay {job.pk}",
-            intent={"rate": rate},
-            also=_target(job),
-        ),
-        transaction.atomic(),
-    ):
+    with _act_on_job(actor, "letters.set_replay_rate", job, {"rate": rate}, sends=True), transaction.atomic():
         locked = Job.objects.select_for_update().get(pk=job.pk)
         if locked.state == JobState.RUNNING:
             raise ActRefusedError("The replay is running. Pause it to change its rate.")
@@ -181,10 +138,7 @@ def _checked(actor: Actor, broker: Broker, request: ReplayRequest) -> ReplayRequ
     if request.away == "nowhere":
         require_power(actor.rights, Power.PURGE, broker, request.vhost)
     if request.to_broker is not None or request.to_vhost is not None:
-        target = request.to_broker or broker
-        require_power(
-            actor.rights, Power.REPLAY, target, request.vhost if request.to_vhost is None else request.to_vhost
-        )
+        require_power(actor.rights, Power.REPLAY, request.to_broker or broker, request.target_vhost)
     return request
 
 
@@ -194,17 +148,7 @@ def steer(actor: Actor, job: Job, verb: Verb) -> Job:
     Resuming sends letters, so it takes the power to replay at their target too. A replay that runs stops after its
     present step. That is waited for shortly, so that most callers see where it stands.
     """
-    vhost = str(job.params.get("vhost", ""))
-    with act(
-        actor,
-        f"letters.{verb}_replay",
-        needs=None,
-        power=Power.REPLAY,
-        broker=job.broker,
-        vhost=vhost,
-        subject=f"replay {job.pk}",
-        also=_target(job) if verb == "resume" else None,
-    ) as done:
+    with _act_on_job(actor, f"letters.{verb}_replay", job, sends=verb == "resume") as done:
         steered = {"pause": jobs.pause, "resume": jobs.resume, "cancel": jobs.cancel}[verb](job.pk)
         end = time.monotonic() + _STOPPING_S
         while steered.asked and steered.is_live and time.monotonic() < end:
@@ -213,6 +157,30 @@ def steer(actor: Actor, job: Job, verb: Verb) -> Job:
         stops = " It stops after the letters that are being sent." if steered.asked else ""
         done.sentence = f"It is {steered.state}.{stops}"
     return steered
+
+
+def _act_on_queue(
+    actor: Actor, action: str, broker: Broker, request: ReplayRequest, intent: Mapping[str, object]
+) -> AbstractContextManager[Act]:
+    vhost, queue = request.vhost, request.queue
+    return act(actor, action, needs=None, power=Power.REPLAY, broker=broker, vhost=vhost, subject=queue, intent=intent)
+
+
+def _act_on_job(
+    actor: Actor, action: str, job: Job, intent: Mapping[str, object] | None = None, *, sends: bool
+) -> AbstractContextManager[Act]:
+    """Return an audited act on a replay. One that `sends` letters takes the power to replay at their target too."""
+    return act(
+        actor,
+        action,
+        needs=None,
+        power=Power.REPLAY,
+        broker=job.broker,
+        vhost=str(job.params.get("vhost", "")),
+        subject=f"replay {job.pk}",
+        intent=intent,
+        also=_target(job) if sends else None,
+    )
 
 
 def _target(job: Job) -> Place:
@@ -228,5 +196,5 @@ def _to(broker: Broker, request: ReplayRequest) -> dict[str, object]:
     return {
         "to": target_words(request.target, request.to_broker),
         "to_broker_id": (request.to_broker or broker).pk,
-        "to_vhost": request.vhost if request.to_vhost is None else request.to_vhost,
+        "to_vhost": request.target_vhost,
     }
