@@ -18,3 +18,7 @@ class WarrenCommand(BaseCommand):
         parser = super().create_parser(prog_name, subcommand, **options)
         parser.add_argument("--skip-checks", action="store_true", help=argparse.SUPPRESS)
         return parser
+
+    def say(self, sentence: str) -> None:
+        """Write to stderr in the terminal's own colour, since the sentence may be no error."""
+        self.stderr.write(sentence, str)

@@ -1,4 +1,4 @@
-"""Commands that work on Warren's tables: they say which those are, and so in a sentence where there are none yet."""
+"""What commands that use Warren's tables share: a plain error where the tables are missing, and lookups by name."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError, OperationalError, ProgrammingError, connection
 from django.db.migrations.executor import MigrationExecutor
 
+from brokers.registry.models import Broker
 from dashboard.accounts.models import User
 from dashboard.data_folder import COMMAND
 from dashboard.supervisor.guards import database_named, running_at
+
+_MOST_NAMED = 20
 
 
 @contextmanager
@@ -25,31 +28,32 @@ def on_prepared_tables() -> Iterator[None]:
         yield
     except (OperationalError, ProgrammingError) as error:
         if not _tables_are_missing():
-            raise CommandError(f"The database does not answer as it should: {error}") from error
+            raise CommandError(f"The database returned an error:  {error}") from error
         raise CommandError(
-            f"Warren's tables are not there yet, or of an older version, in {_where()}. `{COMMAND} up` makes them "
-            f"when it starts; `{COMMAND} migrate` makes them alone. Is WARREN_DATA_DIR the folder that Warren runs on?"
+            f"Warren's tables are not there yet, or are out of date, in {_where()}. `{COMMAND} up` makes them when it "
+            f"starts; `{COMMAND} migrate` makes them without starting. Is WARREN_DATA_DIR set to Warren's data folder?"
         ) from error
 
 
 def person(username: str) -> User:
-    """Return a person. Raises CommandError with where was looked."""
+    """Return a person. Raises CommandError that names the database."""
     user = User.objects.filter(username=username).first()
     if user is None:
         raise CommandError(
-            f"There is no person named {username} in {_where()}. `{COMMAND} user list` names those that there are; "
-            "WARREN_DATA_DIR names another folder."
+            f"There is no person named {username} in {_where()}. `{COMMAND} user list` lists everybody. "
+            "For another installation, set WARREN_DATA_DIR."
         )
     return user
 
 
-def holds_where() -> str:
-    """Return where what a command made is good: a token of one installation is unknown to every other."""
+def where_valid() -> str:
+    """Say in which installation a new token or password works: every other one doesn't know it."""
+    sentence = f"It works only in the Warren installation that uses {_where()}."
     if connection.vendor != "sqlite":
-        return f"It is good where Warren runs on {_where()}."
-    address = running_at(settings.WARREN_DATA_DIR)
-    now = f"at {address} now" if address else f"no `{COMMAND} up` does now. WARREN_DATA_DIR names another folder"
-    return f"It is good where Warren runs on {_where()}: {now}."
+        return sentence
+    if address := running_at(settings.WARREN_DATA_DIR):
+        return f"{sentence} That installation is running at {address}."
+    return f"{sentence} No `{COMMAND} up` is running on it now. For another installation, set WARREN_DATA_DIR."
 
 
 def _tables_are_missing() -> bool:
@@ -62,3 +66,14 @@ def _tables_are_missing() -> bool:
 
 def _where() -> str:
     return database_named(connection.settings_dict)
+
+
+def broker_named(name: str) -> Broker:
+    """Return a broker by its name in Warren. Raises CommandError that lists the names there are."""
+    broker = Broker.objects.filter(name=name).first()
+    if broker is None:
+        names = list(Broker.objects.order_by("name").values_list("name", flat=True)[: _MOST_NAMED + 1])
+        more = ", …" if len(names) > _MOST_NAMED else ""
+        hint = f"There are: {', '.join(names[:_MOST_NAMED])}{more}." if names else "Warren has no broker yet."
+        raise CommandError(f"There is no broker named {name}. {hint}")
+    return broker

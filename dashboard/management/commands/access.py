@@ -16,15 +16,20 @@ from django.utils import timezone
 
 from brokers.access import reading
 from brokers.access.file_findings import file_findings
+from brokers.access.models import PlanState
+from brokers.access.plans.edits import Edit, EditError, edits_of
+from brokers.access.plans.making import preview_in
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.permissions.decide import Answer
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity
 from brokers.rabbitmq.permissions.model import Access
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, OPERATIONS, QuestionError, question_of
 from brokers.texts import encoding_of
-from dashboard.management.access_apply import apply_file
+from dashboard.accounts.audit import ActRefusedError, by_command
+from dashboard.acting.access import apply, plan_edits
+from dashboard.api.access_shapes import plan_item
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
+from dashboard.management.table_commands import broker_named
 from dashboard.queries.access.all_findings import all_findings
 from dashboard.queries.access.ask import decided
 from dashboard.queries.access.findings import open_findings
@@ -63,7 +68,6 @@ class Command(WarrenCommand):
             raise
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the verbs."""
         verbs = parser.add_subparsers(dest="verb", required=True)
         may = verbs.add_parser(
             "may",
@@ -73,7 +77,7 @@ class Command(WarrenCommand):
         may.add_argument("vhost")
         may.add_argument("operation", help=", ".join(OPERATIONS))
         may.add_argument("arguments", nargs="*", metavar="NAME=VALUE", help="such as queue=orders routing_key=eu")
-        ask = verbs.add_parser("ask", help="answer questions that come by stdin, one JSON object a line")
+        ask = verbs.add_parser("ask", help="answer questions from stdin, one JSON object a line")
         findings = verbs.add_parser("findings", help="list what is wrong with the permissions")
         findings.add_argument(
             "--fail-on",
@@ -90,22 +94,21 @@ class Command(WarrenCommand):
                 default="",
                 type=_version,
                 metavar="VERSION",
-                help="with a file: the version of the broker that will import it, as 4.3.6; else the file's own",
+                help="with a file: the version of the broker that will import it, e.g. 4.3.6 (default: the file's)",
             )
             verb.add_argument(
                 "--erlang",
                 default="",
                 type=_version,
                 metavar="VERSION",
-                help="with a file: the Erlang version of that broker, as 29; else the newest",
+                help="with a file: the Erlang version of that broker, e.g. 29 (default: the newest)",
             )
-        apply = verbs.add_parser("apply", help="edit users, vhosts, permissions and limits on a broker, as a file says")
-        apply.add_argument("broker", help="the broker's name in Warren")
-        apply.add_argument("plan", metavar="PLAN.json", help="a file with edits; docs/access.md describes it")
-        apply.add_argument("--dry-run", action="store_true", help="change nothing; print what would change")
+        edit = verbs.add_parser("apply", help="edit users, vhosts, permissions and limits on a broker, as a file says")
+        edit.add_argument("broker", help="the broker's name in Warren")
+        edit.add_argument("plan", metavar="PLAN.json", help="a file with edits; docs/access.md describes it")
+        edit.add_argument("--dry-run", action="store_true", help="change nothing; print what would change")
 
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Run one verb."""
         self.understood = True
         try:
             self._run(options)
@@ -115,17 +118,17 @@ class Command(WarrenCommand):
 
     def _run(self, options: dict[str, Any]) -> None:
         if options["verb"] == "apply":
-            apply_file(self, options)
+            self._apply(options)
             return
         access = _access(options)
         self.external = external(broker_named(options["broker"]).pk) if options["broker"] else ()
         if options["verb"] == "ask":
             self._ask(access)
         elif options["verb"] == "findings":
-            findings = self._found(access, options["broker"])
+            findings = self._open_findings(access, options["broker"])
             if options["definitions"]:
                 findings += file_findings(reading.in_utf8(Path(options["definitions"]).read_bytes()))
-            self._findings(findings, options["fail_on"], as_json=options["json"])
+            self._print_findings(findings, options["fail_on"], as_json=options["json"])
         else:
             fields = {"user": options["user"], "vhost": options["vhost"], "operation": options["operation"]}
             try:
@@ -134,6 +137,28 @@ class Command(WarrenCommand):
                 raise CommandError(str(error)) from error
             self._print(fields | _arguments(options["arguments"]), answer)
             raise SystemExit(_EXIT[answer.allowed])
+
+    def _apply(self, options: dict[str, Any]) -> None:
+        """Plan the edits of a file and apply them; with `dry_run` only print the plan.
+
+        The plan goes to stdout as JSON, new passwords with it; sentences go to stderr. Raises CommandError.
+        """
+        broker, edits, actor = broker_named(options["broker"]), _edits(options["plan"]), by_command()
+        try:
+            plan = plan_edits(actor, broker, edits)
+            for warning in preview_in(plan).warnings:
+                self.say(f"{warning.severity.capitalize()}: {warning.says}")
+            passwords: dict[str, str] = {}
+            if not options["dry_run"]:
+                # Whoever can run commands confirmed by the file's content.
+                applied = apply(actor, plan, confirmed=None, in_background=False)
+                plan, passwords = applied.plan, applied.passwords
+                self.say(plan.sentence)
+        except (ActRefusedError, EditError) as error:
+            raise CommandError(str(error)) from error
+        self.stdout.write(plan_item(plan, passwords).model_dump_json(indent=2))
+        if not options["dry_run"] and plan.state != PlanState.APPLIED:
+            raise SystemExit(1)
 
     def _ask(self, access: Access) -> None:
         wrong = 0
@@ -160,27 +185,25 @@ class Command(WarrenCommand):
         line = {**fields, "allowed": answer.allowed, "why": " ".join(answer.why)}
         self.stdout.write(json.dumps(line, ensure_ascii=False))
 
-    def _found(self, access: Access, broker: str | None) -> list[AccessFinding]:
+    def _open_findings(self, access: Access, broker: str | None) -> list[AccessFinding]:
         """Return the findings that nobody accepted."""
         findings = all_findings(Index(access))
         if not broker:
             return findings
         still, accepted = open_findings(broker_named(broker), findings, timezone.now())
         if accepted:
-            self.stderr.write(f"{counted(len(accepted), 'accepted risk')} left out.", str)
+            self.say(f"{counted(len(accepted), 'accepted risk')} left out.")
         return still
 
-    def _findings(self, findings: list[AccessFinding], fail_on: str | None, *, as_json: bool) -> None:
+    def _print_findings(self, findings: list[AccessFinding], fail_on: str | None, *, as_json: bool) -> None:
         for finding in findings:
             self.stdout.write(
                 msgspec.json.encode(finding).decode() if as_json else f"{finding.severity.capitalize()}: {finding.says}"
             )
         if not findings:
-            self.stderr.write("Nothing is wrong with these permissions.", str)
-        order = list(FindingSeverity)
-        if fail_on and any(
-            order.index(finding.severity) >= order.index(FindingSeverity(fail_on)) for finding in findings
-        ):
+            self.say("Nothing is wrong with these permissions.")
+        rank = list(FindingSeverity).index
+        if fail_on and any(rank(finding.severity) >= rank(FindingSeverity(fail_on)) for finding in findings):
             raise SystemExit(1)
 
 
@@ -237,3 +260,17 @@ def _arguments(pairs: list[str]) -> dict[str, Any]:
             raise CommandError(f"Write {pair!r} as NAME=VALUE, such as queue={pair}.")
         arguments[name if name in OF_DECLARATIONS else name.replace("-", "_")] = value
     return arguments
+
+
+def _edits(path: str) -> tuple[Edit, ...]:
+    try:
+        data = Path(path).read_bytes()
+        return edits_of(json.loads(data.decode(encoding_of(data[:4]))))
+    except OSError as error:
+        raise CommandError(f"{path} can't be read: {error.strerror}.") from error
+    except UnicodeError as error:
+        raise CommandError(f"{path} is not UTF-8. Save it as UTF-8 and try again.") from error
+    except (ValueError, RecursionError) as error:
+        raise CommandError(f"{path} is not JSON: {error}.") from error
+    except EditError as error:
+        raise CommandError(f"{path}: {error}") from error

@@ -18,20 +18,19 @@ class Command(WarrenCommand):
 
     help = (
         "Write everything that is stored to a file: people, brokers, history, rules, letters, the audit trail. Warren "
-        "may run meanwhile. The keys are not in it: keep them apart (docs/backup.md)."
+        "may run meanwhile. The keys are not in it: store them separately (docs/backup.md)."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Take the file's name."""
-        parser.add_argument("file", help="where to; an older backup there is replaced; - is standard output")
+        parser.add_argument("file", help="the file to write, or - for standard output; an older backup is replaced")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Write it, and say how many rows of each table it has."""
         with told("The backup was not written"):
             if options["file"] == "-":
                 if sys.stdout.isatty():
-                    raise CommandError("A backup is no text. Name a file, or lead standard output into one.")
+                    raise CommandError("A backup is binary. Name a file, or redirect standard output to one.")
                 counts = write_stream(sys.stdout.buffer)
             else:
                 counts = write_file(Path(options["file"]))
-        self.stderr.write(f"Backed up:\n{listed(counts)}", str)
+        self.say(f"Backed up:\n{listed(counts)}")

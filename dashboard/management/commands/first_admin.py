@@ -19,10 +19,9 @@ class Command(WarrenCommand):
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **_options: Any) -> None:
-        """Make and print."""
         admin = first_admin.ensure()
         if admin is None:
-            self.stderr.write(f"There are people already; nothing was changed. `{COMMAND} user list` names them.")
+            self.stderr.write(f"Accounts already exist, so nothing was changed. `{COMMAND} user list` lists them.")
         elif admin.password is None:
             self.stdout.write(f"Sign in as {admin.username} with the password of WARREN_ADMIN_PASSWORD.")
         else:

@@ -16,8 +16,7 @@ from brokers.probe.load.tally import LoadFigures
 from dashboard.accounts.audit import ActRefusedError, by_command
 from dashboard.acting import load_tests
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
-from dashboard.management.table_commands import on_prepared_tables
+from dashboard.management.table_commands import broker_named, on_prepared_tables
 from dashboard.queries.probe.load_words import announcement, warnings
 
 
@@ -31,7 +30,6 @@ class Command(WarrenCommand):
     _printed = 0
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Take perf-test's flags."""
         add = parser.add_argument
         add("broker", help="the broker's name in Warren")
         add("--vhost", default="/", help="where the queue is declared")
@@ -46,7 +44,6 @@ class Command(WarrenCommand):
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Load the broker."""
         broker, worker = broker_named(options["broker"]), Worker()
         options |= {
             "persistent": bool(options["flag"]),

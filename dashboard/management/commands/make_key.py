@@ -14,9 +14,8 @@ class Command(WarrenCommand):
 
     help = (
         "Print a new key. Put it first in WARREN_SECRET_KEYS (or on the first line of the key file), keep the old ones "
-        "behind it, restart, and run rotate_keys; then the old ones can go."
+        "after it, restart, and run rotate_keys. Then you can remove the old ones."
     )
 
     def handle(self, *_args: Any, **_options: Any) -> None:
-        """Print it."""
         self.stdout.write(Fernet.generate_key().decode())

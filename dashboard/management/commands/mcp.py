@@ -18,15 +18,14 @@ from dashboard.management.table_commands import on_prepared_tables, person
 class Command(WarrenCommand):
     """Answers as one person: it sees what they see."""
 
-    help = "Answer an AI assistant's questions on standard input and output, as the MCP has it."
+    help = "Run an MCP server for an AI assistant on standard input and output."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the person."""
         parser.add_argument("--user", required=True, help="whose rights the assistant gets")
         parser.add_argument(
             "--may-act",
             action="store_true",
-            help="let it replay and purge messages too, each time after it said what it would do",
+            help="also let it replay and purge messages, each time after it has said what it would do",
         )
 
     @on_prepared_tables()

@@ -22,8 +22,7 @@ from dashboard import formats
 from dashboard.accounts.audit import ActRefusedError, by_command
 from dashboard.acting import messages as acting
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
-from dashboard.management.table_commands import on_prepared_tables
+from dashboard.management.table_commands import broker_named, on_prepared_tables
 
 _ALL = 1_000_000_000
 # Messages that did not arrive are named one by one, up to so many.
@@ -44,10 +43,9 @@ class Command(WarrenCommand):
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the three verbs."""
         verbs = parser.add_subparsers(dest="verb", required=True)
-        look = verbs.add_parser("look", help="print the first letters of a queue, which keeps them")
-        look.add_argument("--count", type=int, metavar="N", default=10, help="how many; 10 unless told otherwise")
+        look = verbs.add_parser("look", help="print the first letters of a queue and leave them in it")
+        look.add_argument("--count", type=int, metavar="N", default=10, help="how many (default: 10)")
         export = verbs.add_parser("export", help="print all letters of a queue, for `messages publish`")
         export.add_argument("--count", type=int, metavar="N", default=_ALL, help="only the first N letters")
         for reading in (look, export):
@@ -60,13 +58,12 @@ class Command(WarrenCommand):
             reading.add_argument(
                 "--offset", default="", help="where to begin in a stream: first, last, a number, or a time"
             )
-        publish = verbs.add_parser("publish", help="publish the messages that come by stdin, one JSON object a line")
+        publish = verbs.add_parser("publish", help="publish messages from stdin, one JSON object a line")
         _name(publish, "exchange")
         publish.add_argument("--key", help="the routing key of all of them; without it, each message's own")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Run one verb."""
         broker = broker_named(options["broker"])
         try:
             if options["verb"] == "publish":
@@ -97,11 +94,11 @@ class Command(WarrenCommand):
             for message in spool:
                 self._print(message, alone=options["verb"] == "export")
         if report.taken:
-            self._say(
+            self.say(
                 f"{formats.count(report.taken)} of {formats.count(report.read)} letters are in Warren's inbox now."
             )
         if report.fewer:
-            self._say(f"These are not all. {report.fewer}")
+            self.say(f"Not all letters were read.  {report.fewer}")
         if report.fewer or (report.taken and not take):
             raise SystemExit(1)
 
@@ -125,28 +122,28 @@ class Command(WarrenCommand):
     def _publish(self, broker: Broker, vhost: str, exchange: str, key: str | None) -> None:
         failed = 0
 
-        def told(outcome: Published) -> None:
+        def name_failure(outcome: Published) -> None:
             nonlocal failed
             if outcome.fate is not Fate.ROUTED:
                 failed += 1
                 if failed <= _NAMED:
-                    self._say(f"Line {lines[outcome.number - 1]}: {outcome.reason}")
+                    self.say(f"Line {lines[outcome.number - 1]}: {outcome.reason}")
 
         with Spool() as spool:
             lines = self._stdin(spool)
             letters = (message.letter for message in spool)
-            counts = acting.publish(by_command(), broker, vhost, exchange, letters, key=key, told=told)
+            counts = acting.publish(by_command(), broker, vhost, exchange, letters, key=key, told=name_failure)
         self.stdout.write(json.dumps({fate.value: counts[fate] for fate in Fate}))
         for fate, why in _FATES.items():
             if counts[fate]:
-                self._say(f"{formats.count(counts[fate])} of {formats.count(len(lines))} did not arrive: {why}.")
+                self.say(f"{formats.count(counts[fate])} of {formats.count(len(lines))} did not arrive: {why}.")
         if failed:
             raise SystemExit(1)
 
     def _stdin(self, spool: Spool) -> list[int]:
         """Read all messages before the first is sent; return the numbers of their lines. Raises CommandError."""
         if sys.stdin.isatty():
-            self._say("Type messages, one JSON object a line, and end with Ctrl-D.")
+            self.say("Type messages, one JSON object a line, and end with Ctrl-D.")
         lines = []
         try:
             for number, letter in read_lines(cast("io.BufferedReader", sys.stdin.buffer)):
@@ -155,12 +152,8 @@ class Command(WarrenCommand):
         except LineError as error:
             raise CommandError(f"{error} Nothing was published.") from error
         if not lines:
-            self._say("No message came by stdin, so nothing was published.")
+            self.say("There was no message on stdin, so nothing was published.")
         return lines
-
-    def _say(self, sentence: str) -> None:
-        # In the terminal's own colour: most of it is no error.
-        self.stderr.write(sentence, str)
 
 
 def _name(parser: CommandParser, what: str) -> None:

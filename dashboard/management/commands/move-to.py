@@ -18,7 +18,6 @@ class Command(WarrenCommand):
     help = "Copy everything that is stored to a PostgreSQL database, with the history. Stop Warren first."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Take the address, and whether something may be deleted there."""
         parser.add_argument("url", help="as in postgres://user:password@host/name")
         parser.add_argument("--replace", action="store_true", help="delete what Warren has stored there")
 

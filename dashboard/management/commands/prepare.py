@@ -19,19 +19,18 @@ class Command(WarrenCommand):
     """Safe to run again, and on several machines or in several containers at the same time."""
 
     help = (
-        "Bring the database, the pages' files, the first administrator and the brokers of WARREN_BROKERS up to date. "
+        "Bring the database, the static files, the first administrator and the brokers of WARREN_BROKERS up to date. "
         "Run it before the processes of a new version start; it may run in several places at once."
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        """Take how long to wait for the database, and what to leave out."""
         parser.add_argument(
-            "--wait", type=float, default=0, metavar="SECONDS", help="wait so long for a database that is starting"
+            "--wait", type=float, default=0, metavar="SECONDS", help="how long to wait for the database to start"
         )
         parser.add_argument(
             "--files-only",
             action="store_true",
-            help="collect the pages' files alone: needs no database",
+            help="only collect the static files; needs no database",
         )
 
     def handle(self, *_args: Any, wait: float, files_only: bool, **_options: Any) -> None:

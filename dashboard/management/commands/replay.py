@@ -20,8 +20,7 @@ from dashboard.acting.replay_asked import ReplayRequest
 from dashboard.acting.replays import replay, try_out
 from dashboard.data_folder import COMMAND
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
-from dashboard.management.table_commands import on_prepared_tables
+from dashboard.management.table_commands import broker_named, on_prepared_tables
 from dashboard.queries.replays.dry_run import counted
 from dashboard.supervisor.guards import running_at
 
@@ -49,7 +48,6 @@ class Command(WarrenCommand):
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the queue and the target."""
         parser.add_argument("broker", help="the broker's name in Warren")
         parser.add_argument("vhost")
         parser.add_argument("queue")
@@ -92,10 +90,10 @@ class Command(WarrenCommand):
         except (ActRefusedError, jobs.BusyError) as error:
             raise CommandError(str(error)) from error
         try:
-            self._say(f"Replay {job.pk} of {broker.name}: {job.title}.")
+            self.say(f"Replay {job.pk} of {broker.name}: {job.title}.")
             self._wait(job)
         except KeyboardInterrupt:
-            self._say(f"\nReplay {job.pk} goes on. To cancel it, use {_page(job)}")
+            self.say(f"\nReplay {job.pk} goes on. To cancel it, use {_page(job)}")
             raise SystemExit(_INTERRUPTED) from None
         self._report(job)
 
@@ -107,17 +105,17 @@ class Command(WarrenCommand):
             raise CommandError(str(error)) from error
         self.stdout.write(msgspec.json.encode(report).decode())
         if report.why:
-            self._say(report.why)
+            self.say(report.why)
         for stay in report.stay:
-            self._say(f"{formats.count(stay.count)} would stay: {stay.reason}")
+            self.say(f"{formats.count(stay.count)} would stay: {stay.reason}")
         for twice in report.duplicates:
-            self._say(
+            self.say(
                 f"{twice.queue} would get {counted(twice.count)} a second time. To avoid that, use --to-own-queue."
             )
         if report.lost_if_rejected:
-            self._say(f"Letters that are rejected again will be lost: {report.lost_if_rejected}")
+            self.say(f"Letters that are rejected again will be lost: {report.lost_if_rejected}")
         for sentence in report.full:
-            self._say(sentence)
+            self.say(sentence)
         if report.why or report.stay or report.full:
             raise SystemExit(1)
 
@@ -131,7 +129,7 @@ class Command(WarrenCommand):
                 self._give_up(job)
             sentence = _waits_for(job)
             if sentence and sentence != last_sentence:
-                self._say(sentence)
+                self.say(sentence)
             last_sentence = sentence
 
     def _give_up(self, job: Job) -> None:
@@ -147,20 +145,14 @@ class Command(WarrenCommand):
         counts = {name: job.counts.get(name, None if name == "left" else 0) for name in COUNTS}
         self.stdout.write(json.dumps(counts))
         if job.state != JobState.DONE:
-            self._say(
-                f"Replay {job.pk} {'failed' if job.state == JobState.FAILED else 'was cancelled'}. {job.sentence}"
-            )
+            self.say(f"Replay {job.pk} {'failed' if job.state == JobState.FAILED else 'was cancelled'}. {job.sentence}")
         needing = {name: words for name, words in _NEED_SOMEBODY.items() if counts[name]}
         for name, words in needing.items():
-            self._say(f"{counted(counts[name])} {words}")
+            self.say(f"{counted(counts[name])} {words}")
         if needing:
-            self._say(f"See {_page(job)}")
+            self.say(f"See {_page(job)}")
         if needing or job.state != JobState.DONE:
             raise SystemExit(1)
-
-    def _say(self, sentence: str) -> None:
-        # In the terminal's own colour: most of it is no error.
-        self.stderr.write(sentence, str)
 
 
 def _nobody_looked_since(job: Job) -> bool:
@@ -173,9 +165,9 @@ def _waits_for(job: Job) -> str:
     if job.state == JobState.PAUSED:
         return f"It is paused. To resume it, use {_page(job)}"
     if job.state == JobState.RUNNING and job.claimed_until_ms < leases.now_ms():
-        return "Its worker is gone. It goes on when a worker takes it up."
+        return "Its worker has stopped. The replay continues when another worker takes it up."
     waits_for = job.progress.get("waits_for", "")
-    return f"It waits: {waits_for}" if waits_for else ""
+    return f"Waiting: {waits_for}" if waits_for else ""
 
 
 def _page(job: Job) -> str:

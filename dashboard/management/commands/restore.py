@@ -22,7 +22,6 @@ class Command(WarrenCommand):
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Take the file's name, and whether something may be deleted for it."""
         parser.add_argument("file", help="a backup; - is standard input")
         parser.add_argument("--replace", action="store_true", help="delete what is stored now")
 
@@ -36,10 +35,10 @@ class Command(WarrenCommand):
         self.stdout.write(f"Restored:\n{listed(done.counts)}")
         if done.paused:
             jobs = "1 job was" if done.paused == 1 else f"{done.paused} jobs were"
-            self.stdout.write(f"{jobs} under way when the backup was taken, and paused now: a person resumes them.")
+            self.stdout.write(f"{jobs} running when the backup was taken. Such jobs stay paused until you resume them.")
         if done.locked:
             self.stdout.write(
-                f"No key of this place opens the credentials of {', '.join(done.locked)}. Put the old place's keys "
-                "(its file secret-keys, or WARREN_SECRET_KEYS) behind those here before you start Warren, or enter "
-                "the credentials again."
+                f"No key of this installation decrypts the credentials of {', '.join(done.locked)}. Before you start "
+                "Warren, add the old installation's keys (its file secret-keys, or WARREN_SECRET_KEYS) after the "
+                "current ones, or enter the credentials again."
             )

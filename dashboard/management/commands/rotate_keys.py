@@ -19,7 +19,7 @@ from dashboard.management.table_commands import on_prepared_tables
 class Command(WarrenCommand):
     """Re-encrypts what is stored, and says of which brokers it could not be opened."""
 
-    help = "Encrypt all stored credentials anew under the first key. Afterwards the other keys can be taken away."
+    help = "Re-encrypt all stored credentials with the first key. Afterwards you can remove the other keys."
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **_options: Any) -> None:
@@ -39,13 +39,15 @@ class Command(WarrenCommand):
             running.sentence = f"Credentials of {_brokers(done)} stand under the first key."
             if lost:
                 running.sentence += f" Those of {', '.join(lost)} open under no key of the list."
-        self.stdout.write(f"Credentials of {_brokers(done)} stand under the first key.")
+        self.stdout.write(f"The credentials of {_brokers(done)} are now encrypted with the first key.")
         if lost:
             raise CommandError(
-                f"The credentials of {', '.join(lost)} open under no key of the list and were left as they are. "
+                f"No key in the list decrypts the credentials of {', '.join(lost)}, so they were not changed. "
                 "Put their old key back at the end of the list, or enter the credentials again."
             )
-        self.stdout.write("The other keys can be taken away. Who was not here since the restart signs in again then.")
+        self.stdout.write(
+            "You can remove the other keys. Anyone who has not used Warren since the restart must then sign in again."
+        )
 
 
 def _brokers(count: int) -> str:

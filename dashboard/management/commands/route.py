@@ -11,8 +11,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.topology.journey import follow
 from brokers.topology.reading import read_topology
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
-from dashboard.management.table_commands import on_prepared_tables
+from dashboard.management.table_commands import broker_named, on_prepared_tables
 from dashboard.queries.topology.page import headers_from
 from dashboard.queries.topology.route import Route, Step, route
 from dashboard.queries.topology.words import exchange_name
@@ -27,7 +26,6 @@ class Command(WarrenCommand):
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the message."""
         parser.add_argument("broker", help="the broker's name in Warren")
         parser.add_argument("vhost")
         parser.add_argument("exchange", help="empty for the default exchange")

@@ -33,7 +33,6 @@ class Command(WarrenCommand):
     help = "Write alert rules to a YAML file, apply one, or test one on the stored history."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the three verbs."""
         verbs = parser.add_subparsers(dest="verb", required=True)
         export = verbs.add_parser("export", help="write all rules to a file")
         export.add_argument("file", nargs="?", default="-")
@@ -43,11 +42,10 @@ class Command(WarrenCommand):
         apply.add_argument("--prune", action="store_true", help="delete the rules that the file does not have")
         test = verbs.add_parser("backtest", help="print when the rules of a file would have fired, as JSON lines")
         test.add_argument("file")
-        test.add_argument("--span", default="7d", help="how far back, such as 24h; 7d unless told otherwise")
+        test.add_argument("--span", default="7d", help="how far back, such as 24h (default: 7d)")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Run one verb."""
         if options["verb"] == "export":
             self._export(options["file"])
             return
@@ -56,9 +54,7 @@ class Command(WarrenCommand):
             self._backtest(documents, options["span"])
             return
         if options["prune"] and not documents:
-            raise CommandError(
-                "The file has no rules, and --prune would delete all that there are. Nothing was changed."
-            )
+            raise CommandError("The file has no rules, and --prune would delete every rule. Nothing was changed.")
         if options["dry_run"]:
             diff = rule_import.compare(documents)
             problems = rule_import.missing_channels(documents)
@@ -88,7 +84,7 @@ class Command(WarrenCommand):
         for rule, fields in diff.changed:
             self.stdout.write(f"~ {rule.name}")
             for name, (before, after) in fields.items():
-                self.stdout.write(f"    {name}: {_shown(before)} → {_shown(after)}")
+                self.stdout.write(f"    {name}: {_value_text(before)} → {_value_text(after)}")
         for name in diff.others:
             self.stdout.write(f"- {name}" if prune else f"  {name} (not in the file, kept)")
         if not diff.changes and not (prune and diff.others):
@@ -111,7 +107,7 @@ class Command(WarrenCommand):
                         count += 1
                         self.stdout.write(json.dumps(_line(document.name, broker.name, episode)))
             times = "once" if count == 1 else f"{formats.count(count)} times" if count else "not once"
-            self.stderr.write(f"{document.name} would have fired {times}.", str)
+            self.say(f"{document.name} would have fired {times}.")
 
 
 def _read(name: str) -> list[RuleDocument]:
@@ -125,7 +121,7 @@ def _read(name: str) -> list[RuleDocument]:
         raise CommandError(f"{error}\nNothing was changed.") from error
 
 
-def _shown(value: object) -> str:
+def _value_text(value: object) -> str:
     return "(default)" if value is None else json.dumps(value, ensure_ascii=False)
 
 

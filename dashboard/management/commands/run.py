@@ -28,7 +28,6 @@ class Command(WarrenCommand):
     help = "Run one kind of process, as often and on as many machines as you like. `up` runs one of each."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        """Take the kind."""
         parser.add_argument("process", choices=[child.name for child in processes()])
 
     def handle(self, *_args: Any, process: str, **_options: Any) -> None:

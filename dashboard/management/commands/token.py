@@ -14,37 +14,34 @@ from dashboard.accounts.audit import act, by_command
 from dashboard.accounts.models import ApiToken, Role, User
 from dashboard.acting import people
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
-from dashboard.management.table_commands import holds_where, on_prepared_tables, person
+from dashboard.management.table_commands import broker_named, on_prepared_tables, person, where_valid
 
 
 class Command(WarrenCommand):
-    """`create` prints the token alone on its line; `list` and `revoke` go by the letters that a token begins with."""
+    """`create` prints the token alone on its line; `list` and `revoke` go by a token's first characters."""
 
     help = "Create, list and revoke API tokens."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the three verbs."""
         verbs = parser.add_subparsers(dest="verb", required=True)
         create = verbs.add_parser("create", help="print a new token, alone on its line")
         create.add_argument("--user", required=True)
         create.add_argument("--name", default="command line", help="what it is for")
-        create.add_argument("--days", type=int, default=0, help="days until it expires; 0: good until revoked")
+        create.add_argument("--days", type=int, default=0, help="days until it expires; 0: valid until revoked")
         create.add_argument(
             "--role",
             choices=Role.values,
             default=Role.ADMINISTRATOR.value,
-            help="the most that it may do; it never may more than its person. viewer: read only",
+            help="its highest role (viewer: read only); it never has more rights than its owner",
         )
-        create.add_argument("--broker", help="name of the only broker that it is good for")
-        listing = verbs.add_parser("list", help="list tokens by the letters that they begin with")
+        create.add_argument("--broker", help="limit it to the broker with this name")
+        listing = verbs.add_parser("list", help="list tokens by their first characters")
         listing.add_argument("--user")
         revoke = verbs.add_parser("revoke", help="revoke a token")
-        revoke.add_argument("token", help="the token, or the letters that `list` shows")
+        revoke.add_argument("token", help="the token, or the first characters that `list` shows")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Run one verb."""
         if options["verb"] == "create":
             broker = broker_named(options["broker"]) if options["broker"] else None
             self._create(person(options["user"]), options["name"], options["days"], Role(options["role"]), broker)
@@ -57,7 +54,7 @@ class Command(WarrenCommand):
         if days < 0:
             raise CommandError(f"--days is {days}; it must be 0 or more.")
         if not user.is_active:
-            raise CommandError(f"{user.username} is deactivated, so a token of theirs would be refused.")
+            raise CommandError(f"{user.username} is deactivated, so their token would not work.")
         try:
             expires = timezone.now() + timedelta(days=days) if days else None
         except OverflowError as error:
@@ -66,7 +63,7 @@ class Command(WarrenCommand):
         with act(by_command(), "user.api_token.create", needs=None, subject=user.username, intent=intent) as done:
             text, row = tokens.create(user, name, expires, role, broker)
             done.sentence = f"The token begins with {row.prefix}."
-        self.stderr.write(holds_where())
+        self.stderr.write(where_valid())
         self.stdout.write(text)
 
     def _list(self, user: User | None) -> None:
@@ -79,10 +76,10 @@ class Command(WarrenCommand):
     def _revoke(self, text: str) -> None:
         rows = ApiToken.objects.select_related("user")
         matches = list(rows.filter(digest=tokens.digest(text)) or rows.filter(prefix=text.rstrip("…")))
-        if len(matches) != 1:
-            raise CommandError(
-                "No token begins so." if not matches else f"{len(matches)} tokens begin so; give it whole."
-            )
+        if not matches:
+            raise CommandError("No token matches.")
+        if len(matches) > 1:
+            raise CommandError(f"{len(matches)} tokens start with these characters. Enter the whole token.")
         row = matches[0]
         people.revoke_token(by_command(), row)
         self.stdout.write(f"Token {row.prefix}… of {row.user.username} is revoked.")

@@ -12,8 +12,7 @@ from dashboard.accounts.models import Power, Role, User
 from dashboard.accounts.words import grant_words, role_words
 from dashboard.acting import people as acting
 from dashboard.management.base import WarrenCommand
-from dashboard.management.brokers import broker_named
-from dashboard.management.table_commands import holds_where, on_prepared_tables, person
+from dashboard.management.table_commands import broker_named, on_prepared_tables, person, where_valid
 
 
 class Command(WarrenCommand):
@@ -22,18 +21,17 @@ class Command(WarrenCommand):
     help = "List, add, grant, deactivate and activate people, and give temporary passwords."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        """Name the verbs."""
         verbs = parser.add_subparsers(dest="verb", required=True)
         verbs.add_parser("list", help="list people with their grants")
         for verb, text in (
             ("add", "add a person; prints a temporary password"),
-            ("grant", "give a role on a scope, in place of the one on the same scope"),
+            ("grant", "give a role on a scope; it replaces an earlier role on that scope"),
         ):
             granting = verbs.add_parser(verb, help=text)
             granting.add_argument("username")
             granting.add_argument("--role", choices=Role.values, default=Role.VIEWER.value)
             granting.add_argument("--broker", help="name of one broker; without it, all brokers")
-            granting.add_argument("--vhosts", default="", help="pattern over whole vhost names, as in tenant-*")
+            granting.add_argument("--vhosts", default="", help="a pattern for whole vhost names, such as tenant-*")
             granting.add_argument(
                 "--may",
                 default="",
@@ -41,15 +39,14 @@ class Command(WarrenCommand):
                 help="what an operator may do: look, replay, purge (messages) and close (connections), with commas",
             )
         for verb, text in (
-            ("password", "print a new temporary password, and lift a lock after wrong ones"),
-            ("deactivate", "let a person do nothing until activated"),
+            ("password", "print a new temporary password, and unlock the account after wrong passwords"),
+            ("deactivate", "block a person until they are activated"),
             ("activate", "let a deactivated person in again"),
         ):
             verbs.add_parser(verb, help=text).add_argument("username")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
-        """Run one verb."""
         verb = options["verb"]
         try:
             if verb == "list":
@@ -78,7 +75,7 @@ class Command(WarrenCommand):
             _check_new(username)
             _, password = acting.add(by_command(), username, role, broker, pattern, powers, audited_on=broker)
             words = role_words(role, broker, pattern, powers)
-            self.stderr.write(f"{username} is {words}. The password is temporary. {holds_where()}")
+            self.stderr.write(f"{username} is {words}. The password is temporary. {where_valid()}")
             self.stdout.write(password)
         else:
             words = acting.grant(by_command(), person(username), role, broker, pattern, powers)
@@ -86,7 +83,7 @@ class Command(WarrenCommand):
 
     def _password(self, user: User) -> None:
         password = acting.reset_password(by_command(), user)
-        self.stderr.write(f"{user.username} is signed out everywhere. The new password is temporary. {holds_where()}")
+        self.stderr.write(f"{user.username} is signed out everywhere. The new password is temporary. {where_valid()}")
         self.stdout.write(password)
 
     def _active(self, user: User, *, active: bool) -> None:
