@@ -29,20 +29,20 @@ class ByBroker(dict[int, T]):
 
     def forget(self, broker_id: int | None = None) -> None:
         """Drop what is held of a broker, or of all."""
-        for one in list(self) if broker_id is None else [broker_id]:
-            held = self.pop(one, None)
-            if held is not None and self._end is not None:
-                self._end(held)
+        for key in list(self) if broker_id is None else [broker_id]:
+            entry = self.pop(key, None)
+            if entry is not None and self._end is not None:
+                self._end(entry)
 
 
 def forget(broker_id: int | None = None) -> None:
     """Drop all that this process remembers of a broker, or of all brokers."""
-    for one in _all:
-        one.forget(broker_id)
+    for cache in _all:
+        cache.forget(broker_id)
 
 
-def keep_only(there: Collection[int]) -> None:
+def keep_only(broker_ids: Collection[int]) -> None:
     """Drop what is remembered of brokers that are not among these, since they were removed."""
-    for one in _all:
-        for gone in [broker_id for broker_id in list(one) if broker_id not in there]:
-            one.forget(gone)
+    for cache in _all:
+        for gone in [broker_id for broker_id in list(cache) if broker_id not in broker_ids]:
+            cache.forget(gone)

@@ -15,8 +15,8 @@ def prepare_decoders() -> None:
     """Work out the fields of all classes that are there. Call it before there are threads."""
     classes: list[type[msgspec.Struct]] = [msgspec.Struct]
     while classes:
-        found = classes.pop()
-        classes += found.__subclasses__()
+        struct = classes.pop()
+        classes += struct.__subclasses__()
         # Some are only written, and have fields that can't be read.
         with suppress(TypeError, NameError):
-            msgspec.json.Decoder(found)
+            msgspec.json.Decoder(struct)

@@ -34,15 +34,15 @@ class _File(msgspec.Struct, frozen=True):
 def file_findings(text: bytes) -> list[AccessFinding]:
     """Return what is wrong, worst first. `text` is a definitions file that can be read, in UTF-8."""
     file = msgspec.json.decode(text, type=_File)
-    found = [*_missing(file), *_users(file.users), *_topics(file.topic_permissions), *_numbers(file)]
+    findings = [*_missing(file), *_users(file.users), *_topics(file.topic_permissions), *_numbers(file)]
     order = list(FindingSeverity)
-    return sorted(found, key=lambda one: (-order.index(one.severity), one.code, one.user))
+    return sorted(findings, key=lambda finding: (-order.index(finding.severity), finding.code, finding.user))
 
 
 def _missing(file: _File) -> Iterator[AccessFinding]:
     rows: list[PermissionRow | TopicRow] = [*file.permissions, *file.topic_permissions]
-    users = {row.user for row in rows} - {one.name for one in file.users} if file.users else set()
-    vhosts = {row.vhost for row in rows} - {one.name for one in file.vhosts} if file.vhosts else set()
+    users = {row.user for row in rows} - {user.name for user in file.users} if file.users else set()
+    vhosts = {row.vhost for row in rows} - {vhost.name for vhost in file.vhosts} if file.vhosts else set()
     for what, names in (("user", users), ("vhost", vhosts)):
         if names:
             says = f"The file has permissions for {listed(sorted(names))}, and no such {what}. Brokers refuse the file."
@@ -50,17 +50,17 @@ def _missing(file: _File) -> Iterator[AccessFinding]:
 
 
 def _users(users: Iterable[_User]) -> Iterator[AccessFinding]:
-    for one in users:
-        if one.password is not None:
-            says = f"The password of {one.name} stands in the file. Anybody who reads the file can sign in."
-            yield AccessFinding("plain_password", FindingSeverity.CRITICAL, says, user=one.name)
-        elif not one.password_hash:
-            says = f"{one.name} has no password, and can't sign in with one."
-            yield AccessFinding("no_password", FindingSeverity.NOTICE, says, user=one.name)
-        strange = sorted(set(one.tag_list) - _TAGS)
+    for user in users:
+        if user.password is not None:
+            says = f"The password of {user.name} stands in the file. Anybody who reads the file can sign in."
+            yield AccessFinding("plain_password", FindingSeverity.CRITICAL, says, user=user.name)
+        elif not user.password_hash:
+            says = f"{user.name} has no password, and can't sign in with one."
+            yield AccessFinding("no_password", FindingSeverity.NOTICE, says, user=user.name)
+        strange = sorted(set(user.tag_list) - _TAGS)
         if strange:
-            says = f"{one.name} has the tag {listed(strange)}, which gives no right in RabbitMQ."
-            yield AccessFinding("unknown_tag", FindingSeverity.NOTICE, says, user=one.name, names=tuple(strange))
+            says = f"{user.name} has the tag {listed(strange)}, which gives no right in RabbitMQ."
+            yield AccessFinding("unknown_tag", FindingSeverity.NOTICE, says, user=user.name, names=tuple(strange))
 
 
 def _topics(rows: Iterable[TopicRow]) -> Iterator[AccessFinding]:
@@ -72,12 +72,12 @@ def _topics(rows: Iterable[TopicRow]) -> Iterator[AccessFinding]:
 
 def _numbers(file: _File) -> Iterator[AccessFinding]:
     """Find expressions for one of several numbered names that match others too: `^merchant1.*` and `merchant10`."""
-    names = sorted({*(one.name for one in file.users), *(one.name for one in file.queues)})
+    names = sorted({*(user.name for user in file.users), *(queue.name for queue in file.queues)})
     for row in file.permissions:
         for permission in PERMISSIONS:
             text = getattr(row, permission)
             number = _OPEN_NUMBER.fullmatch(text)
-            others = [one for one in names if number and re.match(re.escape(number[1]) + r"\d", one)]
+            others = [name for name in names if number and re.match(re.escape(number[1]) + r"\d", name)]
             if number and others:
                 fix = f"^{number[1]}([^0-9].*)?$"
                 says = (

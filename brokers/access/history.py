@@ -17,7 +17,7 @@ from brokers.registry.models import Broker
 
 
 def record(
-    broker: Broker, found: Records, *, plan: Plan | None = None, passwords: Iterable[Key] = (), began_ms: int = 0
+    broker: Broker, records: Records, *, plan: Plan | None = None, passwords: Iterable[Key] = (), began_ms: int = 0
 ) -> int:
     """Keep what a broker has now, and write down what changed since the last reading; return how many records did.
 
@@ -27,24 +27,24 @@ def record(
     now = leases.now_ms()
     with transaction.atomic():
         AccessSeen.objects.get_or_create(broker=broker)
-        seen = AccessSeen.objects.select_for_update().get(broker=broker)
-        if began_ms and seen.at_ms is not None and seen.at_ms > began_ms:
+        last = AccessSeen.objects.select_for_update().get(broker=broker)
+        if began_ms and last.at_ms is not None and last.at_ms > began_ms:
             return 0
         rows: dict[Key, AccessChange] = {}
-        packed = pack(found)
-        since = now if seen.at_ms is None else seen.at_ms
-        if seen.at_ms is not None and packed != bytes(seen.records):
-            changed = changes(unpack(bytes(seen.records)), found)
+        packed = pack(records)
+        since = now if last.at_ms is None else last.at_ms
+        if last.at_ms is not None and packed != bytes(last.records):
+            changed = changes(unpack(bytes(last.records)), records)
             steps = _steps_since(broker, since) if changed else {}
             rows = {change.key: _row(broker, change, since, now, steps.get(change.key)) for change in changed}
         for key in passwords:
-            row = rows.get(key) or _row(broker, Change(key, found.get(key), found.get(key)), since, now, None)
+            row = rows.get(key) or _row(broker, Change(key, records.get(key), records.get(key)), since, now, None)
             row.password, row.plan, row.by_whom = True, plan, plan.applied_by if plan else ""
             rows[key] = row
         AccessChange.objects.bulk_create(rows.values(), batch_size=500)
-        seen.first_ms = seen.first_ms or now
-        seen.at_ms, seen.records, seen.problem = now, packed, ""
-        seen.save()
+        last.first_ms = last.first_ms or now
+        last.at_ms, last.records, last.problem = now, packed, ""
+        last.save()
     return len(rows)
 
 

@@ -28,23 +28,25 @@ def of_broker(broker: Broker) -> Access:
     overview = management.overview()
     answer = management.get(["definitions"])
     try:
-        found = msgspec.json.decode(answer.body, type=Definitions)
+        definitions = msgspec.json.decode(answer.body, type=Definitions)
     except msgspec.MsgspecError as error:
         sentence = f"{broker.name} answered with definitions that can't be read."
         raise AnswerError(ErrorKind.NOT_RABBITMQ, sentence, "Look at GET /api/definitions yourself.") from error
-    if not found.vhosts:
+    if not definitions.vhosts:
         raise _unread(broker, management)
-    found = msgspec.structs.replace(found, exchanges=(*found.exchanges, *_internal(broker, found)))
-    return access_of(found, overview.rabbitmq_version or "", overview.erlang_version or "")
+    definitions = msgspec.structs.replace(
+        definitions, exchanges=(*definitions.exchanges, *_internal(broker, definitions))
+    )
+    return access_of(definitions, overview.rabbitmq_version or "", overview.erlang_version or "")
 
 
-def _internal(broker: Broker, found: Definitions) -> list[Exchange]:
+def _internal(broker: Broker, definitions: Definitions) -> list[Exchange]:
     """Return the internal exchanges, which 4.3 leaves out of definitions: Warren knows them from its polls."""
-    told = {(one.vhost, one.name) for one in found.exchanges}
+    defined = {(exchange.vhost, exchange.name) for exchange in definitions.exchanges}
     rows = BrokerObject.objects.filter(broker=broker, kind="exchange", gone_ms=None)
     internal = []
     for vhost, name, stored in rows.values_list("vhost", "name", "detail").iterator():
-        if (vhost, name) not in told and not name.startswith("amq."):
+        if (vhost, name) not in defined and not name.startswith("amq."):
             detail = msgspec.json.decode(bytes(stored), type=ExchangeDetail)
             if detail.internal:
                 internal.append(Exchange(name, vhost, detail.type or "direct", internal=True))
@@ -78,16 +80,16 @@ def of_file(data: bytes, rabbitmq: str, erlang: str) -> Access:
         raise DefinitionsError(f"The file is larger than {LARGEST // 1_000_000} MB.")
     try:
         text = in_utf8(data)
-        found = msgspec.json.decode(text, type=Definitions)
+        definitions = msgspec.json.decode(text, type=Definitions)
     except UnicodeError as error:
         raise DefinitionsError("This is not UTF-8. Save the file as UTF-8 and try again.") from error
     except msgspec.DecodeError as error:
         raise DefinitionsError(f"This is no definitions file: {error}.") from error
     except RecursionError as error:
         raise DefinitionsError("This is no definitions file: it is nested too deeply.") from error
-    if not found.vhosts and {row.vhost for row in found.permissions} == {"/"}:
+    if not definitions.vhosts and {row.vhost for row in definitions.permissions} == {"/"}:
         # Every broker has this vhost, and takes such a file.
-        found = msgspec.structs.replace(found, vhosts=(Vhost("/"),))
-    if not found.vhosts:
+        definitions = msgspec.structs.replace(definitions, vhosts=(Vhost("/"),))
+    if not definitions.vhosts:
         raise DefinitionsError("The file has no vhosts. Export the definitions of the whole broker, not of one vhost.")
-    return access_of(found, rabbitmq, erlang)
+    return access_of(definitions, rabbitmq, erlang)

@@ -74,23 +74,23 @@ def records_of(
     vhost_limits: Iterable[VhostLimits],
 ) -> Records:
     """Return what a broker told as records."""
-    found: Records = {}
+    records: Records = {}
     for user in users:
-        found[Key(RecordKind.USER, user.name)] = {"tags": sorted(set(user.tag_list))}
+        records[Key(RecordKind.USER, user.name)] = {"tags": sorted(set(user.tag_list))}
         if user.limits:
-            found[Key(RecordKind.USER_LIMITS, user.name)] = dict(user.limits)
+            records[Key(RecordKind.USER_LIMITS, user.name)] = dict(user.limits)
     for vhost in vhosts:
-        found[Key(RecordKind.VHOST, vhost=vhost.name)] = _described(vhost)
+        records[Key(RecordKind.VHOST, vhost=vhost.name)] = _described(vhost)
     for limits in vhost_limits:
         if limits.value:
-            found[Key(RecordKind.VHOST_LIMITS, vhost=limits.vhost)] = dict(limits.value)
+            records[Key(RecordKind.VHOST_LIMITS, vhost=limits.vhost)] = dict(limits.value)
     for row in permissions:
         value = {"configure": row.configure, "write": row.write, "read": row.read}
-        found[Key(RecordKind.PERMISSIONS, row.user, row.vhost)] = value
+        records[Key(RecordKind.PERMISSIONS, row.user, row.vhost)] = value
     for topic in topic_permissions:
         value = {"write": topic.write, "read": topic.read}
-        found[Key(RecordKind.TOPIC_PERMISSIONS, topic.user, topic.vhost, topic.exchange)] = value
-    return found
+        records[Key(RecordKind.TOPIC_PERMISSIONS, topic.user, topic.vhost, topic.exchange)] = value
+    return records
 
 
 def changes(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> list[Change]:
@@ -102,20 +102,20 @@ def changes(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> list[Cha
     ]
 
 
-def same(key: Key, one: Value | None, other: Value | None) -> bool:
+def same(key: Key, first: Value | None, second: Value | None) -> bool:
     """Tell whether two values of a record mean the same. Of a vhost only its being there counts."""
-    return (one is None) == (other is None) if key.kind is RecordKind.VHOST else one == other
+    return (first is None) == (second is None) if key.kind is RecordKind.VHOST else first == second
 
 
 def _described(vhost: Vhost) -> dict[str, Any]:
     if not isinstance(vhost, DescribedVhost):
         return {}
     tags = vhost.tags.split(",") if isinstance(vhost.tags, str) else vhost.tags or ()
-    told = {
+    metadata = {
         "description": vhost.description or "",
         "tags": [str(tag) for tag in tags if str(tag)],
         # 3.10 says "undefined" for none.
         "default_queue_type": "" if vhost.default_queue_type in {None, "undefined"} else vhost.default_queue_type,
     }
-    described = {name: value for name, value in told.items() if value}
+    described = {name: value for name, value in metadata.items() if value}
     return described | ({"protected": True} if vhost.protected_from_deletion else {})

@@ -48,12 +48,12 @@ def state_of(broker: Broker) -> AccessState:
     """Read users, vhosts, permissions, limits, queues and exchanges. Takes an administrator. Raises BrokerError."""
     client = acting_client(broker)
     overview = Management(client.endpoint, client=client).overview()
-    found = _decoded(client, ["definitions"], _Whole)
-    if not found.users:
+    definitions = _decoded(client, ["definitions"], _Whole)
+    if not definitions.users:
         # A user without the tag gets definitions that have no users.
         raise refusals.refusal(replace(_answer(client, ["users"]), status=403), client.endpoint, missing_tag=_TAG)
-    access = access_of(found, overview.rabbitmq_version or "", overview.erlang_version or "")
-    records = _records(client, found.users, found.permissions, found.topic_permissions)
+    access = access_of(definitions, overview.rabbitmq_version or "", overview.erlang_version or "")
+    records = _records(client, definitions.users, definitions.permissions, definitions.topic_permissions)
     return AccessState(access, records, acting_user(client))
 
 
@@ -106,8 +106,8 @@ def _answer(client: Client, segments: list[str]) -> Answer:
 
 
 def _one(client: Client, segments: list[str], shape: type[T]) -> tuple[T, ...]:
-    found = _there(client, segments, shape)
-    return () if found is None else (found,)
+    record = _there(client, segments, shape)
+    return () if record is None else (record,)
 
 
 def _there(client: Client, segments: list[str], shape: type[T]) -> T | None:

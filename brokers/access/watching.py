@@ -36,9 +36,9 @@ def follow(broker_id: int, **_: Any) -> None:
     wait_ms, problem = _EVERY_MS, ""
     try:
         _check_administrator(broker)
-        found = records_now(broker)
+        records = records_now(broker)
         wait_ms = max(_EVERY_MS, int((time.monotonic() - began) * 1000 / _SHARE))
-        history.record(broker, found, began_ms=began_ms)
+        history.record(broker, records, began_ms=began_ms)
     except (ForbiddenError, UnauthorisedError) as error:
         wait_ms, problem = _REFUSED_MS, f"{error.sentence} {error.remedy}".strip()
     except BrokerError as error:

@@ -49,7 +49,7 @@ def capabilities(overview: Overview, endpoint: Endpoint, nodes: Iterable[Node] |
     """Return what a broker can be asked, from what it says of itself. `nodes` None: they are not known."""
     product, version = _product(overview)
     release = release_of(version) if product == "RabbitMQ" else ()
-    members = frozenset(one.node for one in overview.listeners or () if one.node)
+    members = frozenset(listener.node for listener in overview.listeners or () if listener.node)
     # While a cluster is upgraded, some nodes are older. Feature flags don't tell: they stay off until somebody enables
     # them.
     upgraded = all(release_of(node.version) >= (4, 0) for node in nodes or () if node.version)
@@ -71,8 +71,8 @@ def capabilities(overview: Overview, endpoint: Endpoint, nodes: Iterable[Node] |
 
 def _escapes(version: str) -> bool:
     """Tell whether names are escaped in labels: since 3.11.28 and 3.12.11."""
-    found = re.match(r"(\d{1,4})\.(\d{1,4})(?:\.(\d{1,4}))?", version)
-    numbers = tuple(int(one or 9999) for one in found.groups()) if found else ()
+    match = re.match(r"(\d{1,4})\.(\d{1,4})(?:\.(\d{1,4}))?", version)
+    numbers = tuple(int(part or 9999) for part in match.groups()) if match else ()
     return (3, 11, 28) <= numbers < (3, 12) or numbers >= (3, 12, 11)
 
 
@@ -114,13 +114,15 @@ def of_one_broker(answers: Answers, home: Identity, members: Collection[str]) ->
     Two brokers on one machine may both be set to the same port: the first one has it.
     """
     return {
-        address: stranger(address, told) if isinstance(told, Identity) and _is_stranger(told, home, members) else told
-        for address, told in answers.items()
+        address: stranger(address, answer)
+        if isinstance(answer, Identity) and _is_stranger(answer, home, members)
+        else answer
+        for address, answer in answers.items()
     }
 
 
-def _is_stranger(told: Identity, home: Identity, members: Collection[str]) -> bool:
-    return not may_be_one_cluster(home, told) or bool(members and told.node not in members)
+def _is_stranger(identity: Identity, home: Identity, members: Collection[str]) -> bool:
+    return not may_be_one_cluster(home, identity) or bool(members and identity.node not in members)
 
 
 def located(
@@ -132,18 +134,18 @@ def located(
     be back. Where none is, the broker's Prometheus is out of reach from here.
     """
     reached: dict[str, str] = {}
-    for address in (one for several in addresses.values() for one in several):
-        told = answers.get(address)
-        if isinstance(told, Identity) and told.node:
-            reached.setdefault(told.node, told.url or address)
+    for address in (url for urls in addresses.values() for url in urls):
+        answer = answers.get(address)
+        if isinstance(answer, Identity) and answer.node:
+            reached.setdefault(answer.node, answer.url or address)
     failed: dict[str, BrokerError] = {}
-    for node, several in addresses.items():
-        if node in reached or (not node and any(isinstance(answers.get(one), Identity) for one in several)):
+    for node, urls in addresses.items():
+        if node in reached or (not node and any(isinstance(answers.get(url), Identity) for url in urls)):
             continue
-        errors = [one for one in (answers.get(address) for address in several) if isinstance(one, BrokerError)]
+        errors = [answer for answer in (answers.get(address) for address in urls) if isinstance(answer, BrokerError)]
         if errors:
             # Who answered tells more than who did not.
-            failed[node] = next((one for one in errors if one.kind not in _FOR_A_WHILE), errors[0])
+            failed[node] = next((error for error in errors if error.kind not in _FOR_A_WHILE), errors[0])
     if reached:
         reached |= {node: addresses[node][0] for node, error in failed.items() if node and error.kind in _FOR_A_WHILE}
     return reached, failed

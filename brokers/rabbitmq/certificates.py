@@ -39,19 +39,19 @@ class Certificate:
 def read(der: bytes) -> Certificate | None:
     """Return what a certificate says; None where it can't be read."""
     try:
-        found = x509.load_der_x509_certificate(der)
-        subject, issuer = _name(found.subject), _name(found.issuer)
-        names = _hosts(found)
-        starts, ends = found.not_valid_before_utc, found.not_valid_after_utc
+        certificate = x509.load_der_x509_certificate(der)
+        subject, issuer = _name(certificate.subject), _name(certificate.issuer)
+        names = _hosts(certificate)
+        starts, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     except (ValueError, x509.UnsupportedGeneralNameType):
         return None
-    fingerprint = found.fingerprint(SHA256()).hex(":").upper()
-    return Certificate(subject, issuer, names, found.subject == found.issuer, starts, ends, fingerprint)
+    fingerprint = certificate.fingerprint(SHA256()).hex(":").upper()
+    return Certificate(subject, issuer, names, certificate.subject == certificate.issuer, starts, ends, fingerprint)
 
 
-def _hosts(found: x509.Certificate) -> tuple[str, ...]:
+def _hosts(certificate: x509.Certificate) -> tuple[str, ...]:
     try:
-        names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return ()
     return (*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress)))

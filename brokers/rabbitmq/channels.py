@@ -20,9 +20,9 @@ class Rate(Answered, frozen=True, kw_only=True):
     avg_rate: float | None = None
 
 
-def rate_of(told: Rate | list[Any] | None) -> float | None:
+def rate_of(details: Rate | list[Any] | None) -> float | None:
     """Return a rate over the broker's last samples, None where it tells none."""
-    return told.rate if isinstance(told, Rate) else None
+    return details.rate if isinstance(details, Rate) else None
 
 
 class ChannelStats(Answered, frozen=True, kw_only=True):
@@ -80,8 +80,8 @@ class ChannelInfo(Answered, frozen=True, kw_only=True):
     @property
     def connection(self) -> str:
         """The connection's name, empty where unknown."""
-        found = self.connection_details
-        return (found.name or "") if isinstance(found, ConnectionRef) else ""
+        details = self.connection_details
+        return (details.name or "") if isinstance(details, ConnectionRef) else ""
 
     @property
     def stats(self) -> ChannelStats:
@@ -117,5 +117,5 @@ class ConnectionInfo(Answered, frozen=True, kw_only=True):
     @property
     def given_name(self) -> str:
         """The name that the client gave its connection, empty where it gave none."""
-        told = self.client_properties.get("connection_name") if isinstance(self.client_properties, dict) else None
-        return self.user_provided_name or (told if isinstance(told, str) else "")
+        name = self.client_properties.get("connection_name") if isinstance(self.client_properties, dict) else None
+        return self.user_provided_name or (name if isinstance(name, str) else "")

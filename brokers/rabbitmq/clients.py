@@ -60,36 +60,37 @@ class ClientConnection:
 
 def clients(connections: Iterable[ConnectionInfo], channels: Iterable[ChannelInfo]) -> tuple[ClientConnection, ...]:
     """Return connections with the sums of their channels."""
-    of: dict[str, list[ChannelInfo]] = defaultdict(list)
+    by_connection: dict[str, list[ChannelInfo]] = defaultdict(list)
     for channel in channels:
-        of[channel.connection].append(channel)
-    return tuple(_client(one, of.get(one.name, ())) for one in connections)
+        by_connection[channel.connection].append(channel)
+    return tuple(_client(connection, by_connection.get(connection.name, ())) for connection in connections)
 
 
-def _client(one: ConnectionInfo, channels: Sequence[ChannelInfo]) -> ClientConnection:
-    protocol = _protocol(one.protocol)
+def _client(connection: ConnectionInfo, channels: Sequence[ChannelInfo]) -> ClientConnection:
+    protocol = _protocol(connection.protocol)
     sums = {}
     if protocol.startswith(_COUNTED):
         sums = {
             "channels": float(len(channels)),
-            "published": _sum(rate_of(each.stats.publish_details) for each in channels),
-            "delivered": _sum(each.stats.deliver_rate for each in channels),
-            "unacked": _sum(each.messages_unacknowledged for each in channels),
+            "published": _sum(rate_of(channel.stats.publish_details) for channel in channels),
+            "delivered": _sum(channel.stats.deliver_rate for channel in channels),
+            "unacked": _sum(channel.messages_unacknowledged for channel in channels),
             "room": float(sum(map(_room, channels))),
         }
     return ClientConnection(
-        name=one.name,
+        name=connection.name,
         # RabbitMQ's own, such as a shovel's, have no user.
-        client=one.given_name or ("(internal)" if one.user in {None, "none"} else one.user or one.name),
-        vhost=one.vhost,
-        user=one.user or "",
-        node=one.node or "",
-        host=one.peer_host or "",
-        port=str(one.peer_port or ""),
-        state=_state(one.state),
+        client=connection.given_name
+        or ("(internal)" if connection.user in {None, "none"} else connection.user or connection.name),
+        vhost=connection.vhost,
+        user=connection.user or "",
+        node=connection.node or "",
+        host=connection.peer_host or "",
+        port=str(connection.peer_port or ""),
+        state=_state(connection.state),
         protocol=protocol,
-        tls=_tls(one),
-        since_ms=one.connected_at,
+        tls=_tls(connection),
+        since_ms=connection.connected_at,
         **sums,
     )
 
@@ -106,20 +107,20 @@ def _room(channel: ChannelInfo) -> float:
     return channel.consumer_count * channel.prefetch_count if channel.prefetch_count else math.inf
 
 
-def _state(told: str | None) -> ClientState:
+def _state(state: str | None) -> ClientState:
     # `blocking` is one that will be blocked as soon as it publishes.
-    return {"blocked": ClientState.BLOCKED, "flow": ClientState.FLOW}.get(told or "", ClientState.RUNNING)
+    return {"blocked": ClientState.BLOCKED, "flow": ClientState.FLOW}.get(state or "", ClientState.RUNNING)
 
 
-def _protocol(told: object) -> str:
+def _protocol(protocol: object) -> str:
     """Return a protocol's name: `AMQP 0-9-1`, `AMQP 1.0`, `MQTT 5.0`, `Stream`."""
-    if isinstance(told, list):
-        told = " ".join(map(str, told))
-    text = str(told or "")
+    if isinstance(protocol, list):
+        protocol = " ".join(map(str, protocol))
+    text = str(protocol or "")
     return {"stream": "Stream", "AMQP 1-0": "AMQP 1.0", "AMQP 0-0": "AMQP 0-9-1"}.get(text, text)
 
 
-def _tls(one: ConnectionInfo) -> str:
-    if not one.ssl:
+def _tls(connection: ConnectionInfo) -> str:
+    if not connection.ssl:
         return ""
-    return (one.ssl_protocol or "TLS").replace("tlsv", "TLS ")
+    return (connection.ssl_protocol or "TLS").replace("tlsv", "TLS ")

@@ -44,41 +44,41 @@ def acting_steps(
     `tags` asks for the acting user's tags; `left` gives the seconds for the next step. Both raise BrokerError.
     """
     acting = bool(endpoint.acting_username)
-    place = locate(endpoint, lambda: overview, vhosts[0])
+    address = locate(endpoint, lambda: overview, vhosts[0])
     try:
-        found = {vhosts[0]: _allowed(place, left(_VHOST_S))}
+        rights = {vhosts[0]: _allowed(address, left(_VHOST_S))}
     except BrokerError as error:
         if error.kind is not ErrorKind.UNAUTHORISED:
             yield CheckStep("AMQP", Verdict.CRITICAL, error.sentence, _REMEDIES.get(error.kind, error.remedy))
             return
-        yield _reached(place, left(_VHOST_S))
+        yield _reached(address, left(_VHOST_S))
         yield CheckStep("Acting user", Verdict.CRITICAL, error.sentence, error.remedy)
         return
-    yield _reached(place, left(_VHOST_S))
+    yield _reached(address, left(_VHOST_S))
     if acting:
-        yield verdicts.acting_user_step(place.username, tags())
+        yield verdicts.acting_user_step(address.username, tags())
     ends_at = time.monotonic() + left(2 * _VHOST_S)
 
     def tried(vhost: str) -> Allowed | None:
         seconds = ends_at - time.monotonic()
-        return _allowed(replace(place, vhost=vhost), seconds) if seconds > 0 else None
+        return _allowed(replace(address, vhost=vhost), seconds) if seconds > 0 else None
 
     with ThreadPoolExecutor(4, thread_name_prefix="acting") as pool:
         others = vhosts[1:_MOST_VHOSTS]
         answers = zip(others, pool.map(tried, others), strict=True)
-        found |= {vhost: answer for vhost, answer in answers if answer is not None}
-    yield verdicts.acting_rights_step(place.username, len(vhosts), found, acting=acting)
+        rights |= {vhost: answer for vhost, answer in answers if answer is not None}
+    yield verdicts.acting_rights_step(address.username, len(vhosts), rights, acting=acting)
 
 
-def _reached(place: Address, seconds: float) -> CheckStep:
-    numbers = [str(address[0]) for _, address in resolve(place.host, place.port, seconds)]
-    return verdicts.amqp_step(place.where, numbers, tls=place.tls is not None)
+def _reached(listener: Address, seconds: float) -> CheckStep:
+    numbers = [str(address[0]) for _, address in resolve(listener.host, listener.port, seconds)]
+    return verdicts.amqp_step(listener.where, numbers, tls=listener.tls is not None)
 
 
-def _allowed(place: Address, seconds: float) -> Allowed:
+def _allowed(address: Address, seconds: float) -> Allowed:
     """Try what the user may do in a vhost. Raises BrokerError where it can't sign in, or can't reach the broker."""
     try:
-        with connect(place, _NAME, seconds) as connection:
+        with connect(address, _NAME, seconds) as connection:
             return Allowed(reads=_reads(connection), publishes=_publishes(connection))
     except BrokerError as error:
         if error.kind is ErrorKind.NO_PERMISSION_ROW:

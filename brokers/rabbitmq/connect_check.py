@@ -126,16 +126,16 @@ class _Run:
         if self.endpoint.scheme != "https":
             yield verdicts.plain_step(self.numbers())
             return
-        made = shake(self.endpoint, self.addresses, self.left(_STEP_S))
+        handshake = shake(self.endpoint, self.addresses, self.left(_STEP_S))
         if self.endpoint.verify:
-            yield verdicts.tls_step(made, datetime.now(UTC))
+            yield verdicts.tls_step(handshake, datetime.now(UTC))
             return
         refusal = None
         try:
             shake(replace(self.endpoint, verify=True), self.addresses, self.left(_STEP_S))
         except BrokerError as error:
             refusal = error
-        yield verdicts.unchecked_tls_step(made, refusal)
+        yield verdicts.unchecked_tls_step(handshake, refusal)
 
     def sign_in(self) -> Iterator[CheckStep]:
         self.user = self.ask(Management.whoami)
@@ -147,19 +147,19 @@ class _Run:
         if judged is not None:
             yield judged
             return
-        vhosts = [one.name for one in self.ask(Management.vhosts)]
+        vhosts = [vhost.name for vhost in self.ask(Management.vhosts)]
         # The rest of the time is kept for the steps behind.
         enough_at = self.ends_at - 2 * _CALL_S
-        asked = self.management()
+        management = self.management()
 
         def looks(vhost: str) -> bool | None:
             # Signed in it is, so every answer but this one means that there is no permission row.
             # The API has no address for a vhost that is named by a dot or two.
             if vhost in UNNAMEABLE or time.monotonic() >= enough_at:
                 return None
-            answer = asked.get(["policies", vhost])
+            answer = management.get(["policies", vhost])
             if answer.status != 200 and "/" in vhost:
-                asked.check_slashes(answer)
+                management.check_slashes(answer)
             return answer.status == 200
 
         try:
@@ -180,7 +180,7 @@ class _Run:
         yield verdicts.plugins_step(self.found, overview.management_version or "", self.nodes)
 
     def prometheus(self) -> Iterator[CheckStep]:
-        addresses = [one for several in self.found.addresses.values() for one in several]
+        addresses = [url for urls in self.found.addresses.values() for url in urls]
         if not addresses:
             yield verdicts.no_listener_step(self.user, self.overview)
             return
@@ -193,7 +193,7 @@ class _Run:
     def acting(self) -> Iterator[CheckStep]:
         needed = bool(self.endpoint.acting_username)
         try:
-            vhosts = [one.name for one in self.ask(Management.vhosts)]
+            vhosts = [vhost.name for vhost in self.ask(Management.vhosts)]
             # Most of what people have is there.
             vhosts.sort(key=lambda name: name != "/")
             if vhosts:

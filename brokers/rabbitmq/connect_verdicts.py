@@ -52,11 +52,11 @@ class Allowed:
 
 def name_step(host: str, addresses: Sequence[str]) -> CheckStep:
     """Say what the name is resolved to."""
-    known = list(dict.fromkeys(addresses))
-    if known == [host]:
+    distinct = list(dict.fromkeys(addresses))
+    if distinct == [host]:
         return CheckStep("Name", Verdict.OK, f"{host} is an address; there is no name to look up.")
-    more = f" and {len(known) - 4} more" if len(known) > 4 else ""
-    return CheckStep("Name", Verdict.OK, f"{host} is {', '.join(known[:4])}{more}.")
+    more = f" and {len(distinct) - 4} more" if len(distinct) > 4 else ""
+    return CheckStep("Name", Verdict.OK, f"{host} is {', '.join(distinct[:4])}{more}.")
 
 
 def plain_step(addresses: Sequence[str]) -> CheckStep:
@@ -72,36 +72,36 @@ def plain_step(addresses: Sequence[str]) -> CheckStep:
     )
 
 
-def tls_step(made: Handshake, now: datetime) -> CheckStep:
+def tls_step(handshake: Handshake, now: datetime) -> CheckStep:
     """Say what was agreed on with a server whose certificate was checked."""
-    seen = made.certificate
-    if seen is None:
-        return CheckStep("TLS", Verdict.OK, f"{made.protocol}; the certificate passed the check.")
-    days = seen.days_left(now)
-    signer = "itself" if seen.self_signed else quoted(seen.issuer, 80)
-    until = f"valid until {seen.ends:%Y-%m-%d}"
-    said = f"{made.protocol}; the certificate is for {seen.shown_names()}, signed by {signer}, {until}."
+    certificate = handshake.certificate
+    if certificate is None:
+        return CheckStep("TLS", Verdict.OK, f"{handshake.protocol}; the certificate passed the check.")
+    days = certificate.days_left(now)
+    signer = "itself" if certificate.self_signed else quoted(certificate.issuer, 80)
+    until = f"valid until {certificate.ends:%Y-%m-%d}"
+    sentence = f"{handshake.protocol}; the certificate is for {certificate.shown_names()}, signed by {signer}, {until}."
     if days < _SOON_DAYS:
         left = f"It expires in {days} days." if days > 1 else "It expires within two days."
         return CheckStep(
-            "TLS", Verdict.WARNING, f"{said} {left}", "Renew it on the broker before then: calls fail after it."
+            "TLS", Verdict.WARNING, f"{sentence} {left}", "Renew it on the broker before then: calls fail after it."
         )
-    return CheckStep("TLS", Verdict.OK, said)
+    return CheckStep("TLS", Verdict.OK, sentence)
 
 
-def unchecked_tls_step(made: Handshake, refusal: BrokerError | None) -> CheckStep:
+def unchecked_tls_step(handshake: Handshake, refusal: BrokerError | None) -> CheckStep:
     """Say what it means that the certificate was not checked; `refusal` is what a check says, None: it passes."""
     if refusal is None:
         return CheckStep(
             "TLS",
             Verdict.WARNING,
-            f"{made.protocol}, without a check of the certificate, though it would pass one.",
+            f"{handshake.protocol}, without a check of the certificate, though it would pass one.",
             "Switch the check of the server's certificate on.",
         )
     return CheckStep(
         "TLS",
         Verdict.WARNING,
-        f"{made.protocol}, without a check of the certificate: who stands in between can read the password. "
+        f"{handshake.protocol}, without a check of the certificate: who stands in between can read the password. "
         f"A check says: {refusal.sentence}",
         refusal.remedy,
     )
@@ -110,8 +110,8 @@ def unchecked_tls_step(made: Handshake, refusal: BrokerError | None) -> CheckSte
 def tags_step(user: Whoami) -> CheckStep | None:
     """Judge the user's tags; None where they are as they should be, and the vhosts are to be looked at."""
     if "administrator" in user.tag_set:
-        said = f"{who(user)} is an administrator and sees everything. Watching needs the tag monitoring only."
-        return CheckStep("Rights", Verdict.OK, said)
+        sentence = f"{who(user)} is an administrator and sees everything. Watching needs the tag monitoring only."
+        return CheckStep("Rights", Verdict.OK, sentence)
     if "monitoring" in user.tag_set:
         return None
     return CheckStep(
@@ -123,17 +123,19 @@ def tags_step(user: Whoami) -> CheckStep | None:
     )
 
 
-def vhosts_step(user: Whoami, vhosts: int, looked: Mapping[str, bool]) -> CheckStep:
-    """Judge which of `vhosts` the user looks into; `looked` has those that were tried."""
+def vhosts_step(user: Whoami, vhosts: int, readable: Mapping[str, bool]) -> CheckStep:
+    """Judge which of `vhosts` the user looks into; `readable` has those that were tried."""
     tagged = f"{who(user)} has the tag monitoring"
-    closed = [vhost for vhost, opened in looked.items() if not opened]
+    closed = [vhost for vhost, is_open in readable.items() if not is_open]
     if not vhosts:
         return CheckStep("Rights", Verdict.OK, f"{tagged}. The broker has no vhost.")
     if not closed:
-        many = f"all {vhosts} vhosts" if len(looked) == vhosts else f"{len(looked)} of {vhosts} vhosts that were tried"
+        many = (
+            f"all {vhosts} vhosts" if len(readable) == vhosts else f"{len(readable)} of {vhosts} vhosts that were tried"
+        )
         return CheckStep("Rights", Verdict.OK, f"{tagged} and looks into {'its one vhost' if vhosts == 1 else many}.")
     names = ", ".join(quoted(vhost, 60) for vhost in closed[:5]) + (" and more" if len(closed) > 5 else "")
-    where = f"{len(closed)} of {len(looked)} vhosts" if len(looked) > 1 else "its one vhost"
+    where = f"{len(closed)} of {len(readable)} vhosts" if len(readable) > 1 else "its one vhost"
     return CheckStep(
         "Rights",
         Verdict.WARNING,
@@ -143,7 +145,7 @@ def vhosts_step(user: Whoami, vhosts: int, looked: Mapping[str, bool]) -> CheckS
     )
 
 
-def plugins_step(found: Capabilities, management: str, nodes: Sequence[Node]) -> CheckStep:
+def plugins_step(capabilities: Capabilities, management: str, nodes: Sequence[Node]) -> CheckStep:
     """Judge version, plugins and nodes; `management` is the management plugin's version."""
     down = [node.name for node in nodes if node.running is False]
     without = [
@@ -151,10 +153,10 @@ def plugins_step(found: Capabilities, management: str, nodes: Sequence[Node]) ->
         for node in nodes
         if node.enabled_plugins is not None and node.running and "rabbitmq_prometheus" not in node.enabled_plugins
     ]
-    version = f"{found.product} {clipped(found.version, 40)}".strip()
-    plugin = f" with management {clipped(management, 40)}" if management and management != found.version else ""
+    version = f"{capabilities.product} {clipped(capabilities.version, 40)}".strip()
+    plugin = f" with management {clipped(management, 40)}" if management and management != capabilities.version else ""
     many = f" on {len(nodes)} nodes" if len(nodes) > 1 else ""
-    trouble = list(found.remarks)
+    trouble = list(capabilities.remarks)
     if down:
         trouble.append(f"{_named(down)} {'is' if len(down) == 1 else 'are'} down.")
     if without:
@@ -173,8 +175,10 @@ def no_listener_step(user: Whoami, overview: Overview) -> CheckStep:
     if overview.disable_stats:
         return CheckStep("Prometheus", Verdict.WARNING, *unlisted(overview))
     if not user.tag_set & {"monitoring", "administrator"}:
-        said = "The broker tells its listeners to users with the tag monitoring only."
-        return CheckStep("Prometheus", Verdict.IDLE, said, "Give the user the tag, or enter the Prometheus addresses.")
+        sentence = "The broker tells its listeners to users with the tag monitoring only."
+        return CheckStep(
+            "Prometheus", Verdict.IDLE, sentence, "Give the user the tag, or enter the Prometheus addresses."
+        )
     return CheckStep(
         "Prometheus",
         Verdict.WARNING,
@@ -185,11 +189,11 @@ def no_listener_step(user: Whoami, overview: Overview) -> CheckStep:
 
 
 def prometheus_steps(
-    found: Capabilities, nodes: Sequence[Node], answers: Mapping[str, Identity | BrokerError]
+    capabilities: Capabilities, nodes: Sequence[Node], answers: Mapping[str, Identity | BrokerError]
 ) -> Iterator[CheckStep]:
     """Judge each node's Prometheus endpoint by what answered at which address."""
-    answers = of_one_broker(answers, found.identity, found.members)
-    reached, failed = located(found.addresses, answers)
+    answers = of_one_broker(answers, capabilities.identity, capabilities.members)
+    reached, failed = located(capabilities.addresses, answers)
     down = {node.name for node in nodes if node.running is False}
     for node, address in sorted(reached.items()):
         if node not in failed:
@@ -201,14 +205,14 @@ def prometheus_steps(
         else:
             follows = " The queues it leads stay unknown." if reached else " The management API is asked instead."
             yield CheckStep(name, Verdict.CRITICAL, f"{error.sentence}{follows}", error.remedy)
-    for address in found.addresses.get("", ()):
-        told = answers.get(address)
-        if isinstance(told, BrokerError) and "" not in failed:
-            yield CheckStep(f"Prometheus at {address}", Verdict.CRITICAL, told.sentence, told.remedy)
-    for node in sorted(one.name for one in nodes if one.running and "" in found.addresses and reached):
+    for address in capabilities.addresses.get("", ()):
+        answer = answers.get(address)
+        if isinstance(answer, BrokerError) and "" not in failed:
+            yield CheckStep(f"Prometheus at {address}", Verdict.CRITICAL, answer.sentence, answer.remedy)
+    for node in sorted(node.name for node in nodes if node.running and "" in capabilities.addresses and reached):
         if node not in reached:
-            said = "None of the entered addresses answers for it, so the queues it leads stay unknown."
-            yield CheckStep(_prometheus_of(node), Verdict.CRITICAL, said, "Add its Prometheus address.")
+            sentence = "None of the entered addresses answers for it, so the queues it leads stay unknown."
+            yield CheckStep(_prometheus_of(node), Verdict.CRITICAL, sentence, "Add its Prometheus address.")
 
 
 def amqp_step(where: str, addresses: Sequence[str], *, tls: bool) -> CheckStep:
@@ -240,30 +244,30 @@ def acting_user_step(username: str, tags: frozenset[str]) -> CheckStep:
     )
 
 
-def acting_rights_step(username: str, vhosts: int, found: Mapping[str, Allowed], *, acting: bool) -> CheckStep:
-    """Judge where a user may read and publish; `found` has the vhosts that were tried.
+def acting_rights_step(username: str, vhosts: int, rights: Mapping[str, Allowed], *, acting: bool) -> CheckStep:
+    """Judge where a user may read and publish; `rights` has the vhosts that were tried.
 
     `acting`: it was entered for that. Of a watching user nothing of it is expected.
     """
     user = clipped(username, 80) or "The user"
-    closed = [vhost for vhost, may in found.items() if not (may.reads and may.publishes)]
+    closed = [vhost for vhost, may in rights.items() if not (may.reads and may.publishes)]
     if not closed:
         many = "its one vhost" if vhosts == 1 else f"all {vhosts} vhosts"
-        many = many if len(found) == vhosts else f"{len(found)} of {vhosts} vhosts that were tried"
+        many = many if len(rights) == vhosts else f"{len(rights)} of {vhosts} vhosts that were tried"
         return CheckStep(
             "Acting rights", Verdict.OK, f"{user} may read every queue and publish to every exchange in {many}."
         )
     if not acting:
-        said = f"{user} watches, and may not read and publish everywhere."
+        sentence = f"{user} watches, and may not read and publish everywhere."
         return CheckStep(
-            "Acting rights", Verdict.IDLE, said, "To look at messages and replay them, enter an acting user."
+            "Acting rights", Verdict.IDLE, sentence, "To look at messages and replay them, enter an acting user."
         )
     names = ", ".join(quoted(vhost, 60) for vhost in closed[:5]) + (" and more" if len(closed) > 5 else "")
-    where = f"{len(closed)} of {len(found)} vhosts" if len(found) > 1 else "its one vhost"
+    where = f"{len(closed)} of {len(rights)} vhosts" if len(rights) > 1 else "its one vhost"
     lacks = _ACT
-    if all(found[vhost].reads for vhost in closed):
+    if all(rights[vhost].reads for vhost in closed):
         lacks = "publish to every exchange"
-    elif all(found[vhost].publishes for vhost in closed):
+    elif all(rights[vhost].publishes for vhost in closed):
         lacks = "read every queue"
     return CheckStep(
         "Acting rights",

@@ -96,8 +96,8 @@ def resolve(host: str, port: int, timeout: float) -> list[Address]:
     The resolver of the C library has no timeout that a caller could set, so it is asked in a thread left behind.
     """
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-        return [(family, address) for family, _, _, _, address in found]
+        records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+        return [(family, address) for family, _, _, _, address in records]
     except socket.gaierror:
         pass  # a name, not a number
     answer: list[list[Address]] = []
@@ -105,8 +105,8 @@ def resolve(host: str, port: int, timeout: float) -> list[Address]:
 
     def ask() -> None:
         try:
-            known = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            answer.append([(family, address) for family, _, _, _, address in known])
+            records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            answer.append([(family, address) for family, _, _, _, address in records])
         except (OSError, UnicodeError) as error:
             failure.append(error)
 
@@ -124,8 +124,8 @@ def resolve(host: str, port: int, timeout: float) -> list[Address]:
 
 def gives_credentials(address: str) -> bool:
     """Tell whether a cloud's machines get their credentials at an IP address. Pure."""
-    found = ipaddress.ip_address(address.partition("%")[0])
-    return (getattr(found, "ipv4_mapped", None) or found) in _CREDENTIALS
+    ip = ipaddress.ip_address(address.partition("%")[0])
+    return (getattr(ip, "ipv4_mapped", None) or ip) in _CREDENTIALS
 
 
 def connect(

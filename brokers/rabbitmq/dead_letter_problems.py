@@ -66,15 +66,15 @@ def reasons(
     def value(name: str) -> Any:
         return in_effect(name, arguments, policy, queue_type, version)
 
-    found = [Reason.REJECTED]
+    possible = [Reason.REJECTED]
     if value("message-ttl") is not None:
-        found.append(Reason.EXPIRED)
+        possible.append(Reason.EXPIRED)
     limited = value("max-length") is not None or value("max-length-bytes") is not None
     if limited and value("overflow") != "reject-publish":
-        found.append(Reason.MAXLEN)
+        possible.append(Reason.MAXLEN)
     if queue_type == "quorum" and _limits_deliveries(value("delivery-limit"), version):
-        found.append(Reason.DELIVERY_LIMIT)
-    return tuple(found)
+        possible.append(Reason.DELIVERY_LIMIT)
+    return tuple(possible)
 
 
 def keeps_letters(arguments: Mapping[str, Any], policy: Mapping[str, Any], queue_type: str | None) -> bool:
@@ -93,7 +93,7 @@ def faults(
 
     `sources`: the queues whose letters each dead-letter queue gets. `waiting`: queues in which messages only wait.
     """
-    found: dict[str, tuple[Fault, ...]] = {}
+    by_queue: dict[str, tuple[Fault, ...]] = {}
     reached = {name for queue in ways.queues.values() for name, _ in ways.first(queue)}
     for name, queue in ways.queues.items():
         own = list(_nowhere(ways, queue))
@@ -104,8 +104,8 @@ def faults(
         elif name in reached:
             own += _cycle(ways, queue, version)
         if own:
-            found[name] = tuple(own)
-    return found
+            by_queue[name] = tuple(own)
+    return by_queue
 
 
 def _nowhere(ways: Ways, queue: Dying) -> Iterator[Fault]:
@@ -126,7 +126,7 @@ def _of_dead_letter_queue(ways: Ways, queue: Dying, sources: Iterable[str]) -> I
     # What only comes back is dropped then.
     if queue.expires and not queue.keeps and all(_leads_to(ways, name, queue.name) for name in on):
         yield Fault(Code.EVAPORATES, ttl_ms=queue.ttl_ms)
-    if queue.policy and any(ways.queues[one].policy == queue.policy for one in sources):
+    if queue.policy and any(ways.queues[source].policy == queue.policy for source in sources):
         yield Fault(Code.CAUGHT, policy=queue.policy)
 
 
@@ -145,7 +145,7 @@ def _cycle(ways: Ways, queue: Dying, version: str) -> Iterator[Fault]:
     if not ring:
         return
     rejected_too = len(ring) > 2 and bool(version) and _release(version) < _RINGS_SAFE
-    lost = tuple(one for one in queue.reasons if one is not Reason.REJECTED or rejected_too)
+    lost = tuple(reason for reason in queue.reasons if reason is not Reason.REJECTED or rejected_too)
     if lost:
         yield Fault(Code.CYCLE, queues=ring, reasons=lost, kept=queue.keeps)
 
@@ -153,13 +153,13 @@ def _cycle(ways: Ways, queue: Dying, version: str) -> Iterator[Fault]:
 def _ring(ways: Ways, queue: Dying) -> tuple[str, ...]:
     """Return the shortest way on which letters come back to a queue: itself, then the delay queues in their order."""
     paths: list[tuple[Step, tuple[str, ...]]] = [(step, (queue.name,)) for step in ways.first(queue)]
-    seen = set(ways.first(queue))
+    visited = set(ways.first(queue))
     for step, path in paths:
         if step[0] == queue.name:
             return path
         if step[0] in ways.delays:
-            for on in ways.reached(ways.way(step)) - seen:
-                seen.add(on)
+            for on in ways.reached(ways.way(step)) - visited:
+                visited.add(on)
                 paths.append((on, (*path, step[0])))
     return ()
 

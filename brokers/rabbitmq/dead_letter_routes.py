@@ -53,7 +53,7 @@ class Ways:
     """
 
     def __init__(self, queues: Iterable[Dying], router: Router, budget: StepBudget) -> None:
-        self.queues = {one.name: one for one in queues}
+        self.queues = {queue.name: queue for queue in queues}
         self.delays: set[str] = set()
         self.named: set[str] = set()
         self._budget = budget
@@ -71,8 +71,8 @@ class Ways:
         """Return what is known of the keys that messages have in a queue: those of its bindings, else its name."""
         if self._bound is None:
             self._bound = self._router.bindings_to(self._budget)
-        found = frozenset(self._bound.get(queue.name, ()))
-        return found or frozenset({exact(queue.name)})
+        keys = frozenset(self._bound.get(queue.name, ()))
+        return keys or frozenset({exact(queue.name)})
 
     def first(self, queue: Dying) -> frozenset[Step]:
         """Return where messages that die in a queue get to."""
@@ -81,8 +81,8 @@ class Ways:
         if queue.name not in self._first:
             # A message can always have been sent to the queue itself, by the default exchange.
             ways = {self.way((queue.name, key)) for key in self.keys(queue) | {exact(queue.name)}}
-            found = [self.reached(way) for way in ways]
-            self._first[queue.name] = found[0] if len(found) == 1 else frozenset().union(*found)
+            reached = [self.reached(way) for way in ways]
+            self._first[queue.name] = reached[0] if len(reached) == 1 else frozenset().union(*reached)
         return self._first[queue.name]
 
     def way(self, step: Step) -> Way | None:
@@ -97,28 +97,28 @@ class Ways:
         """Return the queues at the end of a way."""
         if way is None:
             return frozenset()
-        found = self._reached.get(way)
-        if found is None:
-            found = self._reached[way] = self._router.possible(*way, self._budget)
-        self._budget.spend(len(found))
-        return found
+        steps = self._reached.get(way)
+        if steps is None:
+            steps = self._reached[way] = self._router.possible(*way, self._budget)
+        self._budget.spend(len(steps))
+        return steps
 
     def beyond(self, way: Way | None) -> frozenset[str]:
         """Return the queues that a letter can get to on a way, and from there through delay queues."""
         if way is None:
             return frozenset()
         if way not in self._beyond:
-            found: set[str] = set()
-            seen: set[Way | None] = {None, way}
+            queues: set[str] = set()
+            visited: set[Way | None] = {None, way}
             stack: list[Way | None] = [way]
             while stack:
                 for step in self.reached(stack.pop()):
-                    found.add(step[0])
+                    queues.add(step[0])
                     on = self.way(step) if step[0] in self.delays else None
-                    if on not in seen:
-                        seen.add(on)
+                    if on not in visited:
+                        visited.add(on)
                         stack.append(on)
-            self._beyond[way] = frozenset(found)
+            self._beyond[way] = frozenset(queues)
         return self._beyond[way]
 
     def ends(self, step: Step) -> bool:

@@ -121,22 +121,22 @@ def _ladders(ways: Ways) -> set[str]:
     Celery and NServiceBus have 28 of them, each with twice the time of the one before, up to four years.
     """
     families: dict[str, set[str]] = {}
-    for one in ways.queues.values():
-        if one.expires and ways.leads(one) and _NUMBER.search(one.name) and not named_like_one(one.name):
-            families.setdefault(_NUMBER.sub("0", one.name), set()).add(one.name)
-    found: set[str] = set()
+    for queue in ways.queues.values():
+        if queue.expires and ways.leads(queue) and _NUMBER.search(queue.name) and not named_like_one(queue.name):
+            families.setdefault(_NUMBER.sub("0", queue.name), set()).add(queue.name)
+    steps: set[str] = set()
     for family in families.values():
         if len(family) >= _STEPS:
             onward = sum(any(name in family - {step} for name, _ in ways.first(ways.queues[step])) for step in family)
             # The last step leads to work.
-            found |= family if onward >= len(family) - 1 else set()
-    return found
+            steps |= family if onward >= len(family) - 1 else set()
+    return steps
 
 
 def _named_delay(name: str) -> bool:
     """Tell whether a queue bears the name of a delay queue; of `orders.retry.dlq` the last word counts."""
     delay, dead = (
-        max((one.start() for one in each.finditer(name)), default=-1) for each in (_NAMED_DELAY, _NAMED_LIKE)
+        max((match.start() for match in pattern.finditer(name)), default=-1) for pattern in (_NAMED_DELAY, _NAMED_LIKE)
     )
     return delay > dead
 
@@ -156,8 +156,8 @@ class _Search:
     def found(self) -> LetterRoutes:
         queues = self.ways.queues
         sources: dict[str, set[str]] = {}
-        whole = True
-        wrong: Mapping[str, tuple[Fault, ...]] = {}
+        complete = True
+        problems: Mapping[str, tuple[Fault, ...]] = {}
         try:
             self._sort_out()
             left = sorted(queues, reverse=True)
@@ -171,15 +171,17 @@ class _Search:
                         # Letters rest here after all. Its own letters then have a source: this queue.
                         self.certain.remove(target)
                         left.append(target)
-            wrong = faults(self.ways, sources, self.certain, self.version)
+            problems = faults(self.ways, sources, self.certain, self.version)
         except BudgetSpentError:
-            whole = False
-        found = {name: self._sources(several) for name, several in sources.items()}
-        return LetterRoutes(found, frozenset(self.certain), whole, wrong)
+            complete = False
+        by_target = {name: self._sources(names) for name, names in sources.items()}
+        return LetterRoutes(by_target, frozenset(self.certain), complete, problems)
 
     def _sources(self, names: set[str]) -> Sources:
-        there = {reason for name in names for reason in self.ways.queues[name].reasons}
-        return Sources(tuple(sorted(names)[:NAMED]), len(names), tuple(reason for reason in Reason if reason in there))
+        possible = {reason for name in names for reason in self.ways.queues[name].reasons}
+        return Sources(
+            tuple(sorted(names)[:NAMED]), len(names), tuple(reason for reason in Reason if reason in possible)
+        )
 
     def _sort_out(self) -> None:
         """Find the delay queues.
@@ -188,28 +190,28 @@ class _Search:
         pass through it, and its own letters count.
         """
         queues = self.ways.queues.values()
-        able = {one.name for one in queues if _expires_soon(one) and self._goes_on(one)}
-        named = {one.name for one in queues if one.expires and _named_delay(one.name)} | _ladders(self.ways)
+        able = {queue.name for queue in queues if _expires_soon(queue) and self._goes_on(queue)}
+        named = {queue.name for queue in queues if queue.expires and _named_delay(queue.name)} | _ladders(self.ways)
         self.ways.named = {name for name in named if self.ways.leads(self.ways.queues[name])}
         self.certain, self.ways.delays = set(self.ways.named), set(self.ways.named)
-        for one in queues if able else ():
-            reached = {name for name, _ in self.ways.first(one) if name in able and name != one.name}
+        for queue in queues if able else ():
+            reached = {name for name, _ in self.ways.first(queue) if name in able and name != queue.name}
             self.ways.delays |= reached
-            if one.name not in able:
+            if queue.name not in able:
                 self.certain |= reached
 
     def _final(self, queue: Dying) -> set[str]:
         """Return the queues in which letters of this queue come to rest."""
         final: set[str] = set()
-        seen: set[Way | None] = set()
+        visited: set[Way | None] = set()
         stack: list[Way | None] = []
 
         def follow(step: Step, *, rests_elsewhere: bool) -> None:
             name = step[0]
             if name in self.ways.delays and not self._rests(step, queue.name):
                 way = self.ways.way(step)
-                if way not in seen:
-                    seen.add(way)
+                if way not in visited:
+                    visited.add(way)
                     stack.append(way)
             elif name in self.ways.delays or rests_elsewhere:
                 final.add(name)

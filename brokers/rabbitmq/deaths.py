@@ -87,9 +87,9 @@ class Origin:
 def deaths(headers: Table | None) -> tuple[Death, ...]:
     """Return the deaths in the order in which they first happened, as far as the headers tell."""
     first = _first(headers)
-    found = list(_entries(headers))
-    found.reverse()
-    return tuple(sorted(found, key=lambda one: (one.time or 0, (one.queue, one.reason) != first)))
+    entries = list(_entries(headers))
+    entries.reverse()
+    return tuple(sorted(entries, key=lambda death: (death.time or 0, (death.queue, death.reason) != first)))
 
 
 def came_from(headers: Table | None) -> Origin | None:
@@ -97,14 +97,14 @@ def came_from(headers: Table | None) -> Origin | None:
 
     Letters that a client library published to their queue itself have not died: what it wrote counts for them.
     """
-    found = deaths(headers)
+    history = deaths(headers)
     first = _first(headers)
-    for one in found:
-        if (one.queue, one.reason) == first and one.routing_keys:
-            return Origin(one.exchange, one.routing_keys, one.queue, one.reason)
-    for one in found:
-        if one.routing_keys:
-            return Origin(one.exchange, one.routing_keys, one.queue, one.reason, certain=False)
+    for death in history:
+        if (death.queue, death.reason) == first and death.routing_keys:
+            return Origin(death.exchange, death.routing_keys, death.queue, death.reason)
+    for death in history:
+        if death.routing_keys:
+            return Origin(death.exchange, death.routing_keys, death.queue, death.reason, certain=False)
     return _by_client(headers) or _moved(headers)
 
 
@@ -171,7 +171,7 @@ def _entries(headers: Table | None) -> Iterator[Death]:
 def _keys(field: Field | None) -> tuple[bytes, ...]:
     if field is None or field.tag != "A":
         return ()
-    return tuple(one.value for one in field.value if one.tag == "S" and len(one.value) < 256)
+    return tuple(key.value for key in field.value if key.tag == "S" and len(key.value) < 256)
 
 
 def _number(field: Field) -> int | None:

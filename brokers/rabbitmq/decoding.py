@@ -34,35 +34,35 @@ class MalformedError(Exception):
 _NUL = re.compile(rb"(?<!\\)((?:\\\\)*)\\u0000")
 
 
-def decode_list(body: bytes | msgspec.Raw, item: type[S]) -> list[S]:
+def decode_list(body: bytes | msgspec.Raw, shape: type[S]) -> list[S]:
     """Decode a JSON list of objects. Raises MalformedError; items that are no objects are left out."""
     body = _storable(body)
     try:
-        found: list[S] = _list_decoder(item).decode(body)
+        structs: list[S] = _list_decoder(shape).decode(body)
     except _FAULTS:
         raws = _parse(_repaired(bytes(body)), list[msgspec.Raw])
-        return [one for one in (_lenient(raw, item) for raw in raws) if one is not None]
-    return found
+        return [struct for struct in (_lenient(raw, shape) for raw in raws) if struct is not None]
+    return structs
 
 
-def decode_one(body: bytes | msgspec.Raw, item: type[S]) -> S:
+def decode_one(body: bytes | msgspec.Raw, shape: type[S]) -> S:
     """Decode one JSON object. Raises MalformedError."""
     body = _storable(body)
     try:
-        found: S = _decoder(item).decode(body)
+        struct: S = _decoder(shape).decode(body)
     except _FAULTS:
         raw = _parse(_repaired(bytes(body)), msgspec.Raw)
-        lenient = _lenient(raw, item)
+        lenient = _lenient(raw, shape)
         if lenient is None:
             raise MalformedError("it is no object") from None
         return lenient
-    return found
+    return struct
 
 
-def _lenient(raw: msgspec.Raw, item: type[S]) -> S | None:
+def _lenient(raw: msgspec.Raw, shape: type[S]) -> S | None:
     """Return what fits of an object, field by field; None where it is none."""
     try:
-        return msgspec.json.decode(raw, type=item)
+        return msgspec.json.decode(raw, type=shape)
     except _FAULTS:
         pass  # below, field by field
     try:
@@ -70,12 +70,12 @@ def _lenient(raw: msgspec.Raw, item: type[S]) -> S | None:
     except _FAULTS:
         return None
     fitting: dict[str, Any] = {}
-    for field in msgspec.structs.fields(item):
+    for field in msgspec.structs.fields(shape):
         if field.encode_name in fields:
             value = _field(fields[field.encode_name], field.type)
             if value is not _UNFIT:
                 fitting[field.name] = value
-    return item(**fitting)
+    return shape(**fitting)
 
 
 def _field(raw: msgspec.Raw, kind: Any) -> Any:
@@ -83,10 +83,10 @@ def _field(raw: msgspec.Raw, kind: Any) -> Any:
         return msgspec.json.decode(raw, type=kind)
     except _FAULTS:
         pass  # below, what fits of the structs in it
-    one, several = _nested(kind)
-    found = _lenient(raw, one) if one is not None else None
-    if found is not None:
-        return found
+    single, several = _nested(kind)
+    struct = _lenient(raw, single) if single is not None else None
+    if struct is not None:
+        return struct
     if several is None:
         return _UNFIT
     try:
@@ -99,12 +99,12 @@ def _field(raw: msgspec.Raw, kind: Any) -> Any:
 def _nested(kind: Any) -> tuple[type[Answered] | None, type[Answered] | None]:
     """Return the struct that a field holds, and the one that it holds a list of."""
     kinds = getattr(kind, "__args__", ())
-    lists = [inside for one in kinds if getattr(one, "__origin__", None) is list for inside in one.__args__]
+    lists = [inside for member in kinds if getattr(member, "__origin__", None) is list for inside in member.__args__]
     return _struct(kinds), _struct(lists)
 
 
 def _struct(kinds: Iterable[Any]) -> type[Answered] | None:
-    return next((one for one in kinds if isinstance(one, type) and issubclass(one, Answered)), None)
+    return next((member for member in kinds if isinstance(member, type) and issubclass(member, Answered)), None)
 
 
 def _storable(body: bytes | msgspec.Raw) -> bytes | msgspec.Raw:
@@ -129,10 +129,10 @@ def _parse(body: bytes, kind: Any) -> Any:
 
 
 @cache
-def _decoder(item: type[Answered]) -> msgspec.json.Decoder[Any]:
-    return msgspec.json.Decoder(item)
+def _decoder(shape: type[Answered]) -> msgspec.json.Decoder[Any]:
+    return msgspec.json.Decoder(shape)
 
 
 @cache
-def _list_decoder(item: type[Answered]) -> msgspec.json.Decoder[Any]:
-    return msgspec.json.Decoder(list[item])  # type: ignore[valid-type]
+def _list_decoder(shape: type[Answered]) -> msgspec.json.Decoder[Any]:
+    return msgspec.json.Decoder(list[shape])  # type: ignore[valid-type]

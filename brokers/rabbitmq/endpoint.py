@@ -64,9 +64,9 @@ class Endpoint:
                 "Enter user name and password in their own fields.",
             )
         object.__setattr__(self, "management_url", url)
-        checked = tuple(split_url(one, what="Prometheus address", default_ports={})[0] for one in self.prometheus_urls)
+        checked = tuple(split_url(url, what="Prometheus address", default_ports={})[0] for url in self.prometheus_urls)
         object.__setattr__(self, "prometheus_urls", checked)
-        object.__setattr__(self, "amqp_urls", tuple(amqp_url(one) for one in self.amqp_urls))
+        object.__setattr__(self, "amqp_urls", tuple(amqp_url(url) for url in self.amqp_urls))
 
     @classmethod
     def parse(cls, text: str) -> Endpoint:
@@ -147,8 +147,8 @@ def split_url(
         raise _bad(f"The {what} is empty.")
     place = text.partition("://")[2]
     if _ENDS_CREDENTIALS.search(place.rpartition("@")[0]) and not _NAMED.fullmatch(place):
-        said = f"A character before the last @ of the {what} has to be percent-encoded."
-        raise BadEndpointError(ErrorKind.BAD_URL, said, _ENCODE)
+        sentence = f"A character before the last @ of the {what} has to be percent-encoded."
+        raise BadEndpointError(ErrorKind.BAD_URL, sentence, _ENCODE)
     parts = _split(text, what)
     if parts.username is not None or parts.password is not None:
         username, password = unquote(parts.username or ""), unquote(parts.password or "")
@@ -162,12 +162,12 @@ def split_url(
     if _UNSAFE.search(path):
         raise _bad(f"The path of the {what} has a character that can't stand in a URL.")
     host = parts.hostname or ""
-    shown = f"[{host}]" if ":" in host else host
+    netloc = f"[{host}]" if ":" in host else host
     ports = DEFAULT_PORTS if default_ports is None else default_ports
     port = parts.port
     if port is None and not path and parts.scheme == "http":
         port = ports.get("http")
-    return f"{parts.scheme}://{shown}{'' if port is None else f':{port}'}{path}", username, password
+    return f"{parts.scheme}://{netloc}{'' if port is None else f':{port}'}{path}", username, password
 
 
 def amqp_url(text: str, what: str = "AMQP address") -> str:
@@ -181,16 +181,16 @@ def amqp_url(text: str, what: str = "AMQP address") -> str:
 
 def addresses_in(text: str) -> list[str]:
     """Return the addresses of a text, which white space parts. One whose password has a space in it stays whole."""
-    found: list[str] = []
-    for one in re.split(r"\s+(?=[A-Za-z]+://)", text.strip()):
-        pieces = one.split()
-        found += [one] if any("@" in piece for piece in pieces[1:]) else pieces
-    return found
+    addresses: list[str] = []
+    for part in re.split(r"\s+(?=[A-Za-z]+://)", text.strip()):
+        pieces = part.split()
+        addresses += [part] if any("@" in piece for piece in pieces[1:]) else pieces
+    return addresses
 
 
 def without_credentials(text: str) -> str:
     """Return addresses as typed, one a line, without what stands before the last @ of each."""
-    return "\n".join(re.sub(r"^([A-Za-z]+://)?.*@", r"\1", one, flags=re.DOTALL) for one in addresses_in(text))
+    return "\n".join(re.sub(r"^([A-Za-z]+://)?.*@", r"\1", address, flags=re.DOTALL) for address in addresses_in(text))
 
 
 def address_of(url: str) -> str:
@@ -218,7 +218,7 @@ def _split(text: str, what: str, schemes: tuple[str, ...] = ("http", "https"), e
             "Enter the address of the management API: the same host with http and port 15672, unless it was changed.",
         )
     if parts.scheme not in schemes:
-        raise _bad(f"The {what} does not begin with {' or '.join(f'{one}://' for one in schemes)}.", example)
+        raise _bad(f"The {what} does not begin with {' or '.join(f'{scheme}://' for scheme in schemes)}.", example)
     host = parts.hostname or ""
     if not host:
         raise _bad(f"The {what} names no host.", example)

@@ -127,7 +127,7 @@ def unwrapped(reason: object, limit: int = 200) -> str:
         return ""
     text = reason if isinstance(reason, str) else str(reason)
     text = html.unescape(text[: limit * 8])
-    text = _WRAPPED.sub(lambda found: found[1].replace('\\"', '"').replace("\\\\", "\\"), text)
+    text = _WRAPPED.sub(lambda match: match[1].replace('\\"', '"').replace("\\\\", "\\"), text)
     if "&lt;" in text or "&gt;" in text or "&amp;" in text or "&quot;" in text:
         text = html.unescape(text)
     return clipped(text, limit)

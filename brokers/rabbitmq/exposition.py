@@ -66,18 +66,18 @@ class TakenSamples:
 def read(body: bytes, names: Collection[str]) -> dict[str, TakenSamples]:
     """Return what `samples` does of a body that is whole, and where it stands."""
     text = b"\n" + body
-    standing = exposition_runs.runs(text)
-    if standing is None and any(odd in text for odd in _ODD_STARTS):
+    runs_by_name = exposition_runs.runs(text)
+    if runs_by_name is None and any(odd in text for odd in _ODD_STARTS):
         text = _straightened(text)
-    found: dict[str, TakenSamples] = {}
+    metrics: dict[str, TakenSamples] = {}
     for name in names:
-        runs = None if standing is None else standing.get(name.encode(), [])
+        runs = None if runs_by_name is None else runs_by_name.get(name.encode(), [])
         block = _block(text, name.encode()) if runs is None else exposition_runs.block(text, runs)
         if len(block) > 1:
             taken, plain = _take(block, name.encode())
             if taken[0]:
-                found[name] = TakenSamples(taken, runs if plain else None)
-    return found
+                metrics[name] = TakenSamples(taken, runs if plain else None)
+    return metrics
 
 
 def labels(raw: bytes, *, escaped: bool = True) -> dict[str, str]:
@@ -118,8 +118,8 @@ def _block(text: bytes, name: bytes) -> bytes:
 
 
 def _first(text: bytes, name: bytes) -> int:
-    found = [text.find(b"\n" + name + end) for end in (b"{", b" ", b"\t")]
-    return min((one for one in found if one >= 0), default=-1)
+    starts = [text.find(b"\n" + name + end) for end in (b"{", b" ", b"\t")]
+    return min((start for start in starts if start >= 0), default=-1)
 
 
 def _take(block: bytes, name: bytes) -> tuple[Samples, bool]:
@@ -127,9 +127,9 @@ def _take(block: bytes, name: bytes) -> tuple[Samples, bool]:
     plain = _plain_pattern(name).findall(block)
     alone = len(plain) == block.count(b"\n") - 1
     if alone or len(plain) == sum(block.count(b"\n" + name + end) for end in (b"{", b" ", b"\t")):
-        raw = [one[0] for one in plain]
+        raw = [sample[0] for sample in plain]
         try:
-            return (raw, _numbers([one[1] for one in plain])), alone
+            return (raw, _numbers([sample[1] for sample in plain])), alone
         except ValueError:
             pass  # some value is no number: line by line
     return _take_slowly(block, name), False
@@ -171,8 +171,8 @@ def _line(line: bytes, name: bytes) -> tuple[bytes, float] | None:
 
 def _closing(text: bytes) -> int:
     """Return the index of the brace that closes the labels, -1 where quotes don't pair."""
-    found = _BRACES.match(text)
-    return found.end() - 1 if found else -1
+    match = _BRACES.match(text)
+    return match.end() - 1 if match else -1
 
 
 _BRACES = re.compile(rb'\{(?:[^"}]|"(?:[^"\\]|\\.)*")*\}', re.DOTALL)
@@ -229,7 +229,7 @@ def _strict_labels(raw: bytes) -> list[tuple[bytes, bytes]] | None:
             return pairs if not raw[position:].strip(b" \t,") else None
         value = match[2]
         if b"\\" in value:
-            value = _ESCAPE.sub(lambda found: _ESCAPED[found[1]], value)
+            value = _ESCAPE.sub(lambda escape: _ESCAPED[escape[1]], value)
         pairs.append((match[1], value))
         position = match.end()
     return pairs
@@ -244,8 +244,8 @@ def _plain_labels(raw: bytes) -> list[tuple[bytes, bytes]]:
     pairs: list[tuple[bytes, bytes]] = []
     name = b"vhost"
     for mark in _MARKS:
-        before, found, after = rest.partition(mark)
-        if found:
+        before, separator, after = rest.partition(mark)
+        if separator:
             pairs.append((name, before))
             name, rest = mark[2:-2], after
     pairs.append((name, rest))

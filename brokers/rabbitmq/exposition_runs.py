@@ -26,7 +26,7 @@ def runs(text: bytes) -> dict[bytes, list[Run]] | None:
     `text` begins and ends with a line's end. None where lines don't begin with a name as exporters write them, or
     metrics are mixed in a long text: then they have to be searched.
     """
-    found: dict[bytes, list[Run]] = {}
+    by_name: dict[bytes, list[Run]] = {}
     position, last = 0, len(text) - 1
     while position < last:
         first = text[position + 1]
@@ -43,29 +43,29 @@ def runs(text: bytes) -> dict[bytes, list[Run]] | None:
         end = _end(text, position, name, last)
         if not _alone(text, position, end, name):
             return _by_line(text) if len(text) <= _BY_LINE else None
-        found.setdefault(name, []).append((position, end))
+        by_name.setdefault(name, []).append((position, end))
         position = end
-    return found
+    return by_name
 
 
 def _by_line(text: bytes) -> dict[bytes, list[Run]] | None:
     """Return what `runs` does, without leaps."""
-    found: dict[bytes, list[Run]] = {}
+    by_name: dict[bytes, list[Run]] = {}
     for line in _LINE.finditer(text, 1):
         name = line[1]
         if name is not None:
-            found.setdefault(name, []).append((line.start() - 1, line.end() - 1))
+            by_name.setdefault(name, []).append((line.start() - 1, line.end() - 1))
         elif text[line.start()] not in (_NEWLINE, _COMMENT):
             return None
-    return found
+    return by_name
 
 
-def block(text: bytes, found: list[Run]) -> bytes:
+def block(text: bytes, metric_runs: list[Run]) -> bytes:
     """Return the lines of a metric, from the line's end before the first of them."""
-    if len(found) == 1:
-        start, end = found[0]
+    if len(metric_runs) == 1:
+        start, end = metric_runs[0]
         return text[start : end + 1]
-    return b"".join(text[start:end] for start, end in found) + b"\n"
+    return b"".join(text[start:end] for start, end in metric_runs) + b"\n"
 
 
 def _end(text: bytes, start: int, name: bytes, last: int) -> int:

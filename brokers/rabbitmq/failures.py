@@ -32,75 +32,75 @@ def explain(error: BaseException, url: str, seconds: float) -> BrokerError:
     """Return what the failure of a call to `url`, after so many seconds, means to a person."""
     address = address_of(url)
     causes = list(_causes(error))
-    own = next((one for one in causes if isinstance(one, BrokerError)), None)
+    own = next((cause for cause in causes if isinstance(cause, BrokerError)), None)
     if own is not None:
         return own
-    secure = next((one for one in causes if isinstance(one, ssl.SSLError) and not _is_timeout(one)), None)
+    secure = next((cause for cause in causes if isinstance(cause, ssl.SSLError) and not _is_timeout(cause)), None)
     if secure is not None and not isinstance(secure, ssl.SSLEOFError | ssl.SSLZeroReturnError):
         return tls_error(secure, address)
-    found = _connecting(causes, address, urlsplit(url).hostname or "")
-    return found or _talking(causes, address, url, seconds)
+    unreachable = _connecting(causes, address, urlsplit(url).hostname or "")
+    return unreachable or _talking(causes, address, url, seconds)
 
 
 def is_reset(error: BaseException) -> bool:
     """True where the other side closed the connection before it answered anything."""
     causes = list(_causes(error))
-    if any(isinstance(one, (*_HALF, TimeoutError)) for one in causes):
+    if any(isinstance(cause, (*_HALF, TimeoutError)) for cause in causes):
         return False
-    return any(isinstance(one, (*_RESET, ssl.SSLEOFError)) for one in causes)
+    return any(isinstance(cause, (*_RESET, ssl.SSLEOFError)) for cause in causes)
 
 
 def _connecting(causes: list[BaseException], address: str, host: str) -> UnreachableError | None:
-    for one in causes:
-        if isinstance(one, socket.gaierror) and one.errno == socket.EAI_AGAIN:
+    for cause in causes:
+        if isinstance(cause, socket.gaierror) and cause.errno == socket.EAI_AGAIN:
             return UnreachableError(
                 ErrorKind.DNS,
                 f"No DNS server tells the address of {host}.",
                 f"Check this machine's DNS: getent hosts {host}",
             )
-    for one in causes:
-        if isinstance(one, NameResolutionError | socket.gaierror):
+    for cause in causes:
+        if isinstance(cause, NameResolutionError | socket.gaierror):
             return UnreachableError(
                 ErrorKind.DNS,
                 f"The name {host} can't be resolved to an address.",
                 f"Check the spelling, and that this machine's DNS knows it: getent hosts {host}",
             )
         # urllib3's NewConnectionError, whatever its cause, is a ConnectTimeoutError too.
-        if isinstance(one, ConnectTimeoutError) and not isinstance(one, NewConnectionError):
+        if isinstance(cause, ConnectTimeoutError) and not isinstance(cause, NewConnectionError):
             return UnreachableError(
                 ErrorKind.CONNECT_TIMEOUT,
                 f"{address} does not accept a connection in time.",
                 "Check that the host is up, and firewalls in between that drop packets.",
             )
-        if isinstance(one, ConnectionRefusedError):
+        if isinstance(cause, ConnectionRefusedError):
             return UnreachableError(
                 ErrorKind.REFUSED,
                 f"{address} refuses connections: nothing listens there.",
                 "Check that the broker runs, that its management plugin is on, and the port.",
             )
-        if isinstance(one, OSError) and one.errno in _NO_ROUTE:
+        if isinstance(cause, OSError) and cause.errno in _NO_ROUTE:
             return UnreachableError(
                 ErrorKind.NO_ROUTE,
-                f"There is no way to {address} from here ({errno.errorcode[one.errno or 0]}).",
+                f"There is no way to {address} from here ({errno.errorcode[cause.errno or 0]}).",
                 "Check routes, VPN and firewalls between the two machines.",
             )
     return None
 
 
 def _talking(causes: list[BaseException], address: str, url: str, seconds: float) -> BrokerError:
-    if any(_is_timeout(one) for one in causes):
+    if any(_is_timeout(cause) for cause in causes):
         return UnreachableError(
             ErrorKind.TOO_SLOW,
             f"{address} accepted the call and did not finish answering within {seconds:.1f} s.",
             "Look at the node's load and memory; a browser on the official UI would wait as long.",
         )
-    if any(isinstance(one, _HALF) for one in causes):
+    if any(isinstance(cause, _HALF) for cause in causes):
         return AnswerError(
             ErrorKind.TRUNCATED,
             f"{address} ended its answer in the middle.",
             "Look for a proxy that cuts answers, or a node that restarts.",
         )
-    if any(isinstance(one, (*_RESET, ssl.SSLEOFError, ssl.SSLZeroReturnError)) for one in causes):
+    if any(isinstance(cause, (*_RESET, ssl.SSLEOFError, ssl.SSLZeroReturnError)) for cause in causes):
         return UnreachableError(
             ErrorKind.RESET,
             f"{address} closed the connection without an answer.",
@@ -108,11 +108,11 @@ def _talking(causes: list[BaseException], address: str, url: str, seconds: float
             # With TLS 1.3 a server that misses a client certificate may hang up before its alert is read.
             f", and whether it wants {'https://' if url.startswith('http://') else 'a client certificate'}.",
         )
-    for line in (one.args[0] for one in causes if isinstance(one, BadStatusLine) and one.args):
-        found = from_first_bytes(str(line).encode("latin-1", "replace"), address)
-        if found is not None:
-            return found
-    if any(isinstance(one, HTTPException) for one in causes):
+    for line in (cause.args[0] for cause in causes if isinstance(cause, BadStatusLine) and cause.args):
+        wrong_port = from_first_bytes(str(line).encode("latin-1", "replace"), address)
+        if wrong_port is not None:
+            return wrong_port
+    if any(isinstance(cause, HTTPException) for cause in causes):
         return AnswerError(
             ErrorKind.NOT_RABBITMQ,
             f"{address} answers something that is not HTTP.",
@@ -134,12 +134,12 @@ def _is_timeout(error: BaseException) -> bool:
 def _causes(error: BaseException) -> Iterator[BaseException]:
     """Walk an exception, what it was raised from, and the exceptions in its arguments (urllib3 wraps that way)."""
     todo: list[BaseException] = [error]
-    seen: set[int] = set()
+    visited: set[int] = set()
     while todo:
-        one = todo.pop(0)
-        if id(one) in seen:
+        cause = todo.pop(0)
+        if id(cause) in visited:
             continue
-        seen.add(id(one))
-        yield one
-        inside = [one.__cause__, one.__context__, getattr(one, "reason", None), *one.args]
-        todo.extend(found for found in inside if isinstance(found, BaseException))
+        visited.add(id(cause))
+        yield cause
+        inside = [cause.__cause__, cause.__context__, getattr(cause, "reason", None), *cause.args]
+        todo.extend(inner for inner in inside if isinstance(inner, BaseException))

@@ -40,44 +40,48 @@ def shake(endpoint: Endpoint, addresses: list[Address], timeout: float) -> Hands
         if error.kind not in {ErrorKind.TLS_EXPIRED, ErrorKind.TLS_WRONG_HOST, ErrorKind.TLS_UNTRUSTED}:
             raise
         try:
-            seen = _shake(
+            certificate = _shake(
                 replace(endpoint, verify=False, client_cert_pem="", client_key_pem=""), addresses, timeout
             ).certificate
         except TLSError:
             raise error from None
-        raise (explained(error, seen, endpoint) if seen else error) from None
+        raise (explained(error, certificate, endpoint) if certificate else error) from None
 
 
-def explained(error: TLSError, seen: Certificate, endpoint: Endpoint) -> TLSError:
+def explained(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> TLSError:
     """Return the error with what the certificate says in its sentence and remedy. Pure."""
     address, now = endpoint.address, datetime.now(UTC)
-    if error.kind is ErrorKind.TLS_EXPIRED and seen.ends < now:
-        return TLSError(error.kind, f"The certificate of {address} expired on {seen.ends:%Y-%m-%d}.", error.remedy)
-    if error.kind is ErrorKind.TLS_EXPIRED and seen.starts > now:
+    if error.kind is ErrorKind.TLS_EXPIRED and certificate.ends < now:
         return TLSError(
-            error.kind, f"The certificate of {address} is valid from {seen.starts:%Y-%m-%d %H:%M} UTC on.", error.remedy
+            error.kind, f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}.", error.remedy
+        )
+    if error.kind is ErrorKind.TLS_EXPIRED and certificate.starts > now:
+        return TLSError(
+            error.kind,
+            f"The certificate of {address} is valid from {certificate.starts:%Y-%m-%d %H:%M} UTC on.",
+            error.remedy,
         )
     if error.kind is ErrorKind.TLS_WRONG_HOST:
-        named = next((name for name in seen.names if "*" not in name), "")
+        named = next((name for name in certificate.names if "*" not in name), "")
         way = f"Enter {named} as the host" if named else "Enter the host by a name that it has"
         return TLSError(
             error.kind,
-            f"The certificate of {address} is for {seen.shown_names()}, not for {endpoint.host}.",
+            f"The certificate of {address} is for {certificate.shown_names()}, not for {endpoint.host}.",
             f"{way}, or give the broker a certificate for {endpoint.host}.",
         )
-    if error.kind is ErrorKind.TLS_UNTRUSTED and seen.self_signed:
+    if error.kind is ErrorKind.TLS_UNTRUSTED and certificate.self_signed:
         return TLSError(
             error.kind,
             f"The certificate of {address} is signed by itself: nobody that is trusted here vouches for it.",
-            f"Compare it with the broker's own (SHA-256 {seen.fingerprint}), then paste it as own authority: "
+            f"Compare it with the broker's own (SHA-256 {certificate.fingerprint}), then paste it as own authority: "
             f"openssl s_client -connect {address} -showcerts",
         )
     if error.kind is ErrorKind.TLS_UNTRUSTED:
         who = "the pasted authority" if endpoint.ca_pem else "an authority that this system knows"
         return TLSError(
             error.kind,
-            f"The certificate of {address} is signed by {quoted(seen.issuer)}, not by {who}.",
-            f"Paste the certificate of {quoted(seen.issuer)} as own authority.",
+            f"The certificate of {address} is signed by {quoted(certificate.issuer)}, not by {who}.",
+            f"Paste the certificate of {quoted(certificate.issuer)} as own authority.",
         )
     return error
 

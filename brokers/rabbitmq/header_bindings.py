@@ -61,9 +61,9 @@ def _told(field: Field, scale: int) -> Any:
         text = text_to_json(value)
         return text if isinstance(text, str) else f"Not UTF-8, base64 is: {text['base64']}"
     if field.tag == "A":
-        return [_told(one, 1) for one in value]
+        return [_told(member, 1) for member in value]
     if field.tag == "F":
-        return {name.decode(errors="replace"): _told(one, 1) for name, one in value}
+        return {name.decode(errors="replace"): _told(member, 1) for name, member in value}
     if isinstance(value, Decimal):
         return float(f"{value.scale}.{value.digits}")
     return _VOID if value is None else value

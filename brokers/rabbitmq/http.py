@@ -250,20 +250,20 @@ def _truncated(url: str, why: str) -> AnswerError:
 
 
 def _same_place(url: str, location: str, status: int) -> str:
-    here, shown = urlsplit(url), "another place"
+    old, destination = urlsplit(url), "another place"
     try:
         target = urljoin(url, location)
-        there = urlsplit(target)
-        if (here.scheme, here.hostname, here.port) == (there.scheme, there.hostname, there.port):
+        new = urlsplit(target)
+        if (old.scheme, old.hostname, old.port) == (new.scheme, new.hostname, new.port):
             return target
-        if there.hostname:
-            shown = f"{there.scheme}://{address_of(target)}"
+        if new.hostname:
+            destination = f"{new.scheme}://{address_of(target)}"
     except ValueError:
         pass  # no address at all: whatever it is, it is not the same place
     raise AnswerError(
         ErrorKind.REDIRECTED,
-        f"{address_of(url)} redirects to {shown} (HTTP {status}); credentials are not sent on to there.",
-        f"Enter {shown} as the address if that is the broker.",
+        f"{address_of(url)} redirects to {destination} (HTTP {status}); credentials are not sent on to there.",
+        f"Enter {destination} as the address if that is the broker.",
         status=status,
     )
 

@@ -27,10 +27,10 @@ class Identity:
 NOBODY = Identity("")
 
 
-def may_be_one_cluster(one: Identity, other: Identity) -> bool:
+def may_be_one_cluster(first: Identity, second: Identity) -> bool:
     """Tell whether nothing that two nodes say speaks against their being of one cluster."""
-    if one.permanent and other.permanent:
-        return one.permanent == other.permanent
-    if not one.cluster or not other.cluster or one.cluster == other.cluster:
+    if first.permanent and second.permanent:
+        return first.permanent == second.permanent
+    if not first.cluster or not second.cluster or first.cluster == second.cluster:
         return True
-    return one.unnamed and other.unnamed
+    return first.unnamed and second.unnamed

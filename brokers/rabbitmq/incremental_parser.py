@@ -74,11 +74,11 @@ class IncrementalParser:
     def samples(self, body: bytes, names: Collection[str]) -> dict[str, Samples]:
         """Return the samples of the wanted metrics; see exposition.samples, which gives the same."""
         exposition.check_whole(body)
-        wanted = frozenset(names)
+        metric_names = frozenset(names)
         with self._lock:
-            if self._layout is None or wanted != self._names or not self._reread(body, self._layout):
+            if self._layout is None or metric_names != self._names or not self._reread(body, self._layout):
                 read = exposition.read(body, names)
-                self._names, self._layout = wanted, _layout_of(body, read)
+                self._names, self._layout = metric_names, _layout_of(body, read)
                 self._found = _shared(read)
             return dict(self._found)
 
@@ -90,11 +90,11 @@ class IncrementalParser:
             return False
         changed = changed[now.place[changed] >= 0]
         begins, ends = now.values_at[changed].tolist(), now.ends[changed].tolist()
-        told = [body[begin:end] for begin, end in zip(begins, ends, strict=True)]
-        if not all(map(_VALUE.fullmatch, told)):
+        texts = [body[begin:end] for begin, end in zip(begins, ends, strict=True)]
+        if not all(map(_VALUE.fullmatch, texts)):
             return False
         try:
-            numbers = np.fromiter(map(float, told), dtype=np.float64, count=len(told))
+            numbers = np.fromiter(map(float, texts), dtype=np.float64, count=len(texts))
         except ValueError:
             return False
         self._layout, self._found = now, _with(self._found, now.place[changed], numbers)
@@ -113,10 +113,10 @@ class Bodies:
         """Return what is kept of an address, empty at first."""
         now = self._clock()
         with self._lock:
-            self._by_url = {one: kept for one, kept in self._by_url.items() if now - kept[1] <= KEPT_S}
-            found = self._by_url[url][0] if url in self._by_url else IncrementalParser()
-            self._by_url[url] = found, now
-        return found
+            self._by_url = {address: kept for address, kept in self._by_url.items() if now - kept[1] <= KEPT_S}
+            parser = self._by_url[url][0] if url in self._by_url else IncrementalParser()
+            self._by_url[url] = parser, now
+        return parser
 
 
 def _layout_of(body: bytes, read: Mapping[str, TakenSamples]) -> _Layout | None:
@@ -132,15 +132,15 @@ def _layout_of(body: bytes, read: Mapping[str, TakenSamples]) -> _Layout | None:
     taken = 0
     if not read:
         return None
-    for one in read.values():
-        if one.runs is None:
+    for metric in read.values():
+        if metric.runs is None:
             return None
-        for begin, end in one.runs:
+        for begin, end in metric.runs:
             lines = slice(*np.searchsorted(starts, (begin, end)).tolist())
             many = lines.stop - lines.start
             place[lines] = np.arange(taken, taken + many)
             taken += many
-    if taken != sum(len(one.samples[1]) for one in read.values()):
+    if taken != sum(len(metric.samples[1]) for metric in read.values()):
         return None
     values_at = np.where(has_value, last + 1, ends)
     return _Layout(text, starts.astype(np.int32), values_at.astype(np.int32), ends.astype(np.int32), place)
@@ -148,13 +148,13 @@ def _layout_of(body: bytes, read: Mapping[str, TakenSamples]) -> _Layout | None:
 
 def _shared(read: Mapping[str, TakenSamples]) -> dict[str, Samples]:
     """Return the samples; labels that are the same become one list."""
-    found: dict[str, Samples] = {}
-    for name, one in read.items():
-        labels, values = one.samples
+    metrics: dict[str, Samples] = {}
+    for name, metric in read.items():
+        labels, values = metric.samples
         values.setflags(write=False)
-        held = [held for held, _ in found.values() if held == labels]
-        found[name] = held[0] if held else Labels(labels), values
-    return found
+        equal = [earlier for earlier, _ in metrics.values() if earlier == labels]
+        metrics[name] = equal[0] if equal else Labels(labels), values
+    return metrics
 
 
 def _laid_out(last: _Layout, body: Bytes) -> _Layout | None:
@@ -178,13 +178,13 @@ def _changed(last: _Layout, now: _Layout) -> NDArray[np.intp] | None:
     if len(edges) > _MOVES or (now.values_at > now.ends).any() or ((now.values_at == now.ends) != fixed).any():
         return None
     # Those before a move became longer or shorter; so may the last.
-    found = [edges[1:] - 1]
+    changed = [edges[1:] - 1]
     for differs in _differences(last, now, edges):
         lines = np.searchsorted(now.ends, differs)
         if (differs < now.values_at[lines]).any() or (now.body[differs] == _NEWLINE).any():
             return None
-        found.append(lines)
-    return np.unique(np.concatenate(found))
+        changed.append(lines)
+    return np.unique(np.concatenate(changed))
 
 
 def _differences(last: _Layout, now: _Layout, edges: NDArray[np.intp]) -> Iterator[NDArray[np.intp]]:
@@ -196,11 +196,11 @@ def _differences(last: _Layout, now: _Layout, edges: NDArray[np.intp]) -> Iterat
         yield np.flatnonzero(differs) + begin
 
 
-def _with(found: Mapping[str, Samples], places: Places, numbers: NDArray[np.float64]) -> dict[str, Samples]:
+def _with(metrics: Mapping[str, Samples], places: Places, numbers: NDArray[np.float64]) -> dict[str, Samples]:
     """Return samples with other values in some places; metrics in which nothing changed stay as they are."""
     changed: dict[str, Samples] = {}
     begin = 0
-    for name, (labels, values) in found.items():
+    for name, (labels, values) in metrics.items():
         end = begin + len(values)
         inside = (places >= begin) & (places < end)
         if inside.any():

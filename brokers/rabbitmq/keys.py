@@ -89,7 +89,7 @@ class TopicIndex(Generic[T]):
         """Add a binding; `literal`: of a direct exchange, where `*` and `#` are letters like others."""
         words = words_of(pattern)
         node = self._root
-        for word in [_letters(one) for one in words] if literal else _tidied(words):
+        for word in [_letters(word) for word in words] if literal else _tidied(words):
             node = node.below.setdefault(word, _Node())
         if node.ends is None:
             node.ends = (pattern, [])
@@ -98,13 +98,13 @@ class TopicIndex(Generic[T]):
     def matching(self, key: Key, budget: StepBudget) -> Iterator[tuple[str, T]]:
         """Yield (pattern, place) of the bindings that can match the key. Raises BudgetSpentError."""
         words = tuple(_tidied(key.words)) if key.pattern else key.words
-        seen: set[tuple[int, int]] = set()
+        visited: set[tuple[int, int]] = set()
         stack = [(self._root, 0)]
         while stack:
             node, at = stack.pop()
-            if (id(node), at) in seen:
+            if (id(node), at) in visited:
                 continue
-            seen.add((id(node), at))
+            visited.add((id(node), at))
             budget.spend()
             if at == len(words) and node.ends is not None:
                 pattern, places = node.ends

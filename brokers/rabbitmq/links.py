@@ -103,49 +103,52 @@ class FederationLinkInfo(Answered, frozen=True, kw_only=True):
     upstream_queue: str | None = None
 
 
-def shovels(told: Iterable[ShovelInfo], declared: Iterable[ShovelParameter]) -> list[Link]:
+def shovels(statuses: Iterable[ShovelInfo], declared: Iterable[ShovelParameter]) -> list[Link]:
     """Return the shovels that run or failed, and those that were declared and are in neither state."""
-    found = {(one.vhost, one.name): _shovel(one, {}) for one in told}
-    for one in declared:
-        there = found.get((one.vhost, one.name))
+    links = {(shovel.vhost, shovel.name): _shovel(shovel, {}) for shovel in statuses}
+    for parameter in declared:
+        link = links.get((parameter.vhost, parameter.name))
         # RabbitMQ tells no ends of one that failed.
-        if there is None or not there.source:
-            info = ShovelInfo(name=one.name, vhost=one.vhost, state="starting")
-            state = next((each for each in told if (each.vhost, each.name) == (one.vhost, one.name)), info)
-            found[one.vhost, one.name] = _shovel(state, one.value or {})
-    return list(found.values())
+        if link is None or not link.source:
+            info = ShovelInfo(name=parameter.name, vhost=parameter.vhost, state="starting")
+            state = next(
+                (shovel for shovel in statuses if (shovel.vhost, shovel.name) == (parameter.vhost, parameter.name)),
+                info,
+            )
+            links[parameter.vhost, parameter.name] = _shovel(state, parameter.value or {})
+    return list(links.values())
 
 
-def _shovel(one: ShovelInfo, value: dict[str, Any]) -> Link:
-    source, target = _end(one, "src", value), _end(one, "dest", value)
-    uris = one.src_uri or _uri(value, "src"), one.dest_uri or _uri(value, "dest")
+def _shovel(shovel: ShovelInfo, value: dict[str, Any]) -> Link:
+    source, target = _end(shovel, "src", value), _end(shovel, "dest", value)
+    uris = shovel.src_uri or _uri(value, "src"), shovel.dest_uri or _uri(value, "dest")
     begins, ends = (
-        end if end[0] != "address" and _is_in(uri, one.vhost) else None
+        end if end[0] != "address" and _is_in(uri, shovel.vhost) else None
         for end, uri in zip((source, target), uris, strict=True)
     )
     return Link(
         kind=LinkKind.SHOVEL,
-        vhost=one.vhost,
-        name=one.name,
-        id=one.name,
-        state=_state(one.state),
-        reason=_plain(one.reason),
+        vhost=shovel.vhost,
+        name=shovel.name,
+        id=shovel.name,
+        state=_state(shovel.state),
+        reason=_plain(shovel.reason),
         source=source[1],
         target=target[1],
         source_uri=_elsewhere(uris[0]),
         target_uri=_elsewhere(uris[1]),
-        node=one.node or "",
+        node=shovel.node or "",
         begins=begins,
         ends=ends,
-        moved=one.forwarded,
-        remaining=one.remaining if isinstance(one.remaining, int) else None,
+        moved=shovel.forwarded,
+        remaining=shovel.remaining if isinstance(shovel.remaining, int) else None,
     )
 
 
-def _end(one: ShovelInfo, side: str, value: dict[str, Any]) -> tuple[str, str]:
+def _end(shovel: ShovelInfo, side: str, value: dict[str, Any]) -> tuple[str, str]:
     """Return the kind and name of one end: as its state tells, or as it was declared."""
     for kind in ("queue", "exchange", "address"):
-        name = getattr(one, f"{side}_{kind}") or value.get(f"{side}-{kind}")
+        name = getattr(shovel, f"{side}_{kind}") or value.get(f"{side}-{kind}")
         if name:
             return kind, str(name)
     return "address", ""
@@ -153,33 +156,33 @@ def _end(one: ShovelInfo, side: str, value: dict[str, Any]) -> tuple[str, str]:
 
 def _uri(value: dict[str, Any], side: str) -> str:
     """Return the first of the addresses that were declared."""
-    found = value.get(f"{side}-uri")
-    return str(found[0] if isinstance(found, list) and found else found or "")
+    uris = value.get(f"{side}-uri")
+    return str(uris[0] if isinstance(uris, list) and uris else uris or "")
 
 
-def federation_links(told: Iterable[FederationLinkInfo]) -> list[Link]:
+def federation_links(statuses: Iterable[FederationLinkInfo]) -> list[Link]:
     """Return the links of federated exchanges and queues."""
     return [
         Link(
             kind=LinkKind.FEDERATION,
-            vhost=one.vhost,
-            name=one.upstream,
-            id=one.id,
-            state=_state(one.status),
-            reason=_plain(one.error),
-            source=one.upstream_exchange or one.upstream_queue or "",
-            target=one.exchange or one.queue or "",
-            source_uri=_elsewhere(one.uri),
-            node=one.node or "",
-            ends=("exchange", one.exchange) if one.exchange else ("queue", one.queue) if one.queue else None,
+            vhost=link.vhost,
+            name=link.upstream,
+            id=link.id,
+            state=_state(link.status),
+            reason=_plain(link.error),
+            source=link.upstream_exchange or link.upstream_queue or "",
+            target=link.exchange or link.queue or "",
+            source_uri=_elsewhere(link.uri),
+            node=link.node or "",
+            ends=("exchange", link.exchange) if link.exchange else ("queue", link.queue) if link.queue else None,
         )
-        for one in told
+        for link in statuses
     ]
 
 
-def _state(told: str | None) -> LinkState:
-    if told in {"running", "starting"}:
-        return LinkState(told)
+def _state(status: str | None) -> LinkState:
+    if status in {"running", "starting"}:
+        return LinkState(status)
     return LinkState.FAILED
 
 

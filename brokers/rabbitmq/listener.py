@@ -36,16 +36,16 @@ def recognised(
     entered = endpoint.scheme == "https"
     for secure in (entered, not entered):
         try:
-            told = _first_bytes(bare, addresses, timeout, secure=secure)
+            greeting = _first_bytes(bare, addresses, timeout, secure=secure)
         except OSError:
             continue
-        found: BrokerError | None = from_first_bytes(told, endpoint.address)
-        if found is None and error.kind in _NO_API and told.startswith(b"HTTP/"):
-            found = _metrics(bare, timeout, secure=secure)
-        if found is None and secure and not entered:
-            found = speaks_tls(endpoint.address)
-        if found is not None:
-            return found
+        reason: BrokerError | None = from_first_bytes(greeting, endpoint.address)
+        if reason is None and error.kind in _NO_API and greeting.startswith(b"HTTP/"):
+            reason = _metrics(bare, timeout, secure=secure)
+        if reason is None and secure and not entered:
+            reason = speaks_tls(endpoint.address)
+        if reason is not None:
+            return reason
     return error
 
 
@@ -62,9 +62,9 @@ def _metrics(endpoint: Endpoint, timeout: float, *, secure: bool) -> BrokerError
     address = f"{'https' if secure else 'http'}://{endpoint.address}/metrics"
     client = Client(endpoint, Limits(connect=timeout, read=timeout, total=timeout))
     try:
-        found: Identity = Prometheus(client, address).identity()
+        identity: Identity = Prometheus(client, address).identity()
     except BrokerError:
         return None
     finally:
         client.close()
-    return tells_metrics(endpoint.address, found.node) if found.node else None
+    return tells_metrics(endpoint.address, identity.node) if identity.node else None

@@ -306,10 +306,10 @@ class Management:
         or not, and would answer for another place [measured on 3.10, 4.0 and 4.3].
         """
         segments = list(segments)
-        dots = next((one for one in segments if one in UNNAMEABLE), None)
+        dots = next((name for name in segments if name in UNNAMEABLE), None)
         if dots is not None:
             raise refusals.unnameable(dots, self.endpoint)
-        url = self.endpoint.management_url + "/api/" + "/".join(segment(one) for one in segments)
+        url = self.endpoint.management_url + "/api/" + "/".join(segment(name) for name in segments)
         if query:
             url += "?" + urlencode(query)
         answer = self._measured_get(url, limits, packed=packed)
@@ -346,26 +346,26 @@ class Management:
 
     def _row_or(self, answer: Answer, vhost: str, what: str) -> AnswerError:
         """Tell a missing permission row from a missing object and from wrong credentials: one more call decides."""
-        named = self.get(["whoami"])
-        if named.status != 200:
-            return refusals.refusal(named, self.endpoint, missing_tag="management", root=True)
+        whoami = self.get(["whoami"])
+        if whoami.status != 200:
+            return refusals.refusal(whoami, self.endpoint, missing_tag="management", root=True)
         if what:
             inside = self.get(["policies", vhost])
             if inside.status == 200:
                 return refusals.missing(what, vhost, self.endpoint)
-        known = {one.name for one in self.vhosts()}
-        if vhost not in known:
+        vhosts = {entry.name for entry in self.vhosts()}
+        if vhost not in vhosts:
             return refusals.missing(f"vhost {vhost!r}", None, self.endpoint)
         try:
-            user = decode_one(named.body, Whoami).name
+            user = decode_one(whoami.body, Whoami).name
         except MalformedError as error:
-            return refusals.malformed(named, error, self.endpoint)
+            return refusals.malformed(whoami, error, self.endpoint)
         return refusals.NoPermissionRowError(vhost, user, self.endpoint.address, status=answer.status)
 
     def _one(
         self,
         segments: list[str],
-        item: type[S],
+        shape: type[S],
         query: dict[str, str] | None = None,
         *,
         vhost: str | None = None,
@@ -374,14 +374,14 @@ class Management:
     ) -> S:
         answer = self._checked(segments, query, vhost=vhost, root=root, what=what)
         try:
-            return decode_one(answer.body, item)
+            return decode_one(answer.body, shape)
         except MalformedError as error:
             raise refusals.malformed(answer, error, self.endpoint) from error
 
     def _list(
         self,
         segments: list[str],
-        item: type[S],
+        shape: type[S],
         query: dict[str, str] | None = None,
         *,
         vhost: str | None = None,
@@ -389,26 +389,26 @@ class Management:
     ) -> list[S]:
         answer = self._checked(segments, query, vhost=vhost, tag=tag)
         try:
-            return decode_list(answer.body, item)
+            return decode_list(answer.body, shape)
         except MalformedError as error:
             raise refusals.malformed(answer, error, self.endpoint) from error
 
     def _whole_or_paged(
-        self, segments: list[str], item: type[S], query: dict[str, str], page_size: int, vhost: str | None
+        self, segments: list[str], shape: type[S], query: dict[str, str], page_size: int, vhost: str | None
     ) -> list[S]:
         """Return a list from one answer, or from pages where that answer is larger than the client accepts."""
         try:
-            return self._list(segments, item, query, vhost=vhost)
+            return self._list(segments, shape, query, vhost=vhost)
         except AnswerError as error:
             if error.kind is not ErrorKind.TOO_LARGE:
                 raise
-        return self._paged(segments, item, query, page_size, vhost)
+        return self._paged(segments, shape, query, page_size, vhost)
 
     def _paged(
-        self, segments: list[str], item: type[S], query: dict[str, str], page_size: int, vhost: str | None
+        self, segments: list[str], shape: type[S], query: dict[str, str], page_size: int, vhost: str | None
     ) -> list[S]:
         """Return all pages. Pages move while they are read, so that an object can come twice."""
-        found: list[S] = []
+        objects: list[S] = []
         page = 1
         while True:
             paging = {"page": str(page), "page_size": str(page_size)}
@@ -416,12 +416,12 @@ class Management:
                 answer = self._checked(segments, {**paging, **query}, vhost=vhost)
             except AnswerError as error:
                 if error.kind is ErrorKind.PAGE_OUT_OF_RANGE:
-                    return found  # the list grew shorter meanwhile, or is empty
+                    return objects  # the list grew shorter meanwhile, or is empty
                 raise
-            items, pages = _page(answer, item, self.endpoint)
-            found += items
+            items, pages = _page(answer, shape, self.endpoint)
+            objects += items
             if page >= pages:
-                return found
+                return objects
             page += 1
 
 
@@ -434,13 +434,13 @@ def _one_or_all(vhost: str | None) -> list[str]:
     return [] if vhost is None else [vhost]
 
 
-def _page(answer: Answer, item: type[S], endpoint: Endpoint) -> tuple[list[S], int]:
+def _page(answer: Answer, shape: type[S], endpoint: Endpoint) -> tuple[list[S], int]:
     """Return (items, number of pages). A server that ignores paging sends the plain list: one page."""
     try:
         if answer.body.lstrip()[:1] == b"[":
-            return decode_list(answer.body, item), 1
+            return decode_list(answer.body, shape), 1
         head = decode_one(answer.body, Page)
-        return decode_list(head.items, item), head.page_count
+        return decode_list(head.items, shape), head.page_count
     except MalformedError as error:
         raise refusals.malformed(answer, error, endpoint) from error
 

@@ -22,16 +22,18 @@ def prometheus_addresses(overview: Overview, endpoint: Endpoint) -> dict[str, tu
     """
     if endpoint.prometheus_urls:
         return {"": endpoint.prometheus_urls}
-    listeners = [one for one in overview.listeners or () if one.protocol in _PROMETHEUS and one.port]
-    several = len({one.node for one in listeners}) > 1
-    found: dict[str, list[str]] = {}
+    listeners = [
+        listener for listener in overview.listeners or () if listener.protocol in _PROMETHEUS and listener.port
+    ]
+    several = len({listener.node for listener in listeners}) > 1
+    by_node: dict[str, list[str]] = {}
     for listener in listeners:
         own = own_hosts(listener, endpoint.host)
         # Of a cluster the node's own name comes first: the entered host is one node of several, or a balancer.
         first = several and not is_loopback(endpoint.host)
         hosts = [*own[:1], endpoint.host, *own[1:]] if first else [endpoint.host, *own]
-        found.setdefault(listener.node, []).extend(_urls(_PROMETHEUS[listener.protocol], hosts, listener))
-    return _distinct(found)
+        by_node.setdefault(listener.node, []).extend(_urls(_PROMETHEUS[listener.protocol], hosts, listener))
+    return _distinct(by_node)
 
 
 def management_addresses(overview: Overview, endpoint: Endpoint) -> dict[str, tuple[str, ...]]:
@@ -39,14 +41,14 @@ def management_addresses(overview: Overview, endpoint: Endpoint) -> dict[str, tu
 
     The password goes there, so they are the node's own hosts and no other, and of the entered address's scheme.
     """
-    found: dict[str, list[str]] = {}
+    by_node: dict[str, list[str]] = {}
     for listener in overview.listeners or ():
         if listener.protocol != endpoint.scheme or not listener.port:
             continue
         path = _path(overview, listener.node)
         urls = _urls(endpoint.scheme, own_hosts(listener, endpoint.host), listener)
-        found.setdefault(listener.node, []).extend(url + path for url in urls)
-    return _distinct(found)
+        by_node.setdefault(listener.node, []).extend(url + path for url in urls)
+    return _distinct(by_node)
 
 
 def is_loopback(host: str) -> bool:
@@ -77,8 +79,8 @@ def _path(overview: Overview, node: str) -> str:
 
     A node that tells none has the one that the others have.
     """
-    served = [one for one in overview.contexts or () if one.description == _MANAGEMENT]
-    served.sort(key=lambda one: one.node != node)
+    served = [context for context in overview.contexts or () if context.description == _MANAGEMENT]
+    served.sort(key=lambda context: context.node != node)
     path = (served[0].path or "").rstrip("/") if served else ""
     return path if re.fullmatch(r"(/[\w.~-]+)+", path) else ""
 
@@ -87,8 +89,8 @@ def _urls(scheme: str, hosts: list[str], listener: Listener) -> list[str]:
     return [f"{scheme}://{bracketed(host)}:{listener.port}" for host in hosts]
 
 
-def _distinct(found: Mapping[str, list[str]]) -> dict[str, tuple[str, ...]]:
-    return {node: tuple(dict.fromkeys(several)) for node, several in found.items()}
+def _distinct(by_node: Mapping[str, list[str]]) -> dict[str, tuple[str, ...]]:
+    return {node: tuple(dict.fromkeys(urls)) for node, urls in by_node.items()}
 
 
 def _is_host(text: str) -> bool:

@@ -112,18 +112,18 @@ def effective(
     kind = queue_type or "classic"
     layer = _policies(policy, operator_policy, told)
     own = {name.removeprefix("x-"): value for name, value in arguments.items()}
-    found: dict[str, Effective] = {}
+    settings: dict[str, Effective] = {}
     for name in sorted(own.keys() | layer.keys()):
         by_policy = layer.get(name)
         if name not in own:
             if by_policy is not None:
-                found[name] = by_policy
+                settings[name] = by_policy
         else:
-            found[name] = _settled(Effective(name, own[name], ARGUMENT), by_policy, kind, version)
-    _add_defaults(found, kind, version)
+            settings[name] = _settled(Effective(name, own[name], ARGUMENT), by_policy, kind, version)
+    _add_defaults(settings, kind, version)
     return tuple(
-        Effective(one.name, one.value, one.source, one.hides, _remark(one, found, kind, version))
-        for one in sorted(found.values(), key=lambda one: one.name)
+        Effective(setting.name, setting.value, setting.source, setting.hides, _remark(setting, settings, kind, version))
+        for setting in sorted(settings.values(), key=lambda setting: setting.name)
     )
 
 
@@ -173,14 +173,14 @@ def matching(
         if queue_type in {None, "classic"} and _release(version) >= (4, 0):
             unsupported |= _IN_MEMORY
     candidates = [
-        one
-        for one in policies
-        if one.vhost == vhost
-        and one.apply_to in applies
-        and unsupported.isdisjoint(one.keys)
-        and pattern_matches(one.pattern, name)
+        policy
+        for policy in policies
+        if policy.vhost == vhost
+        and policy.apply_to in applies
+        and unsupported.isdisjoint(policy.keys)
+        and pattern_matches(policy.pattern, name)
     ]
-    return min(candidates, key=lambda one: (-one.priority, one.name), default=None)
+    return min(candidates, key=lambda policy: (-policy.priority, policy.name), default=None)
 
 
 def pattern_matches(pattern: str, name: str) -> bool:
@@ -195,19 +195,19 @@ def pattern_matches(pattern: str, name: str) -> bool:
 
 
 def _compiled(pattern: str) -> Any:
-    held = _patterns.get(pattern)
-    if held is None:
+    cached = _patterns.get(pattern)
+    if cached is None:
         options = re2.Options()
         options.encoding = re2.Options.Encoding.LATIN1
         options.log_errors = False
         try:
-            held = (re2.compile(pattern.encode(), options=options),)
+            cached = (re2.compile(pattern.encode(), options=options),)
         except re2.error:
-            held = (_backtracking(pattern),)
+            cached = (_backtracking(pattern),)
         if len(_patterns) > 1000:
             _patterns.clear()
-        _patterns[pattern] = held
-    return held[0]
+        _patterns[pattern] = cached
+    return cached[0]
 
 
 def _backtracking(pattern: str) -> Any:
@@ -221,23 +221,25 @@ def _backtracking(pattern: str) -> Any:
 _patterns: dict[str, tuple[Any]] = {}
 
 
-def _policies(policy: Policy | None, operator: Policy | None, told: Mapping[str, Any] | None) -> dict[str, Effective]:
+def _policies(
+    policy: Policy | None, operator: Policy | None, reported: Mapping[str, Any] | None
+) -> dict[str, Effective]:
     """Return what the two policies define together, each key with its origin."""
     first, second = (policy.keys if policy else {}), (operator.keys if operator else {})
-    values = dict(told) if told is not None else merged(first, second)
-    found = {}
+    values = dict(reported) if reported is not None else merged(first, second)
+    settings = {}
     for name, value in values.items():
-        mine = Hidden(first[name], f"policy {policy.name}") if policy and name in first else None
-        theirs = Hidden(second[name], f"operator policy {operator.name}") if operator and name in second else None
+        by_policy = Hidden(first[name], f"policy {policy.name}") if policy and name in first else None
+        by_operator = Hidden(second[name], f"operator policy {operator.name}") if operator and name in second else None
         hidden: Hidden | None = None
-        if mine and theirs:
+        if by_policy and by_operator:
             # The same value twice: the policy's own holds, the operator's limit changes nothing.
-            holds, hidden = (mine, theirs) if mine.value == value else (theirs, mine)
+            holds, hidden = (by_policy, by_operator) if by_policy.value == value else (by_operator, by_policy)
         else:
-            holds = mine or theirs or Hidden(value, _named(policy, operator))
+            holds = by_policy or by_operator or Hidden(value, _named(policy, operator))
         hides = (hidden,) if hidden is not None else ()
-        found[name] = Effective(name, value, holds.source, hides)
-    return found
+        settings[name] = Effective(name, value, holds.source, hides)
+    return settings
 
 
 def _named(policy: Policy | None, operator: Policy | None) -> str:
@@ -276,28 +278,28 @@ def _policy_holds(name: str, own: Any, by_policy: Any, kind: str, version: str) 
     return bool(by_policy < own)
 
 
-def _add_defaults(found: dict[str, Effective], kind: str, version: str) -> None:
-    if kind == "quorum" and "delivery-limit" not in found and _release(version) >= (4, 0):
-        found["delivery-limit"] = Effective("delivery-limit", 20, DEFAULT)
-    limited = "max-length" in found or "max-length-bytes" in found
-    if kind != "stream" and limited and "overflow" not in found:
-        found["overflow"] = Effective("overflow", "drop-head", DEFAULT)
+def _add_defaults(settings: dict[str, Effective], kind: str, version: str) -> None:
+    if kind == "quorum" and "delivery-limit" not in settings and _release(version) >= (4, 0):
+        settings["delivery-limit"] = Effective("delivery-limit", 20, DEFAULT)
+    limited = "max-length" in settings or "max-length-bytes" in settings
+    if kind != "stream" and limited and "overflow" not in settings:
+        settings["overflow"] = Effective("overflow", "drop-head", DEFAULT)
 
 
-def _remark(one: Effective, all_of_them: Mapping[str, Effective], kind: str, version: str) -> str:
-    if one.name == "overflow" and one.value == "reject-publish-dlx" and kind == "quorum":
+def _remark(setting: Effective, settings: Mapping[str, Effective], kind: str, version: str) -> str:
+    if setting.name == "overflow" and setting.value == "reject-publish-dlx" and kind == "quorum":
         return "A quorum queue takes this as drop-head."
-    if one.name == "dead-letter-routing-key" and "dead-letter-exchange" not in all_of_them:
+    if setting.name == "dead-letter-routing-key" and "dead-letter-exchange" not in settings:
         return "Without effect: the queue has no dead-letter exchange."
-    if one.name in _IDLE_ARGUMENTS and one.source == ARGUMENT:
+    if setting.name in _IDLE_ARGUMENTS and setting.source == ARGUMENT:
         return "RabbitMQ accepts this argument and does nothing with it."
-    if one.name in _IDLE_SINCE and _release(version) >= _IDLE_SINCE[one.name]:
-        what = "argument" if one.source == ARGUMENT else "setting"
+    if setting.name in _IDLE_SINCE and _release(version) >= _IDLE_SINCE[setting.name]:
+        what = "argument" if setting.source == ARGUMENT else "setting"
         return f"RabbitMQ accepts this {what} and does nothing with it."
     if (
-        (one.name in _QUORUM_ONLY and kind != "quorum")
-        or (one.name in _STREAM_ONLY and kind != "stream")
-        or (one.name in _NOT_STREAM and kind == "stream")
+        (setting.name in _QUORUM_ONLY and kind != "quorum")
+        or (setting.name in _STREAM_ONLY and kind != "stream")
+        or (setting.name in _NOT_STREAM and kind == "stream")
     ):
         return f"Without effect on a {kind} queue." if kind != "stream" else "Without effect on a stream."
     return ""

@@ -50,10 +50,15 @@ class InForce:
 
 
 def takeovers(
-    things: Iterable[Governed], policies: Sequence[Policy], name: str, wanted: Policy | None, vhost: str, version: str
+    things: Iterable[Governed],
+    policies: Sequence[Policy],
+    name: str,
+    new_policy: Policy | None,
+    vhost: str,
+    version: str,
 ) -> tuple[Takeover, ...]:
-    """Return what changes if the policy `name` becomes `wanted` (None: is deleted), most things first."""
-    later = [one for one in policies if one.name != name] + ([wanted] if wanted is not None else [])
+    """Return what changes if the policy `name` becomes `new_policy` (None: is deleted), most things first."""
+    later = [policy for policy in policies if policy.name != name] + ([new_policy] if new_policy is not None else [])
     groups: dict[tuple[str, str], list[Governed]] = defaultdict(list)
     keys: dict[tuple[str, str], tuple[KeyChange, ...]] = {}
     for thing in things:
@@ -64,13 +69,13 @@ def takeovers(
             keys[pair] = changes(before, after)
         if pair[0] != pair[1] or keys[pair]:
             groups[pair].append(thing)
-    found = [Takeover(*pair, tuple(group), keys[pair]) for pair, group in groups.items()]
-    return tuple(sorted(found, key=lambda one: (-len(one.things), one.before)))
+    moves = [Takeover(*pair, tuple(group), keys[pair]) for pair, group in groups.items()]
+    return tuple(sorted(moves, key=lambda move: (-len(move.things), move.before)))
 
 
 def changes(before: Policy | None, after: Policy | None) -> tuple[KeyChange, ...]:
     """Return the keys that two policies set differently."""
-    old, new = (one.keys if one is not None else {} for one in (before, after))
+    old, new = (policy.keys if policy is not None else {} for policy in (before, after))
     return tuple(
         KeyChange(key, old.get(key), new.get(key)) for key in sorted({*old, *new}) if old.get(key) != new.get(key)
     )
@@ -82,26 +87,28 @@ def in_force(things: Sequence[Governed], policies: Sequence[Policy], vhost: str,
         thing: matching(policies, vhost, thing.name, thing.type, kind=thing.kind, version=version) for thing in things
     }
     matched = {
-        one.name: tuple(
+        policy.name: tuple(
             thing
             for thing in things
-            if matching([one], vhost, thing.name, thing.type, kind=thing.kind, version=version) is not None
+            if matching([policy], vhost, thing.name, thing.type, kind=thing.kind, version=version) is not None
         )
-        for one in policies
+        for policy in policies
     }
-    found = []
-    for one in sorted(policies, key=lambda policy: (-policy.priority, policy.name)):
-        mine = set(matched[one.name])
-        found.append(
+    rows = []
+    for policy in sorted(policies, key=lambda policy: (-policy.priority, policy.name)):
+        matches = set(matched[policy.name])
+        rows.append(
             InForce(
-                one,
-                matched[one.name],
-                tuple(thing for thing in things if has[thing] is one),
+                policy,
+                matched[policy.name],
+                tuple(thing for thing in things if has[thing] is policy),
                 tuple(
                     other.name
                     for other in policies
-                    if other is not one and other.priority == one.priority and mine.intersection(matched[other.name])
+                    if other is not policy
+                    and other.priority == policy.priority
+                    and matches.intersection(matched[other.name])
                 ),
             )
         )
-    return tuple(found)
+    return tuple(rows)

@@ -82,8 +82,8 @@ class Prometheus:
             what = url.removeprefix(self.url.removesuffix("/metrics"))
             self._measured(Measure(what, answer.seconds, answer.bytes, answer.wire_bytes))
         read = self._bodies.of(url).samples if self._bodies is not None else exposition.samples
-        found = _read(answer, {*names, _IDENTITY}, self._client.endpoint, read)
-        identity = _identity(answer, found.pop(_IDENTITY, None))
+        metrics = _read(answer, {*names, _IDENTITY}, self._client.endpoint, read)
+        identity = _identity(answer, metrics.pop(_IDENTITY, None))
         if self.node and identity.node != self.node:
             raise AnswerError(
                 ErrorKind.WRONG_NODE,
@@ -93,12 +93,12 @@ class Prometheus:
             )
         if not may_be_one_cluster(self._home, identity):
             raise stranger(url, identity)
-        return identity, found
+        return identity, metrics
 
 
-def stranger(address: str, told: Identity) -> AnswerError:
+def stranger(address: str, identity: Identity) -> AnswerError:
     """Return the error of an address where the Prometheus endpoint of another broker answers."""
-    who = f"node {quoted(told.node)}" + (f", cluster {quoted(told.cluster)}" if told.cluster else "")
+    who = f"node {quoted(identity.node)}" + (f", cluster {quoted(identity.cluster)}" if identity.cluster else "")
     return AnswerError(
         ErrorKind.WRONG_CLUSTER,
         f"{address_of(address)} is the Prometheus endpoint of another broker ({who}).",
@@ -134,26 +134,26 @@ def locate(
 
     `measured` is called after each answer, from the thread that got it.
     """
-    asked = list(dict.fromkeys(addresses))[:_MOST]
-    if not asked:
+    distinct = list(dict.fromkeys(addresses))[:_MOST]
+    if not distinct:
         return {}
 
     def ask(address: str) -> Identity | BrokerError:
-        found: Identity | BrokerError = NOBODY
+        answer: Identity | BrokerError = NOBODY
         for url in _places(address):
             try:
-                found = Prometheus(client, url, limits=limits, measured=measured).identity()
+                answer = Prometheus(client, url, limits=limits, measured=measured).identity()
             except BrokerError as error:
-                found = error
+                answer = error
                 if isinstance(error, AnswerError):
                     continue  # something answers there, and it may do so at the other place
             else:
-                found = found if url == metrics_url(address) else replace(found, url=url)
+                answer = answer if url == metrics_url(address) else replace(answer, url=url)
             break
-        return found
+        return answer
 
-    with ThreadPoolExecutor(len(asked), thread_name_prefix="locate") as pool:
-        return dict(zip(asked, pool.map(ask, asked), strict=True))
+    with ThreadPoolExecutor(len(distinct), thread_name_prefix="locate") as pool:
+        return dict(zip(distinct, pool.map(ask, distinct), strict=True))
 
 
 def _read(
@@ -203,10 +203,10 @@ def _who(endpoint: Endpoint) -> str:
     return f"as {quoted(user)} with the password that was entered" if user else "without signing in"
 
 
-def _identity(answer: Answer, told: Samples | None) -> Identity:
-    if told is None:
+def _identity(answer: Answer, samples: Samples | None) -> Identity:
+    if samples is None:
         raise _not_rabbitmq(answer, "with metrics that name no RabbitMQ node")
-    names = exposition.labels(told[0][0])
+    names = exposition.labels(samples[0][0])
     return Identity(
         names.get("rabbitmq_node", ""),
         names.get("rabbitmq_cluster", ""),

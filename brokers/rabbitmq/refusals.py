@@ -154,11 +154,11 @@ def malformed(answer: Answer, error: Exception, endpoint: Endpoint) -> AnswerErr
 def reason_of(answer: Answer, endpoint: Endpoint) -> str:
     """Return the broker's own words for a refusal, unwrapped and clipped; empty where there are none."""
     try:
-        found = decode_one(answer.body, Refusal)
+        body = decode_one(answer.body, Refusal)
     except MalformedError:
         return ""
-    reason = unwrapped(endpoint.hiding(str(found.reason or "")))
-    error = unwrapped(endpoint.hiding(found.error or ""), 60)
+    reason = unwrapped(endpoint.hiding(str(body.reason or "")))
+    error = unwrapped(endpoint.hiding(body.error or ""), 60)
     if error == "page_out_of_range":
         return f"{error}: {reason}"
     return reason or error

@@ -74,7 +74,7 @@ class Router:
         self._alternates: dict[str, str] = {}
         self._bound: dict[str, _Bound] = {}
         self._internal: set[str] = set()
-        definitions = {one.name: one.keys for one in policies}
+        definitions = {policy.name: policy.keys for policy in policies}
         for exchange in exchanges:
             self._bound[exchange.name] = _Bound(_type(exchange))
             if exchange.internal is True:
@@ -92,15 +92,15 @@ class Router:
     def bindings_to(self, budget: StepBudget | None = None) -> dict[str, list[Key]]:
         """Return by queue what is known of the keys of the messages that its bindings let in."""
         budget = budget or StepBudget()
-        found: dict[str, list[Key]] = {}
+        by_queue: dict[str, list[Key]] = {}
         for bound in self._bound.values():
             for key, places in bound.by_key.items():
                 budget.spend(len(places))
-                known = _known(bound.type, key)
+                outline = _known(bound.type, key)
                 for place in places:
                     if place.is_queue:
-                        found.setdefault(place.name, []).append(known)
-        return found
+                        by_queue.setdefault(place.name, []).append(outline)
+        return by_queue
 
     # --- one message
 
@@ -119,8 +119,8 @@ class Router:
 
     def bound(self, exchange: str) -> list[Place]:
         """Return where the bindings of an exchange lead."""
-        found = self._bound.get(exchange)
-        return found.everything if found is not None else []
+        bound = self._bound.get(exchange)
+        return bound.everything if bound is not None else []
 
     def is_internal(self, exchange: str) -> bool:
         """Tell whether clients can't publish to an exchange, but only other exchanges can."""
@@ -128,13 +128,13 @@ class Router:
 
     def type_of(self, exchange: str) -> str:
         """Return by which type an exchange routes, empty where there is none."""
-        found = self._bound.get(exchange)
-        return "direct" if exchange == DEFAULT_EXCHANGE else found.type if found is not None else ""
+        bound = self._bound.get(exchange)
+        return "direct" if exchange == DEFAULT_EXCHANGE else bound.type if bound is not None else ""
 
     def alternate_of(self, exchange: str) -> str:
         """Return the alternate exchange that holds for an exchange; empty: none, or one that is not used."""
-        found = self._alternates.get(exchange, "")
-        return "" if found == _DEFAULT_BY_NAME else found
+        alternate = self._alternates.get(exchange, "")
+        return "" if alternate == _DEFAULT_BY_NAME else alternate
 
     # --- messages of which little is known
 
@@ -150,32 +150,32 @@ class Router:
         self, start: str, keys: tuple[Key, ...], headers: Mapping[str, Any] | None, budget: StepBudget
     ) -> list[Hop]:
         hops: list[Hop] = []
-        seen = {(start, keys)}
+        visited = {(start, keys)}
         stack = [(start, keys)]
         while stack:
-            exchange, these = stack.pop()
+            exchange, current_keys = stack.pop()
             budget.spend()
             if exchange == DEFAULT_EXCHANGE:
-                named = (key for key in these if not key.pattern and key.text in self.queues)
+                named = (key for key in current_keys if not key.pattern and key.text in self.queues)
                 hops += [Hop(exchange, Place(key.text, is_queue=True, key=key.text), key) for key in named]
                 continue
-            places = self._places(exchange, these, headers, budget)
+            places = self._places(exchange, current_keys, headers, budget)
             ways: list[tuple[str, tuple[Key, ...]]] = []
             for place, key in places:
                 if not place.is_queue:
                     # With headers known this is one message, which takes all of its keys along.
-                    ways.append((place.name, these if headers is not None else (key,)))
+                    ways.append((place.name, current_keys if headers is not None else (key,)))
                 elif place.name not in self.queues:
                     continue
                 hops.append(Hop(exchange, place, key))
-            if not places or (headers is None and any(key.pattern for key in these)):
+            if not places or (headers is None and any(key.pattern for key in current_keys)):
                 alternate = self.alternate_of(exchange)
                 if alternate and alternate in self._bound:
-                    hops.append(Hop(exchange, Place(alternate, is_queue=False), these[0], alternate=True))
-                    ways.append((alternate, these))
+                    hops.append(Hop(exchange, Place(alternate, is_queue=False), current_keys[0], alternate=True))
+                    ways.append((alternate, current_keys))
             for way in ways:
-                if way not in seen and way[0] in self._bound:
-                    seen.add(way)
+                if way not in visited and way[0] in self._bound:
+                    visited.add(way)
                     stack.append(way)
         return hops
 
@@ -185,7 +185,7 @@ class Router:
         bound = self._bound.get(exchange)
         if bound is None:
             return []
-        found: list[tuple[Place, Key]] = []
+        matches: list[tuple[Place, Key]] = []
         if bound.type == "headers":
             budget.spend(len(bound.everything))
             key = keys[0]
@@ -193,18 +193,18 @@ class Router:
         for key in keys:
             if bound.type not in {"direct", "topic"}:
                 budget.spend(len(bound.everything))
-                found += [(place, key) for place in bound.everything]
+                matches += [(place, key) for place in bound.everything]
             elif bound.type == "direct" and not key.pattern:
                 places = bound.by_key.get(key.text, [])
                 budget.spend(len(places))
-                found += [(place, key) for place in places]
+                matches += [(place, key) for place in places]
             else:
-                by = bound.type == "topic"
-                found += [
-                    (place, key.narrowed(_known(bound.type, pattern)) if by else exact(pattern))
+                is_topic = bound.type == "topic"
+                matches += [
+                    (place, key.narrowed(_known(bound.type, pattern)) if is_topic else exact(pattern))
                     for pattern, place in self._topics(bound).matching(key, budget)
                 ]
-        return found
+        return matches
 
     def _topics(self, bound: _Bound) -> TopicIndex[Place]:
         """Return the index by words, built when it is first needed (a direct exchange seldom needs it)."""
@@ -229,11 +229,11 @@ class Router:
 def copies(headers: Table) -> tuple[str, ...]:
     """Return the keys that a message goes by beside its own: those in its headers CC and BCC."""
     return tuple(
-        one.value.decode(errors="replace")
+        key.value.decode(errors="replace")
         for name, field in headers
         if name in {b"CC", b"BCC"} and field.tag == "A"
-        for one in field.value
-        if one.tag == "S"
+        for key in field.value
+        if key.tag == "S"
     )
 
 

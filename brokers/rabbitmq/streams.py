@@ -33,8 +33,8 @@ class StreamConsumer(Answered, frozen=True, kw_only=True):
     @property
     def connection(self) -> str:
         """The connection's name, empty where unknown."""
-        found = self.connection_details
-        return (found.name or "") if isinstance(found, ConnectionRef) else ""
+        details = self.connection_details
+        return (details.name or "") if isinstance(details, ConnectionRef) else ""
 
     @property
     def group(self) -> str:

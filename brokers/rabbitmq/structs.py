@@ -187,8 +187,8 @@ class Node(Answered, frozen=True, kw_only=True):
     @property
     def version(self) -> str:
         """RabbitMQ's version on this node, empty where it is not told."""
-        told = (one.version for one in self.applications or () if one.name == "rabbit")
-        return self.rabbitmq_version or next(told, None) or ""
+        versions = (app.version for app in self.applications or () if app.name == "rabbit")
+        return self.rabbitmq_version or next(versions, None) or ""
 
 
 class Vhost(Answered, frozen=True, kw_only=True):
@@ -311,8 +311,14 @@ class Queue(Answered, frozen=True, kw_only=True):
     @property
     def effective(self) -> dict[str, Any] | None:
         """The effective policy's definition as the broker tells it; None where it does not."""
-        found = self.effective_policy_definition
-        return {} if isinstance(found, list) and not found else found if isinstance(found, dict) else None
+        definition = self.effective_policy_definition
+        return (
+            {}
+            if isinstance(definition, list) and not definition
+            else definition
+            if isinstance(definition, dict)
+            else None
+        )
 
 
 class Exchange(Answered, frozen=True, kw_only=True):
@@ -401,10 +407,10 @@ class Refusal(Answered, frozen=True, kw_only=True):
     reason: Any = None
 
 
-def _stats(found: MaybeStats) -> MessageStats:
-    return found if isinstance(found, MessageStats) else MessageStats()
+def _stats(stats: MaybeStats) -> MessageStats:
+    return stats if isinstance(stats, MessageStats) else MessageStats()
 
 
-def _tags(found: list[str] | str) -> frozenset[str]:
-    several = found.split(",") if isinstance(found, str) else found
-    return frozenset(tag.strip() for tag in several if tag.strip())
+def _tags(tags: list[str] | str) -> frozenset[str]:
+    parts = tags.split(",") if isinstance(tags, str) else tags
+    return frozenset(tag.strip() for tag in parts if tag.strip())

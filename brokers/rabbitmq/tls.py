@@ -14,21 +14,21 @@ from brokers.rabbitmq.errors import BadEndpointError, ErrorKind, TLSError, clipp
 def context(endpoint: Endpoint) -> ssl.SSLContext:
     """Return the context for calls to a broker. Raises BadEndpointError when certificate or key can't be used."""
     try:
-        made = ssl.create_default_context(cadata=endpoint.ca_pem or None)
+        ssl_context = ssl.create_default_context(cadata=endpoint.ca_pem or None)
     except (ssl.SSLError, ValueError) as error:
         raise _bad("The CA certificate", error) from None
-    if endpoint.ca_pem and not made.cert_store_stats()["x509"]:
+    if endpoint.ca_pem and not ssl_context.cert_store_stats()["x509"]:
         raise _bad("The CA certificate", ValueError("it holds no certificate"))
     if not endpoint.verify:
-        made.check_hostname = False
-        made.verify_mode = ssl.CERT_NONE
+        ssl_context.check_hostname = False
+        ssl_context.verify_mode = ssl.CERT_NONE
     if endpoint.client_cert_pem:
-        _load_client_certificate(made, endpoint)
-    made.sslsocket_class = DeadlineSSLSocket
-    return made
+        _load_client_certificate(ssl_context, endpoint)
+    ssl_context.sslsocket_class = DeadlineSSLSocket
+    return ssl_context
 
 
-def _load_client_certificate(made: ssl.SSLContext, endpoint: Endpoint) -> None:
+def _load_client_certificate(ssl_context: ssl.SSLContext, endpoint: Endpoint) -> None:
     # OpenSSL reads certificate chains from files only; these are readable by this user alone and gone at once.
     with tempfile.TemporaryDirectory(prefix="warren-") as folder:
         pem = Path(folder) / "client.pem"
@@ -36,7 +36,7 @@ def _load_client_certificate(made: ssl.SSLContext, endpoint: Endpoint) -> None:
         pem.write_text(f"{endpoint.client_cert_pem.strip()}\n{endpoint.client_key_pem.strip()}\n")
         try:
             # A key with a passphrase would make OpenSSL ask the terminal.
-            made.load_cert_chain(pem, password="")
+            ssl_context.load_cert_chain(pem, password="")
         except (ssl.SSLError, ValueError, OSError) as error:
             raise _bad("The client certificate with its key", error) from None
 

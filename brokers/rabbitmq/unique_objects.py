@@ -11,19 +11,19 @@ from brokers.rabbitmq.structs import Exchange, Node, Queue, Vhost
 S = TypeVar("S", Exchange, Node, Queue, Vhost)
 
 
-def once(told: list[S]) -> list[S]:
+def once(entries: list[S]) -> list[S]:
     """Return each object once, by vhost and name: the entry that tells most of it, and of equal ones the last."""
-    names = [(getattr(one, "vhost", ""), one.name) for one in told]
+    names = [(getattr(entry, "vhost", ""), entry.name) for entry in entries]
     if len(set(names)) == len(names):
-        return told
-    found: dict[tuple[str, str], S] = {}
-    for name, one in zip(names, told, strict=True):
-        held = found.get(name)
-        if held is None or _tells(one) >= _tells(held):
-            found[name] = one
-    return list(found.values())
+        return entries
+    by_name: dict[tuple[str, str], S] = {}
+    for name, entry in zip(names, entries, strict=True):
+        best = by_name.get(name)
+        if best is None or _tells(entry) >= _tells(best):
+            by_name[name] = entry
+    return list(by_name.values())
 
 
-def _tells(one: Exchange | Node | Queue | Vhost) -> tuple[int, bool]:
-    known = sum(value is not None for value in msgspec.structs.astuple(one))
-    return known, getattr(one, "state", None) != "down"
+def _tells(entry: Exchange | Node | Queue | Vhost) -> tuple[int, bool]:
+    filled = sum(value is not None for value in msgspec.structs.astuple(entry))
+    return filled, getattr(entry, "state", None) != "down"

@@ -9,11 +9,11 @@ _ENTER = "Enter the port of the management API: 15672, or 15671 with https://, u
 _ALERT, _AMQP = b"\x15\x03", (b"AMQP", b"\x01\x00\x00")
 
 
-def from_first_bytes(told: bytes, address: str) -> AnswerError | TLSError | None:
+def from_first_bytes(start: bytes, address: str) -> AnswerError | TLSError | None:
     """Return what an answer that is not HTTP shows by its first bytes, None where that is nothing known."""
-    if told.startswith(_ALERT):
+    if start.startswith(_ALERT):
         return speaks_tls(address)
-    return speaks_amqp(address) if told.startswith(_AMQP) else None
+    return speaks_amqp(address) if start.startswith(_AMQP) else None
 
 
 def speaks_tls(address: str) -> TLSError:
@@ -28,5 +28,5 @@ def speaks_amqp(address: str) -> AnswerError:
 
 def tells_metrics(address: str, node: str) -> AnswerError:
     """Return the error for a node's Prometheus port."""
-    said = f"{address} is the Prometheus port of {clipped(node, 80)}, not the management API."
-    return AnswerError(ErrorKind.NOT_RABBITMQ, said, _ENTER)
+    sentence = f"{address} is the Prometheus port of {clipped(node, 80)}, not the management API."
+    return AnswerError(ErrorKind.NOT_RABBITMQ, sentence, _ENTER)

@@ -68,13 +68,13 @@ def management_of(broker: Broker) -> Clients:
     away = away_of(broker)
     instead = away.url if away is not None else ""
     with _lock:
-        held = _held.get(broker.id)
-        if held is not None and held.revision == broker.revision and held.instead == instead:
-            return held
+        cached = _held.get(broker.id)
+        if cached is not None and cached.revision == broker.revision and cached.instead == instead:
+            return cached
     entered = endpoint_of(broker)
     endpoint = replace(entered, management_url=instead) if instead else entered
     patient = Client(endpoint, LIST_LIMITS)
-    made = Clients(
+    clients = Clients(
         revision=broker.revision,
         endpoint=endpoint,
         entered=entered,
@@ -87,10 +87,10 @@ def management_of(broker: Broker) -> Clients:
         local=_is_local(endpoint),
     )
     with _lock:
-        old, _held[broker.id] = _held.get(broker.id), made
+        old, _held[broker.id] = _held.get(broker.id), clients
     if old is not None:
         old.close()
-    return made
+    return clients
 
 
 def acting_client(broker: Broker) -> Client:
@@ -121,7 +121,7 @@ def opened(broker: Broker) -> Clients:
 
 def _is_local(endpoint: Endpoint) -> bool:
     try:
-        found = resolve(endpoint.host, endpoint.port, _RESOLVING_S)
+        addresses = resolve(endpoint.host, endpoint.port, _RESOLVING_S)
     except OSError:
         return False
-    return all(ip_address(str(address[0]).partition("%")[0]).is_loopback for _, address in found)
+    return all(ip_address(str(address[0]).partition("%")[0]).is_loopback for _, address in addresses)

@@ -95,49 +95,49 @@ class Registering:
     known: Broker | None
 
 
-def validate(given: BrokerInput, broker_id: int | None = None) -> dict[str, str]:
+def validate(settings: BrokerInput, broker_id: int | None = None) -> dict[str, str]:
     """Return what is wrong with the input, a sentence a field; empty where it can be taken."""
     errors: dict[str, str] = {}
-    name = given.name.strip()
+    name = settings.name.strip()
     if not name:
         errors["name"] = "A broker needs a name."
     elif len(name) > _NAME_LENGTH:
         errors["name"] = f"The name has {len(name)} characters; {_NAME_LENGTH} are possible."
     elif Broker.objects.filter(name=name).exclude(id=broker_id or 0).exists():
         errors["name"] = f"There is a broker named {name} already."
-    said = {
-        "management_url": _address_errors([given.management_url], "management address", split_url),
-        "prometheus_urls": _address_errors(given.prometheus_urls, "Prometheus address", split_url),
-        "amqp_urls": _address_errors(given.amqp_urls, "AMQP address", amqp_url),
-        "token": _token_error(given),
-        "prometheus_ca_pem": "" if _certificates(given.prometheus_ca_pem) else _NO_CERTIFICATE,
-        "ca_pem": "" if _certificates(given.ca_pem) else _NO_CERTIFICATE,
-        "client_cert_pem": "" if _certificates(given.client_cert_pem) else _NO_CERTIFICATE,
-        "client_key_pem": "" if _private_key(given.client_key_pem) else _NO_KEY,
+    problems = {
+        "management_url": _address_errors([settings.management_url], "management address", split_url),
+        "prometheus_urls": _address_errors(settings.prometheus_urls, "Prometheus address", split_url),
+        "amqp_urls": _address_errors(settings.amqp_urls, "AMQP address", amqp_url),
+        "token": _token_error(settings),
+        "prometheus_ca_pem": "" if _certificates(settings.prometheus_ca_pem) else _NO_CERTIFICATE,
+        "ca_pem": "" if _certificates(settings.ca_pem) else _NO_CERTIFICATE,
+        "client_cert_pem": "" if _certificates(settings.client_cert_pem) else _NO_CERTIFICATE,
+        "client_key_pem": "" if _private_key(settings.client_key_pem) else _NO_KEY,
     }
     least, most = SHARES_PERCENT
-    if not least <= given.budget_percent <= most:
-        said["budget_percent"] = f"Enter a share from {least:g} to {most:g} percent."
-    if given.budget_kb_s not in KB_S:
-        said["budget_kb_s"] = f"Enter {KB_S[0]} to {KB_S[-1]:,} kilobytes a second."
-    if given.cadence_s not in CADENCES_S:
-        said["cadence_s"] = f"Enter 1 to {CADENCES_S[-1]} whole seconds."
-    return errors | {field: sentence for field, sentence in said.items() if sentence}
+    if not least <= settings.budget_percent <= most:
+        problems["budget_percent"] = f"Enter a share from {least:g} to {most:g} percent."
+    if settings.budget_kb_s not in KB_S:
+        problems["budget_kb_s"] = f"Enter {KB_S[0]} to {KB_S[-1]:,} kilobytes a second."
+    if settings.cadence_s not in CADENCES_S:
+        problems["cadence_s"] = f"Enter 1 to {CADENCES_S[-1]} whole seconds."
+    return errors | {field: sentence for field, sentence in problems.items() if sentence}
 
 
 @transaction.atomic
-def add(given: BrokerInput) -> Broker:
+def add(settings: BrokerInput) -> Broker:
     """Store a new broker; polling of it begins with the next dispatch. Raises InvalidBrokerError."""
-    _refuse_invalid(given, None)
+    _refuse_invalid(settings, None)
     broker = Broker()
-    store(broker, given)
+    store(broker, settings)
     broker.save()
     ObjectRevision.objects.create(broker=broker)
     return broker
 
 
 @transaction.atomic
-def edit(broker_id: int, given: BrokerInput, revision: int | None = None) -> Broker:
+def edit(broker_id: int, settings: BrokerInput, revision: int | None = None) -> Broker:
     """Store a changed broker; pooled connections of its old revision are dropped.
 
     `revision` is the one that the input was checked against: where somebody else changed the broker since, its address
@@ -146,9 +146,9 @@ def edit(broker_id: int, given: BrokerInput, revision: int | None = None) -> Bro
     broker = Broker.objects.select_for_update().get(id=broker_id)
     if revision is not None and broker.revision != revision:
         raise InvalidBrokerError({"name": f"{broker.name} was changed by somebody else just now. Look at it again."})
-    _refuse_invalid(given, broker_id)
+    _refuse_invalid(settings, broker_id)
     broker.revision += 1
-    store(broker, given)
+    store(broker, settings)
     broker.save()
     return broker
 
@@ -177,7 +177,7 @@ def register_from_environment(
     that was changed there holds from the next start. Each change is made within `around(change)`, to be written down.
     Of an address that can't be used its number is told and no part of it, since any may belong to a password.
     """
-    return [_register(number, one, around) for number, one in enumerate(addresses_in(" ".join(addresses)), 1)]
+    return [_register(number, address, around) for number, address in enumerate(addresses_in(" ".join(addresses)), 1)]
 
 
 def endpoint_of(broker: Broker) -> Endpoint:
@@ -196,40 +196,40 @@ def _register(number: int, address: str, around: Callable[[Registering], Abstrac
     try:
         url, username, password = split_url(address)
     except BrokerError as error:
-        said = f"Address {number} of WARREN_BROKERS can't be used. {error.sentence} {error.remedy}"
-        return Registered("", AddressOutcome.REFUSED, said)
+        sentence = f"Address {number} of WARREN_BROKERS can't be used. {error.sentence} {error.remedy}"
+        return Registered("", AddressOutcome.REFUSED, sentence)
     name = name_in(address, url)
-    given = BrokerInput(name=name, management_url=url, username=username, password=password)
-    known = Broker.objects.filter(name=name).first() or Broker.objects.filter(management_url=url).first()
-    changed = _renewed(known, given) if known else given
-    if known and changed is None:
-        return Registered(known.name, AddressOutcome.UNCHANGED)
+    settings = BrokerInput(name=name, management_url=url, username=username, password=password)
+    broker = Broker.objects.filter(name=name).first() or Broker.objects.filter(management_url=url).first()
+    changed = _renewed(broker, settings) if broker else settings
+    if broker and changed is None:
+        return Registered(broker.name, AddressOutcome.UNCHANGED)
     try:
-        with around(Registering(known.name if known else name, url, username, known)):
-            if known is None:
-                add(given)
+        with around(Registering(broker.name if broker else name, url, username, broker)):
+            if broker is None:
+                add(settings)
                 return Registered(name, AddressOutcome.ADDED)
-            edit(known.pk, changed or given, known.revision)
-            return Registered(known.name, AddressOutcome.CHANGED)
+            edit(broker.pk, changed or settings, broker.revision)
+            return Registered(broker.name, AddressOutcome.CHANGED)
     except InvalidBrokerError as error:
         return Registered(name, AddressOutcome.REFUSED, f"{name} of WARREN_BROKERS is not registered. {error}")
 
 
-def _renewed(known: Broker, given: BrokerInput) -> BrokerInput | None:
+def _renewed(broker: Broker, settings: BrokerInput) -> BrokerInput | None:
     """Return a known broker as its address has it now, None where that is as it is stored."""
     try:
-        stored = input_of(known)
+        stored = input_of(broker)
     except SealedError:
         # Entered anew is the way out of a lost key: what is not entered is lost.
-        stored = input_of(known, Secrets())
-    changed = replace(stored, management_url=given.management_url)
-    if given.username:
-        changed = replace(changed, username=given.username, password=given.password, token="")
+        stored = input_of(broker, Secrets())
+    changed = replace(stored, management_url=settings.management_url)
+    if settings.username:
+        changed = replace(changed, username=settings.username, password=settings.password, token="")
     return None if changed == stored else changed
 
 
-def _refuse_invalid(given: BrokerInput, broker_id: int | None) -> None:
-    errors = validate(given, broker_id)
+def _refuse_invalid(settings: BrokerInput, broker_id: int | None) -> None:
+    errors = validate(settings, broker_id)
     if errors:
         raise InvalidBrokerError(errors)
 
@@ -251,10 +251,10 @@ def _address_error(address: str, what: str, read: Callable[[str, str], object]) 
     return ""
 
 
-def _token_error(given: BrokerInput) -> str:
-    if given.token and given.username:
+def _token_error(settings: BrokerInput) -> str:
+    if settings.token and settings.username:
         return _BOTH
-    return "" if _TOKEN.fullmatch(given.token) else _UNSENDABLE
+    return "" if _TOKEN.fullmatch(settings.token) else _UNSENDABLE
 
 
 def _certificates(pem: str) -> bool:

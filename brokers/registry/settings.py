@@ -91,30 +91,30 @@ COLUMNS = tuple(field.name for field in fields(BrokerInput) if field.name not in
 
 def input_of(broker: Broker, secrets: Secrets | None = None) -> BrokerInput:
     """Return a broker's settings as they are stored. Raises SealedError, unless `secrets` are given in their place."""
-    held = unseal(broker) if secrets is None else secrets
+    credentials = unseal(broker) if secrets is None else secrets
     stored = {name: getattr(broker, name) for name in COLUMNS}
     # Credentials are never stored in an address. An @ in a path once was, and would be taken for their end.
     stored |= {name: text.replace("@", "%40") for name, text in stored.items() if name.endswith(("_url", "_urls"))}
     lists = {name: tuple(text.split()) for name, text in stored.items() if name.endswith("_urls")}
-    return BrokerInput(**{**stored, **lists, **asdict(held)})
+    return BrokerInput(**{**stored, **lists, **asdict(credentials)})
 
 
-def store(broker: Broker, given: BrokerInput) -> None:
+def store(broker: Broker, settings: BrokerInput) -> None:
     """Write settings into a broker's row, which is not saved yet. Raises BadEndpointError."""
     addresses = {
-        "management_url": split_url(given.management_url)[0],
-        "prometheus_urls": "\n".join(split_url(one, default_ports={})[0] for one in given.prometheus_urls),
-        "amqp_urls": "\n".join(amqp_url(one) for one in given.amqp_urls),
+        "management_url": split_url(settings.management_url)[0],
+        "prometheus_urls": "\n".join(split_url(url, default_ports={})[0] for url in settings.prometheus_urls),
+        "amqp_urls": "\n".join(amqp_url(url) for url in settings.amqp_urls),
     }
     for name in COLUMNS:
-        setattr(broker, name, addresses[name] if name in addresses else getattr(given, name))
-    broker.name = given.name.strip()
-    broker.sealed = seal(given)
+        setattr(broker, name, addresses[name] if name in addresses else getattr(settings, name))
+    broker.name = settings.name.strip()
+    broker.sealed = seal(settings)
     # What was found out of the address of before.
     broker.away = {}
 
 
-def endpoint(given: BrokerInput) -> Endpoint:
+def endpoint(settings: BrokerInput) -> Endpoint:
     """Return where a broker is and how to sign in there. Raises BadEndpointError."""
-    shared = {field.name: getattr(given, field.name) for field in fields(Endpoint) if field.name != "verify"}
-    return Endpoint(verify=given.verify_tls, **shared)
+    shared = {field.name: getattr(settings, field.name) for field in fields(Endpoint) if field.name != "verify"}
+    return Endpoint(verify=settings.verify_tls, **shared)

@@ -72,10 +72,10 @@ class Directory:
             highest = newest.first() or 0
             rows = rows.filter(gone_ms=None)
         changed = False
-        told = rows.values_list("kind", "slot", "vhost", "name", "detail", "first_seen_ms", "gone_ms", "revision")
-        for kind, slot, vhost, name, detail, first_seen_ms, gone_ms, revision in told.iterator(chunk_size=5000):
-            known = KnownObject(slot, vhost, name, bytes(detail), first_seen_ms, gone_ms)
-            self.by_slot.setdefault(kind, {})[slot] = known
+        columns = rows.values_list("kind", "slot", "vhost", "name", "detail", "first_seen_ms", "gone_ms", "revision")
+        for kind, slot, vhost, name, detail, first_seen_ms, gone_ms, revision in columns.iterator(chunk_size=5000):
+            entry = KnownObject(slot, vhost, name, bytes(detail), first_seen_ms, gone_ms)
+            self.by_slot.setdefault(kind, {})[slot] = entry
             self.by_name.setdefault(kind, {})[ObjectName(vhost, name)] = slot
             gone = self.gone.setdefault(kind, set())
             if gone_ms is None:
@@ -95,18 +95,18 @@ class Directory:
         """Return the slots of the objects of a kind that may be let go, ascending."""
         if self.past:
             return []
-        known = self.by_slot.get(kind, {})
-        return sorted(slot for slot in self.gone.get(kind, ()) if (known[slot].gone_ms or 0) < now_ms - _GONE_MS)
+        objects = self.by_slot.get(kind, {})
+        return sorted(slot for slot in self.gone.get(kind, ()) if (objects[slot].gone_ms or 0) < now_ms - _GONE_MS)
 
     def let_go(self, kind: str, slots: Iterable[int]) -> None:
         """Drop objects that are gone. One that comes back is read again when it gets its slot (`assign`)."""
-        known, names, dropped = self.by_slot.get(kind, {}), self.by_name.get(kind, {}), set(slots)
+        objects, names, dropped = self.by_slot.get(kind, {}), self.by_name.get(kind, {}), set(slots)
         if dropped:
             self.gone[kind] = self.gone[kind] - dropped  # a set that is emptied keeps its memory
         for slot in dropped:
-            one = known.pop(slot)
-            if names.get(ObjectName(one.vhost, one.name)) == slot:
-                del names[ObjectName(one.vhost, one.name)]
+            entry = objects.pop(slot)
+            if names.get(ObjectName(entry.vhost, entry.name)) == slot:
+                del names[ObjectName(entry.vhost, entry.name)]
 
     def copy(self) -> Directory:
         """Return another with the same objects, which is refreshed by itself; another thread may refresh this one."""
@@ -116,9 +116,9 @@ class Directory:
         return Directory(
             self.broker_id,
             revision,
-            {kind: dict(found) for kind, found in by_slot.items()},
-            {kind: dict(found) for kind, found in by_name.items()},
-            {kind: set(found) for kind, found in dict(self.gone).items()},
+            {kind: dict(objects) for kind, objects in by_slot.items()},
+            {kind: dict(slots) for kind, slots in by_name.items()},
+            {kind: set(slots) for kind, slots in dict(self.gone).items()},
             self.past,
         )
 
@@ -136,9 +136,9 @@ def assign(broker: Broker, kind: str, names: Iterable[ObjectName], now_ms: int) 
 
     Many names are written in several transactions: nobody waits long for SQLite's one write lock.
     """
-    wanted = list(dict.fromkeys(names))
-    for first in range(0, len(wanted), BATCH):
-        _assign(broker, kind, wanted[first : first + BATCH], now_ms)
+    distinct = list(dict.fromkeys(names))
+    for first in range(0, len(distinct), BATCH):
+        _assign(broker, kind, distinct[first : first + BATCH], now_ms)
 
 
 @transaction.atomic
@@ -149,10 +149,10 @@ def _assign(broker: Broker, kind: str, names: Sequence[ObjectName], now_ms: int)
         by_vhost.setdefault(name.vhost, []).append(name.name)
     existing: set[tuple[str, str]] = set()
     gone: list[int] = []
-    for vhost, several in by_vhost.items():  # each by the index, however many names there once were
-        rows = BrokerObject.objects.filter(broker=broker, kind=kind, vhost=vhost, name__in=several)
-        for row_id, found, gone_ms in rows.values_list("id", "name", "gone_ms"):
-            existing.add((vhost, found))
+    for vhost, vhost_names in by_vhost.items():  # each by the index, however many names there once were
+        rows = BrokerObject.objects.filter(broker=broker, kind=kind, vhost=vhost, name__in=vhost_names)
+        for row_id, row_name, gone_ms in rows.values_list("id", "name", "gone_ms"):
+            existing.add((vhost, row_name))
             gone += [] if gone_ms is None else [row_id]
     fresh = [name for name in names if tuple(name) not in existing]
     if not fresh and not gone:
@@ -223,10 +223,10 @@ def _changed(
     return changed
 
 
-def _rows(broker: Broker, kind: str, wanted: Sequence[int]) -> Iterator[BrokerObject]:
+def _rows(broker: Broker, kind: str, slots: Sequence[int]) -> Iterator[BrokerObject]:
     """Yield the rows of slots, which are ascending."""
-    for first in range(0, len(wanted), BATCH):
-        yield from BrokerObject.objects.filter(broker=broker, kind=kind, slot__in=wanted[first : first + BATCH])
+    for first in range(0, len(slots), BATCH):
+        yield from BrokerObject.objects.filter(broker=broker, kind=kind, slot__in=slots[first : first + BATCH])
 
 
 def _locked(broker: Broker) -> ObjectRevision:

@@ -35,8 +35,8 @@ def away_of(broker: Broker) -> Away | None:
 
 def note(broker: Broker, away: Away | None) -> None:
     """Write it down, unless the broker was edited meanwhile: then it is about an address of before."""
-    found = {} if away is None else msgspec.to_builtins(away)
-    if found == broker.away:
+    stored = {} if away is None else msgspec.to_builtins(away)
+    if stored == broker.away:
         return
-    broker.away = found
-    Broker.objects.filter(id=broker.id, revision=broker.revision).update(away=found)
+    broker.away = stored
+    Broker.objects.filter(id=broker.id, revision=broker.revision).update(away=stored)

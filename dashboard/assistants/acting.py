@@ -49,16 +49,16 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
         require_power(asker.rights, Power.PURGE, row, vhost)
         clients = management_of(row)
         ready = Management(clients.endpoint, client=clients.management).queue(vhost, queue).messages_ready or 0
-        said, _, code = confirm.partition("-")
+        announced, _, code = confirm.partition("-")
         what = ("purge", row.pk, vhost, queue)
         if not confirm:
             ask = f"Ask your person. To delete them, repeat the call with confirm={ready}-{_code(asker, *what, ready)}."
             return as_data([f"Nothing was deleted yet. {ready} messages are ready in {queue}.", ask])
-        if not said.isdecimal() or not _agreed(asker, code, *what, int(said)):
+        if not announced.isdecimal() or not _agreed(asker, code, *what, int(announced)):
             raise NoAnswerError(_WRONG_CODE)
-        if ready > int(said):
+        if ready > int(announced):
             raise NoAnswerError(
-                f"Nothing was deleted: {ready} messages are ready now, not {said}. Call without `confirm`."
+                f"Nothing was deleted: {ready} messages are ready now, not {announced}. Call without `confirm`."
             )
         done = operations.run(asker.actor, row, OPERATIONS["queue.purge"], {"vhost": vhost, "name": queue})
     return as_data([done.sentence])
@@ -72,20 +72,22 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
     """
     asker, row = _acting(broker, vhost)
     chosen = ChosenLetters(groups=(group,)) if group else ChosenLetters()
-    asked = ReplayRequest(vhost, queue, to_own_queue=True, select=chosen)
+    request = ReplayRequest(vhost, queue, to_own_queue=True, select=chosen)
     what = ("replay", row.pk, vhost, queue, group)
     with _refusals(asker, row):
         if not confirm:
-            found = replays.try_out(asker.actor, row, asked)
-            lines = [f"Nothing was sent yet. {found.examined} of {found.total} letters were read, {found.chosen} fit."]
-            lines += [found.why, found.lost_if_rejected, *found.full]
-            lines += [f"- {one.count} would go to {', '.join(one.queues) or 'no queue, and stay'}" for one in found.go]
-            lines += [f"- {one.count} would stay: {one.reason}" for one in found.stay]
+            trial = replays.try_out(asker.actor, row, request)
+            lines = [f"Nothing was sent yet. {trial.examined} of {trial.total} letters were read, {trial.chosen} fit."]
+            lines += [trial.why, trial.lost_if_rejected, *trial.full]
+            lines += [
+                f"- {part.count} would go to {', '.join(part.queues) or 'no queue, and stay'}" for part in trial.go
+            ]
+            lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
             lines.append(f"Ask your person. To send them, repeat the call with confirm={_code(asker, *what)}.")
             return as_data(lines)
         if not _agreed(asker, confirm, *what):
             raise NoAnswerError(_WRONG_CODE)
-        job = replays.replay(asker.actor, row, asked)
+        job = replays.replay(asker.actor, row, request)
     return as_data([f"Replay {job.pk} has begun.", asker.link(reverse("pages:replay", args=[job.pk]))])
 
 

@@ -45,24 +45,24 @@ class Asker:
 
     def broker(self, name: str) -> Broker:
         """Return a broker by its name, or by its number. Raises NoAnswerError."""
-        seen = [row for row in Broker.objects.order_by("name") if self.rights.sees_broker(row.pk)]
-        found = next((row for row in seen if name.casefold() == row.name.casefold() or name == str(row.pk)), None)
-        if found is None:
-            names = ", ".join(row.name for row in seen) or "none"
+        brokers = [row for row in Broker.objects.order_by("name") if self.rights.sees_broker(row.pk)]
+        broker = next((row for row in brokers if name.casefold() == row.name.casefold() or name == str(row.pk)), None)
+        if broker is None:
+            names = ", ".join(row.name for row in brokers) or "none"
             raise NoAnswerError(f"You see no broker {name}. There are: {names}.")
-        return found
+        return broker
 
     def get(self, path: str, **query: object) -> dict[str, Any]:
         """Ask the REST API as that person; `path` begins after `/api/v1`. Raises NoAnswerError."""
-        given = {name: value for name, value in query.items() if value not in {None, ""}}
+        parameters = {name: value for name, value in query.items() if value not in {None, ""}}
         place = urlsplit(f"//{self.host}")
-        asked = f"/api/v1{path}"
+        api_path = f"/api/v1{path}"
         request = WSGIRequest(
             {
                 "REQUEST_METHOD": "GET",
-                "PATH_INFO": asked,
-                "RAW_URI": asked,
-                "QUERY_STRING": urlencode(given),
+                "PATH_INFO": api_path,
+                "RAW_URI": api_path,
+                "QUERY_STRING": urlencode(parameters),
                 "SERVER_NAME": place.hostname or "localhost",
                 "SERVER_PORT": str(place.port or 80),
                 "HTTP_HOST": self.host,
@@ -74,12 +74,12 @@ class Asker:
         )
         answer = _handler().get_response(request)
         try:
-            told = json.loads(b"".join(answer))
+            body = json.loads(b"".join(answer))
         finally:
             answer.close()
         if answer.status_code >= 400:
-            raise NoAnswerError(str(told.get("detail") or told.get("title")))
-        return dict(told)
+            raise NoAnswerError(str(body.get("detail") or body.get("title")))
+        return dict(body)
 
 
 ASKER: ContextVar[Asker] = ContextVar("warren_asker")
@@ -92,6 +92,6 @@ def queue_path(broker: Broker, vhost: str, name: str) -> str:
 
 @cache
 def _handler() -> BaseHandler:
-    made = BaseHandler()
-    made.load_middleware()
-    return made
+    handler = BaseHandler()
+    handler.load_middleware()
+    return handler

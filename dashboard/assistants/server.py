@@ -35,12 +35,12 @@ _SAYS = (
 @cache
 def server() -> MCPServer[Any]:
     """Return the server with its tools."""
-    made: MCPServer[Any] = MCPServer("warren", title="Warren", instructions=_SAYS, log_level="WARNING")
+    mcp: MCPServer[Any] = MCPServer("warren", title="Warren", instructions=_SAYS, log_level="WARNING")
     for tool in TOOLS:
-        made.add_tool(_in_thread(tool), annotations=ToolAnnotations(read_only_hint=True), structured_output=False)
+        mcp.add_tool(_in_thread(tool), annotations=ToolAnnotations(read_only_hint=True), structured_output=False)
     for tool in ACTING:
-        made.add_tool(_in_thread(tool), annotations=ToolAnnotations(destructive_hint=True), structured_output=False)
-    return made
+        mcp.add_tool(_in_thread(tool), annotations=ToolAnnotations(destructive_hint=True), structured_output=False)
+    return mcp
 
 
 async def answer(scope: Scope, receive: Receive, send: Send) -> None:

@@ -38,23 +38,23 @@ _LONGEST_BODY: Final = 300
 def attention() -> str:
     """What needs attention now, over all RabbitMQ brokers, the worst first. Begin here when something is wrong."""
     asker = ASKER.get()
-    found = fleet(asker.rights, timezone.get_current_timezone(), _now())
-    lines = [found.cells["page.headline"].text, found.cells["page.answered"].text]
-    for need in found.needs:
+    page = fleet(asker.rights, timezone.get_current_timezone(), _now())
+    lines = [page.cells["page.headline"].text, page.cells["page.answered"].text]
+    for need in page.needs:
         since = f" Since {need.since_text}." if need.since_text else ""
-        said = f"{need.severity}: {need.subject} {need.sentence.rstrip('.')}. {need.why}".strip()
-        lines.append(f"- {said}{since} {asker.link(need.url)}")
-    if found.more_needs:
-        lines.append(f"{found.more_needs} more on {asker.link('/')}")
+        sentence = f"{need.severity}: {need.subject} {need.sentence.rstrip('.')}. {need.why}".strip()
+        lines.append(f"- {sentence}{since} {asker.link(need.url)}")
+    if page.more_needs:
+        lines.append(f"{page.more_needs} more on {asker.link('/')}")
     return as_data(lines)
 
 
 def find_by_name(text: str) -> str:
     """Find queues, exchanges, vhosts, nodes and brokers by a part of their names."""
     asker = ASKER.get()
-    found = find(asker.rights, text, _now())
+    results = find(asker.rights, text, _now())
     lines = []
-    for group in found.groups:
+    for group in results.groups:
         lines.append(f"{group.title}: {group.total}")
         lines += [f"- {hit.name} ({', '.join(hit.where)}) {asker.link(hit.url)}" for hit in group.hits]
     return as_data(lines) if lines else "Nothing has such a name."
@@ -64,20 +64,20 @@ def queue(broker: str, vhost: str, name: str) -> str:
     """Why a queue waits: its state with the evidence, its figures, and the consumers that hold it up."""
     asker = ASKER.get()
     row, now = asker.broker(broker), _now()
-    known = find_queue(asker.rights, row.pk, vhost, name, now)
-    if known is None:
+    target = find_queue(asker.rights, row.pk, vhost, name, now)
+    if target is None:
         raise NoAnswerError(f"There is no queue {name} in {vhost} on {row.name}. Find it by a part of its name.")
-    page = queue_page(known, timezone.get_current_timezone(), now)
-    told = asker.get(queue_path(row, vhost, name))
-    figures = ", ".join(f"{key} {value:g}" for key, value in told["figures"].items() if isinstance(value, int | float))
+    page = queue_page(target, timezone.get_current_timezone(), now)
+    body = asker.get(queue_path(row, vhost, name))
+    figures = ", ".join(f"{key} {value:g}" for key, value in body["figures"].items() if isinstance(value, int | float))
     lines = [f"{page.standing.word}. {page.standing.sentence} {page.standing.evidence}", f"Figures: {figures}."]
-    asked = queue_asked.for_person(queue_asked.ask(known), known)
-    consumers = asked.consumers
+    details = queue_asked.for_person(queue_asked.ask(target), target)
+    consumers = details.consumers
     if consumers is not None:
         lines.append(f"It has {len(consumers)} consumer{'' if len(consumers) == 1 else 's'}.")
-    lines += [f"- At fault: {one.name} {one.says}" for one in at_fault(consumers)]
-    if told["dead_letters_of"]:
-        lines.append(f"It holds the dead letters of {', '.join(told['dead_letters_of'])}.")
+    lines += [f"- At fault: {consumer.name} {consumer.says}" for consumer in at_fault(consumers)]
+    if body["dead_letters_of"]:
+        lines.append(f"It holds the dead letters of {', '.join(body['dead_letters_of'])}.")
     return as_data([*lines, asker.link(queue_url(row.pk, vhost, name))])
 
 
@@ -85,14 +85,14 @@ def dead_letters(broker: str) -> str:
     """A broker's dead-letter queues that hold letters, with their sources, and queues whose dead letters get lost."""
     asker = ASKER.get()
     row = asker.broker(broker)
-    told = asker.get(f"/brokers/{row.pk}/dead-letters", show="letters", sort="letters", order="desc", page_size=_MOST)
-    lines = [f"{told['total']} dead-letter queues hold letters."]
-    for one in told["items"]:
-        letters = one["figures"].get("letters", one["figures"].get("ready"))
+    body = asker.get(f"/brokers/{row.pk}/dead-letters", show="letters", sort="letters", order="desc", page_size=_MOST)
+    lines = [f"{body['total']} dead-letter queues hold letters."]
+    for dlq in body["items"]:
+        letters = dlq["figures"].get("letters", dlq["figures"].get("ready"))
         lines.append(
-            f"- {one['name']} in {one['vhost']}: {letters} letters of {', '.join(one['sources']) or 'unknown'}"
+            f"- {dlq['name']} in {dlq['vhost']}: {letters} letters of {', '.join(dlq['sources']) or 'unknown'}"
         )
-    lines += [f"- Lost: {one['name']} in {one['vhost']}. {one['fault']['sentence']}" for one in told["lost"][:_MOST]]
+    lines += [f"- Lost: {dlq['name']} in {dlq['vhost']}. {dlq['fault']['sentence']}" for dlq in body["lost"][:_MOST]]
     return as_data([*lines, asker.link(reverse("pages:broker_dead_letters", args=[row.pk]))])
 
 
@@ -102,14 +102,14 @@ def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> st
     row = asker.broker(broker)
     if not asker.rights.sees_vhost(row.pk, vhost):
         raise NoAnswerError(f"You see no vhost {vhost} on {row.name}.")
-    wanted = max(1, min(count, _READ_AT_MOST))
+    limit = max(1, min(count, _READ_AT_MOST))
     try:
-        found = messages.scan(asker.actor, row, vhost, queue, wanted, WantedLetters(keep=wanted))
+        scan = messages.scan(asker.actor, row, vhost, queue, limit, WantedLetters(keep=limit))
     except (ActRefusedError, RefusedError) as error:
         raise NoAnswerError(str(error)) from error
-    examples = {one.position: one.letter.body for one in found.letters}
-    lines = [f"{found.looked.count} messages were read. {found.looked.fewer}"]
-    for group in found.groups[:_CAUSES]:
+    examples = {message.position: message.letter.body for message in scan.letters}
+    lines = [f"{scan.looked.count} messages were read. {scan.looked.fewer}"]
+    for group in scan.groups[:_CAUSES]:
         body = examples.get(group.sample, b"")[:_LONGEST_BODY].decode(errors="replace")
         lines.append(f"- {group.count} × {group.title}. {group.detail} Group {group.key}. An example: {body}")
     return as_data([*lines, asker.link(queue_url(row.pk, vhost, queue))])
@@ -122,14 +122,14 @@ def who_may(operation: str, name: str, user: str = "") -> str:
     """
     if operation not in ASKED:
         raise NoAnswerError(f"`operation` is one of {', '.join(ASKED)}.")
-    asker, given = ASKER.get(), {"operation": operation, "name": name, "user": user}
-    found = everywhere(asker.rights, given)
-    if found.problem:
-        raise NoAnswerError(found.problem)
-    lines = [f"Found in {found.objects} vhost{'' if found.objects == 1 else 's'}."]
-    lines += [f"- {one.user.name}, {one.vhost} on {one.broker.name}: {one.said}" for one in found.lines[:_MOST]]
-    lines += [f"- Unknown on {row.name}: {why}" for row, why in found.unread]
-    lines += [f"- Perhaps you mean {one.name}." for one in found.similar]
+    asker, question = ASKER.get(), {"operation": operation, "name": name, "user": user}
+    answer = everywhere(asker.rights, question)
+    if answer.problem:
+        raise NoAnswerError(answer.problem)
+    lines = [f"Found in {answer.objects} vhost{'' if answer.objects == 1 else 's'}."]
+    lines += [f"- {line.user.name}, {line.vhost} on {line.broker.name}: {line.said}" for line in answer.lines[:_MOST]]
+    lines += [f"- Unknown on {row.name}: {why}" for row, why in answer.unread]
+    lines += [f"- Perhaps you mean {similar.name}." for similar in answer.similar]
     return as_data([*lines, asker.link(reverse("pages:access_everywhere"))])
 
 
@@ -149,9 +149,11 @@ def changes(hours: int = 24) -> str:
 def alerts() -> str:
     """The alerts that fire now."""
     asker = ASKER.get()
-    told = asker.get("/alerts", state="firing", page_size=_MOST)
-    lines = [f"{told['total']} alerts fire."]
-    lines += [f"- {one['severity']}: {one['rule']}. {one['says']} Since {one['fired_at']}." for one in told["items"]]
+    body = asker.get("/alerts", state="firing", page_size=_MOST)
+    lines = [f"{body['total']} alerts fire."]
+    lines += [
+        f"- {alert['severity']}: {alert['rule']}. {alert['says']} Since {alert['fired_at']}." for alert in body["items"]
+    ]
     return as_data([*lines, asker.link(reverse("pages:alerts"))])
 
 
@@ -159,21 +161,21 @@ def route(broker: str, vhost: str, exchange: str, key: str = "") -> str:
     """Where a message would go that is published to an exchange with a routing key. Nothing is published."""
     asker = ASKER.get()
     row = asker.broker(broker)
-    told = asker.get(f"/brokers/{row.pk}/route", vhost=vhost, exchange=exchange, key=key)
-    if told["queues"]:
-        return as_data([f"It goes to {', '.join(told['queues'])}."])
-    near = [f"- {one['exchange']} → {one['destination']}: {one['why']}" for one in told["nearest"]]
+    body = asker.get(f"/brokers/{row.pk}/route", vhost=vhost, exchange=exchange, key=key)
+    if body["queues"]:
+        return as_data([f"It goes to {', '.join(body['queues'])}."])
+    near = [f"- {binding['exchange']} → {binding['destination']}: {binding['why']}" for binding in body["nearest"]]
     return as_data(["No queue gets it. The nearest bindings:" if near else "No queue gets it.", *near])
 
 
 def replays() -> str:
     """The newest replays of dead letters, with what became of their letters."""
     asker = ASKER.get()
-    told = asker.get("/replays", page_size=10)
+    body = asker.get("/replays", page_size=10)
     lines = [
-        f"- {one['id']}, {one['queue']} in {one['vhost']}: {one['state']}. {one['sentence']} "
-        f"{asker.link(reverse('pages:replay', args=[one['id']]))}"
-        for one in told["items"]
+        f"- {replay['id']}, {replay['queue']} in {replay['vhost']}: {replay['state']}. {replay['sentence']} "
+        f"{asker.link(reverse('pages:replay', args=[replay['id']]))}"
+        for replay in body["items"]
     ]
     return as_data(lines) if lines else "There was no replay."
 

@@ -37,9 +37,9 @@ class Contents(msgspec.Struct, frozen=True):
 def finish(path: Path) -> None:
     """Write into the file what it holds, and last of all the mark of a whole backup."""
     with closing(sqlite3.connect(path)) as file:
-        told = msgspec.json.encode(Contents(time.time_ns() // 1_000_000, _tables(file))).decode()
+        text = msgspec.json.encode(Contents(time.time_ns() // 1_000_000, _tables(file))).decode()
         file.execute(f"CREATE TABLE {_LIST} (contents TEXT NOT NULL)")
-        file.execute(f"INSERT INTO {_LIST} VALUES (?)", [told])  # noqa: S608 - a name of our own
+        file.execute(f"INSERT INTO {_LIST} VALUES (?)", [text])  # noqa: S608 - a name of our own
         file.commit()
         file.execute(f"PRAGMA user_version = {FORMAT}")
         file.execute(f"PRAGMA application_id = {MARK}")
@@ -54,12 +54,12 @@ def check(path: Path) -> Contents:
             (version,) = file.execute("PRAGMA user_version").fetchone()
             if version > FORMAT:
                 raise BackupError("The backup was made by a newer version of Warren. Update Warren here first.")
-            (told,) = file.execute(f"SELECT contents FROM {_LIST}").fetchone()  # noqa: S608 - a name of our own
-            contents = msgspec.json.decode(told, type=Contents)
-            found = _tables(file)
+            (text,) = file.execute(f"SELECT contents FROM {_LIST}").fetchone()  # noqa: S608 - a name of our own
+            contents = msgspec.json.decode(text, type=Contents)
+            tables = _tables(file)
     except (sqlite3.Error, msgspec.MsgspecError, TypeError, UnicodeError, OverflowError) as error:
         raise BackupError(_damaged(str(error))) from error
-    wrong = sorted(name for name in contents.tables | found if contents.tables.get(name) != found.get(name))
+    wrong = sorted(name for name in contents.tables | tables if contents.tables.get(name) != tables.get(name))
     if wrong:
         raise BackupError(_damaged(f"not as written: {', '.join(wrong)}"))
     return contents

@@ -63,9 +63,9 @@ def frozen(connection: BaseDatabaseWrapper) -> Iterator[None]:
             cursor.execute("ROLLBACK")
 
 
-def is_same(one: BaseDatabaseWrapper, other: BaseDatabaseWrapper) -> bool:
+def is_same(first: BaseDatabaseWrapper, second: BaseDatabaseWrapper) -> bool:
     """Tell whether two connections lead to the same PostgreSQL database, whatever it is called in their addresses."""
-    return one.vendor == other.vendor == "postgresql" and _identity(one) == _identity(other)
+    return first.vendor == second.vendor == "postgresql" and _identity(first) == _identity(second)
 
 
 def _identity(connection: BaseDatabaseWrapper) -> tuple[Any, ...]:
@@ -85,9 +85,9 @@ def refuse_company(connection: BaseDatabaseWrapper) -> None:
             raise BackupError(_company(connection, "another process")) from error
         return
     end = time.monotonic() + _LEAVING_S
-    while (found := _others(connection))[0] and time.monotonic() < end:
+    while (others := _others(connection))[0] and time.monotonic() < end:
         time.sleep(0.05)
-    count, hosts = found
+    count, hosts = others
     if count:
         raise BackupError(_company(connection, f"{count} other connection{'s' * (count > 1)} (from {hosts})"))
 
@@ -109,21 +109,21 @@ def unknown_migrations(connection: BaseDatabaseWrapper) -> list[str]:
     """Name the migrations of Warren's own tables that a database has and this version does not: it is a newer one's."""
     loader = MigrationLoader(connection)
     own = own_labels()
-    unknown = [one for one in loader.applied_migrations if one[0] in own and one not in loader.graph.nodes]
-    return sorted(".".join(one) for one in unknown)
+    unknown = [key for key in loader.applied_migrations if key[0] in own and key not in loader.graph.nodes]
+    return sorted(".".join(key) for key in unknown)
 
 
 def own_labels() -> frozenset[str]:
     """Return the labels of the apps whose tables are Warren's own: not those of Django, nor of libraries."""
-    return frozenset(one.label for one in apps.get_app_configs() if one.name.startswith(("brokers.", "dashboard.")))
+    return frozenset(app.label for app in apps.get_app_configs() if app.name.startswith(("brokers.", "dashboard.")))
 
 
 def named(connection: BaseDatabaseWrapper) -> str:
     """Return which database that is, without its password."""
-    found = connection.settings_dict
+    settings = connection.settings_dict
     if connection.vendor == "sqlite":
-        return f"the database file {found['NAME']}"
-    return f"the database {found['NAME']} on {found['HOST'] or 'this machine'}"
+        return f"the database file {settings['NAME']}"
+    return f"the database {settings['NAME']} on {settings['HOST'] or 'this machine'}"
 
 
 def _company(connection: BaseDatabaseWrapper, who: str) -> str:

@@ -104,10 +104,10 @@ def move_to(url: str, *, replace: bool) -> dict[str, int]:
     if find_spec("psycopg") is None:
         raise BackupError("The Python package psycopg is not installed. Install Warren as warren[machines].")
     try:
-        there = dj_database_url.parse(url)
+        target_settings = dj_database_url.parse(url)
     except ValueError as error:
         raise BackupError(f"The address can't be read: {error}. Percent-encode special characters in it.") from error
-    with _stopped(), connected(_ALIAS, there) as target:
+    with _stopped(), connected(_ALIAS, target_settings) as target:
         if _pending(connections[DEFAULT_DB_ALIAS]):
             raise BackupError("The tables here are of an older version. Run `migrate` first, or start Warren once.")
         if is_same(connections[DEFAULT_DB_ALIAS], target):
@@ -184,11 +184,11 @@ def _pending(connection: BaseDatabaseWrapper) -> bool:
 
 def _locked() -> list[str]:
     """Name the brokers and channels whose credentials no key of this installation opens."""
-    keys, found = fernet(), []
+    keys, names = fernet(), []
     for word, model in (("broker", Broker), ("channel", Channel)):
         for name, sealed in model.objects.exclude(sealed=b"").order_by("name").values_list("name", "sealed"):
             try:
                 keys.decrypt(bytes(sealed))
             except InvalidToken:
-                found.append(f"the {word} {name}")
-    return found
+                names.append(f"the {word} {name}")
+    return names

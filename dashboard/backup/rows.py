@@ -26,14 +26,14 @@ def tables(connection: BaseDatabaseWrapper) -> list[type[Model]]:
     """Return the models of all tables, as of the migrations that a database has: it may be of before an update."""
     loader = MigrationLoader(connection)
     return loader.project_state(
-        [one for one in loader.applied_migrations if one in loader.graph.nodes]
+        [migration for migration in loader.applied_migrations if migration in loader.graph.nodes]
     ).apps.get_models()
 
 
 def own(models: Iterable[type[Model]]) -> list[type[Model]]:
     """Return those of Warren's own: what Django keeps of sessions and failed sign-ins means nothing anywhere else."""
     labels = own_labels()
-    return [one for one in models if one._meta.app_label in labels]
+    return [model for model in models if model._meta.app_label in labels]
 
 
 def make_tables(models: Iterable[type[Model]], connection: BaseDatabaseWrapper, like: BaseDatabaseWrapper) -> None:
@@ -44,8 +44,8 @@ def make_tables(models: Iterable[type[Model]], connection: BaseDatabaseWrapper, 
                 editor.create_model(model)
     recorder = MigrationRecorder(connection)
     recorder.ensure_schema()
-    for one in MigrationRecorder(like).applied_migrations():
-        recorder.record_applied(*one)
+    for migration in MigrationRecorder(like).applied_migrations():
+        recorder.record_applied(*migration)
 
 
 def has_rows(connection: BaseDatabaseWrapper) -> bool:
@@ -93,7 +93,7 @@ def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> i
     copied = 0
     with goal.cursor() as cursor:
         for batch in _batches(rows.iterator(chunk_size=at_once), at_once):
-            ready = [[_stored(*one, goal) for one in zip(fields, row, strict=True)] for row in batch]
+            ready = [[_stored(*pair, goal) for pair in zip(fields, row, strict=True)] for row in batch]
             try:
                 cursor.executemany(insert, ready)
             except DataError as error:

@@ -46,11 +46,11 @@ COUNTED: Final = ("channels", "connections", "consumers", "exchanges", "queues")
 Item = dict[str, Any]
 
 
-def overview(whole: Mapping[str, Any], vhosts: list[Item], counts: Mapping[str, int]) -> Item:
+def overview(broker_overview: Mapping[str, Any], vhosts: list[Item], counts: Mapping[str, int]) -> Item:
     """Return an overview whose totals are those of some vhosts."""
     depths = [{name: value for name, value in vhost.items() if name.startswith("messages")} for vhost in vhosts]
     return {
-        **{name: value for name, value in whole.items() if name in _OF_THE_BROKER},
+        **{name: value for name, value in broker_overview.items() if name in _OF_THE_BROKER},
         "message_stats": _sum([vhost.get("message_stats") or {} for vhost in vhosts]),
         "queue_totals": _sum(depths),
         "object_totals": dict(counts),
@@ -104,8 +104,8 @@ def columns(listed: list[Item], query: Mapping[str, str]) -> list[Item]:
     """Return items without the columns that only Warren asked for."""
     if "columns" not in query:
         return listed
-    wanted = {column.partition(".")[0] for column in query["columns"].split(",")}
-    return [{name: value for name, value in item.items() if name in wanted} for item in listed]
+    names = {column.partition(".")[0] for column in query["columns"].split(",")}
+    return [{name: value for name, value in item.items() if name in names} for item in listed]
 
 
 def page(listed: list[Item], query: Mapping[str, str]) -> Item:
@@ -117,11 +117,11 @@ def page(listed: list[Item], query: Mapping[str, str]) -> Item:
     pages = math.ceil(len(matching) / size)
     if not 1 <= number <= max(1, pages):
         raise ValueError("page_out_of_range")
-    shown = matching[(number - 1) * size : number * size]
+    on_page = matching[(number - 1) * size : number * size]
     return {
         "filtered_count": len(matching),
-        "item_count": len(shown),
-        "items": columns(shown, query),
+        "item_count": len(on_page),
+        "items": columns(on_page, query),
         "page": number,
         "page_count": pages,
         "page_size": size,

@@ -13,11 +13,11 @@ from brokers.rabbitmq.amqp.properties import Properties, decode
 def as_told(looked: Looked, encoding: str, truncate: int | None) -> list[dict[str, Any]]:
     """Return the messages of a look, cut to `truncate` bytes. `encoding`: `auto` (text if UTF-8) or `base64`."""
     ready = looked.facts.ready or len(looked.letters)
-    return [_message(one, max(0, ready - one.position), encoding, truncate) for one in looked.letters]
+    return [_message(letter, max(0, ready - letter.position), encoding, truncate) for letter in looked.letters]
 
 
-def _message(found: FoundLetter, left: int, encoding: str, truncate: int | None) -> dict[str, Any]:
-    letter = found.letter
+def _message(message: FoundLetter, left: int, encoding: str, truncate: int | None) -> dict[str, Any]:
+    letter = message.letter
     payload, named = b64encode(letter.body[:truncate]).decode(), "base64"
     if encoding != "base64":
         try:
@@ -26,7 +26,7 @@ def _message(found: FoundLetter, left: int, encoding: str, truncate: int | None)
             named = "base64"
     return {
         "payload_bytes": len(letter.body),
-        "redelivered": found.redelivered,
+        "redelivered": message.redelivered,
         "exchange": _text(letter.exchange),
         "routing_key": _text(letter.routing_key),
         "message_count": left,
@@ -48,7 +48,7 @@ def _plain(value: Any) -> Any:
     if isinstance(value, bytes):
         return _text(value)
     if isinstance(value, tuple):
-        return _table(value) if value and isinstance(value[0], tuple) else [_plain(one) for one in value]
+        return _table(value) if value and isinstance(value[0], tuple) else [_plain(member) for member in value]
     return value
 
 

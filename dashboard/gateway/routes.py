@@ -40,13 +40,13 @@ class Route:
         parts = self.call.partition(" ")[2].split("/")
         if len(parts) != len(segments):
             return None
-        found = {}
+        names = {}
         for part, segment in zip(parts, segments, strict=True):
             if part.startswith("{"):
-                found[part.strip("{}").partition(":")[0]] = segment
+                names[part.strip("{}").partition(":")[0]] = segment
             elif part != segment:
                 return None
-        return found
+        return names
 
 
 _SEEN_BY_ITEM: Final = (
@@ -182,11 +182,11 @@ def _all() -> Iterator[Route]:
     yield Route("GET cluster-name", Needs.SEE_BROKER)
     yield Route("GET version", Needs.SEE_BROKER)
     yield Route("GET extensions", Needs.SEE_BROKER)
-    yield from (Route(f"GET {one}", Needs.SEE_ITEMS) for one in _SEEN_BY_ITEM)
-    yield from (Route(f"GET {one}", Needs.ADMINISTER) for one in _TELLS_SECRETS)
-    yield from (Route(f"GET {one}", Needs.SEE) for one in _SEEN)
+    yield from (Route(f"GET {path}", Needs.SEE_ITEMS) for path in _SEEN_BY_ITEM)
+    yield from (Route(f"GET {path}", Needs.ADMINISTER) for path in _TELLS_SECRETS)
+    yield from (Route(f"GET {path}", Needs.SEE) for path in _SEEN)
     yield from _CHANGES
-    yield from (_of(one) for one in OPERATIONS.values())
+    yield from (_of(operation) for operation in OPERATIONS.values())
 
 
 def _of(operation: Operation) -> Route:
@@ -199,9 +199,9 @@ _ROUTES: Final = tuple(_all())
 
 def route_of(method: str, segments: Sequence[str]) -> tuple[Route, Mapping[str, str]] | None:
     """Return the first route that a call takes, with the names in its address; None for one that isn't known."""
-    for one in _ROUTES:
-        if one.call.startswith(f"{method} "):
-            values = one.values(segments)
+    for route in _ROUTES:
+        if route.call.startswith(f"{method} "):
+            values = route.values(segments)
             if values is not None:
-                return one, values
+                return route, values
     return None

@@ -16,13 +16,13 @@ class SharedCalls:
         self._lock = Lock()
         self._running: dict[Hashable, Future[Answer]] = {}
 
-    def get(self, asked: Hashable, call: Callable[[], Answer]) -> Answer:
+    def get(self, key: Hashable, call: Callable[[], Answer]) -> Answer:
         """Make a call, or wait for the answer of one that asks for the same. Raises what the call raises."""
         with self._lock:
-            running = self._running.get(asked)
+            running = self._running.get(key)
             own: Future[Answer] | None = None
             if running is None:
-                running = own = self._running[asked] = Future()
+                running = own = self._running[key] = Future()
         if own is not None:
             try:
                 own.set_result(call())
@@ -31,8 +31,8 @@ class SharedCalls:
                 raise
             finally:
                 with self._lock:
-                    if self._running.get(asked) is own:
-                        del self._running[asked]
+                    if self._running.get(key) is own:
+                        del self._running[key]
         return running.result()
 
     def changed(self) -> None:

@@ -13,13 +13,13 @@ from dashboard.accounts.models import User
 
 def person_of(request: HttpRequest) -> User | None:
     """Return the person of a request's token, None where there is none. A browser's session does not count."""
-    scheme, _, given = request.headers.get("Authorization", "").partition(" ")
+    scheme, _, credentials = request.headers.get("Authorization", "").partition(" ")
     if scheme.lower() == "bearer":
-        return tokens.user_of(given.strip())
+        return tokens.user_of(credentials.strip())
     if scheme.lower() != "basic":
         return None
     try:
-        name, _, token = b64decode(given.strip(), validate=True).decode().partition(":")
+        name, _, token = b64decode(credentials.strip(), validate=True).decode().partition(":")
     except (binascii.Error, UnicodeDecodeError):
         return None
     user = tokens.user_of(token)

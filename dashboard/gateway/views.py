@@ -58,12 +58,12 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
         return answer
     try:
         broker, segments = _place(request, user)
-        found = route_of("GET" if request.method == "HEAD" else request.method or "", segments)
-        if found is None:
+        match = route_of("GET" if request.method == "HEAD" else request.method or "", segments)
+        if match is None:
             return refused(
                 HTTPStatus.FORBIDDEN, "not_authorized", "Warren passes no such call on. Make it at the broker itself."
             )
-        route, names = found
+        route, names = match
         with waiting(broker.pk):
             if route.action:
                 return _change(request, broker, route, names, segments)
@@ -90,19 +90,19 @@ def _place(request: HttpRequest, user: User) -> tuple[Broker, list[str]]:
     request.__dict__.pop("_warren_rights", None)
     sent = (as_sent(request) or request.path_info).removeprefix(ROOT)
     name, _, rest = sent.partition("/api/")
-    wanted = decoded(name)
+    broker_name = decoded(name)
     rights = rights_for(request)
-    row = Broker.objects.filter(name=wanted).first()
-    if row is None and wanted.isascii() and wanted.isdigit():
-        row = Broker.objects.filter(pk=int(wanted[:18])).first()
-    if row is None or not rights.sees_broker(row.pk):
+    broker = Broker.objects.filter(name=broker_name).first()
+    if broker is None and broker_name.isascii() and broker_name.isdigit():
+        broker = Broker.objects.filter(pk=int(broker_name[:18])).first()
+    if broker is None or not rights.sees_broker(broker.pk):
         raise Http404
-    segments = [decoded(one) for one in rest.rstrip("/").split("/")]
+    segments = [decoded(part) for part in rest.rstrip("/").split("/")]
     if segments[0] == "exchanges" and segments[2:3] == [""]:
         segments[2] = "amq.default"
-    if any(not one or one in UNNAMEABLE for one in segments):
+    if any(not part or part in UNNAMEABLE for part in segments):
         raise Http404
-    return row, segments
+    return broker, segments
 
 
 def _change(

@@ -20,12 +20,12 @@ _AT_ONCE = 16
 
 def brokers() -> Iterator[Finding]:
     """Yield a finding for each broker that is polled. Raises DatabaseError."""
-    found = list(Broker.objects.filter(paused=False).order_by("name"))
-    if not found:
+    polled = list(Broker.objects.filter(paused=False).order_by("name"))
+    if not polled:
         yield Finding("Brokers", "None is polled. Add one on the page Brokers, or by WARREN_BROKERS.")
         return
     endpoints: dict[str, Endpoint] = {}
-    for broker in found:
+    for broker in polled:
         try:
             endpoints[broker.name] = endpoint_of(broker)
         except SealedError as error:

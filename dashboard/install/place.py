@@ -49,8 +49,8 @@ KNOWN = frozenset(
 def settings_findings(environment: Mapping[str, str] = os.environ) -> Iterator[Finding]:
     """Yield what is wrong with the settings, else that nothing is."""
     wrong = list(_wrong_settings(environment))
-    given = sum(name in KNOWN for name in environment)
-    yield from wrong or [Finding("Settings", f"{given} of {len(KNOWN)} are set; the others have their defaults.")]
+    count = sum(name in KNOWN for name in environment)
+    yield from wrong or [Finding("Settings", f"{count} of {len(KNOWN)} are set; the others have their defaults.")]
 
 
 def _wrong_settings(environment: Mapping[str, str]) -> Iterator[Finding]:
@@ -112,8 +112,8 @@ def data_folder() -> Finding:
             )
     if not folder.is_dir():
         return Finding("Data folder", f"There is no folder {folder}.", "`warren prepare` makes it.")
-    found = os.statvfs(folder)
-    free_mb = found.f_bavail * found.f_frsize // 2**20
+    disk = os.statvfs(folder)
+    free_mb = disk.f_bavail * disk.f_frsize // 2**20
     if free_mb < settings.WARREN_LEAST_ROOM_MB:
         return Finding(
             "Data folder",

@@ -71,8 +71,8 @@ def migrate() -> bool:
 def collect_static() -> bool:
     """Collect the browser's files where any changed since the last time; True where that was done."""
     stamp = Path(settings.STATIC_ROOT).with_name("static-stamp")
-    print_now = _fingerprint()
-    if settings.DEBUG or (stamp.exists() and stamp.read_text() == print_now and Path(settings.STATIC_ROOT).is_dir()):
+    fingerprint = _fingerprint()
+    if settings.DEBUG or (stamp.exists() and stamp.read_text() == fingerprint and Path(settings.STATIC_ROOT).is_dir()):
         return False
     stamp.unlink(missing_ok=True)
     # What is collected anew goes first: a new package's files can be older than those of the version before. All else
@@ -80,19 +80,19 @@ def collect_static() -> bool:
     for name, _ in _files():
         Path(settings.STATIC_ROOT, name).unlink(missing_ok=True)
     call_command("collectstatic", interactive=False, verbosity=0)
-    stamp.write_text(print_now)
+    stamp.write_text(fingerprint)
     return True
 
 
 def make_first_admin() -> list[str]:
     """Make the first administrator where there is nobody; return how to sign in, for the terminal alone."""
-    made = first_admin.ensure()
-    if made is None:
+    admin = first_admin.ensure()
+    if admin is None:
         return []
-    if made.password is None:
-        return [f"Sign in as {made.username} with the password in WARREN_ADMIN_PASSWORD."]
+    if admin.password is None:
+        return [f"Sign in as {admin.username} with the password in WARREN_ADMIN_PASSWORD."]
     return [
-        f"Sign in as {made.username} with the password {made.password}",
+        f"Sign in as {admin.username} with the password {admin.password}",
         "It is shown this one time; it can be changed on the account page.",
     ]
 
@@ -100,11 +100,11 @@ def make_first_admin() -> list[str]:
 def register_brokers(addresses: Iterable[str]) -> list[str]:
     """Register management addresses; return a sentence for each that was added, changed or refused."""
     lines = []
-    for one in register_from_environment(addresses, _audited):
-        if one.outcome is AddressOutcome.REFUSED:
-            lines.append(one.sentence)
-        elif one.outcome is not AddressOutcome.UNCHANGED:
-            lines.append(f"Broker {one.name} of WARREN_BROKERS was {one.outcome.value}.")
+    for broker in register_from_environment(addresses, _audited):
+        if broker.outcome is AddressOutcome.REFUSED:
+            lines.append(broker.sentence)
+        elif broker.outcome is not AddressOutcome.UNCHANGED:
+            lines.append(f"Broker {broker.name} of WARREN_BROKERS was {broker.outcome.value}.")
     return lines
 
 
@@ -138,9 +138,9 @@ def _fingerprint() -> str:
             facts.append((package, version(package)))
         except PackageNotFoundError:
             facts.append((package, ""))
-    for name, found in _files():
+    for name, path in _files():
         # Not the files' times: an image made of them has others.
-        own = found.is_relative_to(FILES_DIR / "static")
-        facts.append((name, hashlib.blake2b(found.read_bytes()).hexdigest() if own else ""))
+        own = path.is_relative_to(FILES_DIR / "static")
+        facts.append((name, hashlib.blake2b(path.read_bytes()).hexdigest() if own else ""))
     # In one order, whatever the file system's is.
     return hashlib.blake2b(json.dumps(sorted(facts)).encode(), digest_size=16).hexdigest()

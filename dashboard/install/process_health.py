@@ -56,14 +56,14 @@ def alive(patience_s: float = PATIENCE_S) -> Iterator[Finding]:
 
 def _web() -> Finding:
     here = running_at(settings.WARREN_DATA_DIR) or address()
-    asked = [here, settings.PUBLIC_URL]
-    for url in filter(None, asked):
+    urls = [here, settings.PUBLIC_URL]
+    for url in filter(None, urls):
         # Whatever name people use, this machine may ask by its own.
         if _answers(url, {"Host": "localhost"} if url == here else {}):
             return Finding("web", f"It answers at {url}.")
     return Finding(
         "web",
-        f"No web process answers at {' or '.join(filter(None, asked))}.",
+        f"No web process answers at {' or '.join(filter(None, urls))}.",
         f"Start one (`{COMMAND} up`, or `{COMMAND} run web`), or set WARREN_HOST and WARREN_PORT to where it listens.",
     )
 

@@ -25,12 +25,12 @@ def database() -> Finding:
     try:
         executor = MigrationExecutor(connections[DEFAULT_DB_ALIAS])
         missing = len(executor.migration_plan(executor.loader.graph.leaf_nodes()))
-        unknown = [one for one in executor.loader.applied_migrations if one not in executor.loader.graph.nodes]
+        unknown = [key for key in executor.loader.applied_migrations if key not in executor.loader.graph.nodes]
     except DatabaseError as error:
-        told = str(error).strip().splitlines() or [type(error).__name__]
+        lines = str(error).strip().splitlines() or [type(error).__name__]
         return Finding(
             "Database",
-            f"Warren cannot use {named}: {told[0]}.",
+            f"Warren cannot use {named}: {lines[0]}.",
             "Look whether its server runs and WARREN_DATABASE_URL has its address, user and password.",
         )
     if missing:
@@ -78,8 +78,8 @@ def clock() -> Finding:
         before = time.time()
         with connection.cursor() as cursor:
             cursor.execute("SELECT extract(epoch FROM clock_timestamp())")
-            there = float(cursor.fetchone()[0])
-        apart = there - (before + time.time()) / 2
+            server_time = float(cursor.fetchone()[0])
+        apart = server_time - (before + time.time()) / 2
         if abs(apart) > _MOST_APART_S:
             return Finding(
                 "Clock",
@@ -88,7 +88,7 @@ def clock() -> Finding:
                 "Let NTP set the clocks of all machines.",
             )
     last_ms = PollState.objects.order_by("-last_tick_ms").values_list("last_tick_ms", flat=True)
-    ahead_s = (next((one for one in last_ms if one), 0) / 1000) - time.time()
+    ahead_s = (next((at_ms for at_ms in last_ms if at_ms), 0) / 1000) - time.time()
     if ahead_s > _MOST_APART_S:
         return Finding(
             "Clock",

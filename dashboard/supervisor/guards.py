@@ -47,10 +47,10 @@ def lock_folder(data_dir: Path) -> int:
 def check_port(host: str, port: int) -> None:
     """Raise CannotStartError where `host:port` can't be listened on."""
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
-        with socket.socket(found[0], found[1]) as probe:
+        address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+        with socket.socket(address[0], address[1]) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind(found[4])
+            probe.bind(address[4])
     except (OSError, OverflowError) as error:
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise CannotStartError(
@@ -74,9 +74,9 @@ def writable() -> Iterator[None]:
     try:
         yield
     except DatabaseError as error:
-        told = str(error).strip().splitlines() or [type(error).__name__]
+        lines = str(error).strip().splitlines() or [type(error).__name__]
         raise CannotStartError(
-            f"Warren cannot use {database_named(settings.DATABASES['default'])}: {told[0]}.\n{_REMEDY}"
+            f"Warren cannot use {database_named(settings.DATABASES['default'])}: {lines[0]}.\n{_REMEDY}"
         ) from error
     except OSError as error:
         why = f"{error.strerror or error} ({error.filename})" if error.filename else str(error.strerror or error)
@@ -85,29 +85,29 @@ def writable() -> Iterator[None]:
         ) from error
 
 
-def database_named(found: Mapping[str, Any]) -> str:
+def database_named(database: Mapping[str, Any]) -> str:
     """Name a database, by Django's settings of it, without its password."""
-    if found["ENGINE"].endswith("sqlite3"):
-        return f"the database file {found['NAME']}"
-    return f"the database {found['NAME']} on {found.get('HOST') or 'this machine'} (WARREN_DATABASE_URL)"
+    if database["ENGINE"].endswith("sqlite3"):
+        return f"the database file {database['NAME']}"
+    return f"the database {database['NAME']} on {database.get('HOST') or 'this machine'} (WARREN_DATABASE_URL)"
 
 
 def running_at(data_dir: Path) -> str:
     """Return the address at which Warren runs on a data folder now; empty: no `up` does."""
-    told = _told(data_dir)
-    return str(told["address"]) if told and Path(f"/proc/{told['pid']}").exists() else ""
+    status = _told(data_dir)
+    return str(status["address"]) if status and Path(f"/proc/{status['pid']}").exists() else ""
 
 
 def _where(data_dir: Path) -> str:
-    told = _told(data_dir)
-    return f" (process {told['pid']}, {told['address']})" if told else ""
+    status = _told(data_dir)
+    return f" (process {status['pid']}, {status['address']})" if status else ""
 
 
 def _told(data_dir: Path) -> dict[str, Any]:
     """Return what a running `up` wrote of itself: `pid` and `address`; empty where there is nothing to go by."""
     try:
-        told = json.loads((data_dir / "up.json").read_text())
-        return {"pid": int(told["pid"]), "address": told["address"]}
+        status = json.loads((data_dir / "up.json").read_text())
+        return {"pid": int(status["pid"]), "address": status["address"]}
     except (OSError, ValueError, KeyError, TypeError):
         return {}
 

@@ -67,23 +67,25 @@ class Supervisor:
 
     def _start_due(self) -> None:
         now = time.monotonic()
-        due = [one for one in self.running if one.is_due(now)]
-        for one in due:
+        due = [running for running in self.running if running.is_due(now)]
+        for running in due:
             try:
-                output = one.start(self._environment)
+                output = running.start(self._environment)
             except OSError as error:
                 # Too many processes, or a new version is being installed: what runs goes on.
-                wait = one.plan_restart()
-                self.log.say(f"{one.child.name} can't be started: {error.strerror}; it is tried again in {wait:g} s.")
+                wait = running.plan_restart()
+                self.log.say(
+                    f"{running.child.name} can't be started: {error.strerror}; it is tried again in {wait:g} s."
+                )
                 continue
-            self._selector.register(output, selectors.EVENT_READ, one)
+            self._selector.register(output, selectors.EVENT_READ, running)
         if due:
             self._write_status()
 
     def _pause(self) -> float:
         now = time.monotonic()
-        moments = [one.due_at for one in self.running if one.due_at is not None and one.due_at > now]
-        if any(one.due_at is not None and one.child.after_file for one in self.running):
+        moments = [running.due_at for running in self.running if running.due_at is not None and running.due_at > now]
+        if any(running.due_at is not None and running.child.after_file for running in self.running):
             moments.append(now + _LOOK_EVERY_S)
         if not self._ready:
             moments.append(self._ask_at)
@@ -98,7 +100,7 @@ class Supervisor:
                 continue
             self._take(key.fd, key.data)
 
-    def _take(self, descriptor: int, one: Running) -> None:
+    def _take(self, descriptor: int, running: Running) -> None:
         """Read what there is from a child's output; at its end stop listening to it."""
         while True:
             try:
@@ -107,34 +109,34 @@ class Supervisor:
                 return
             if not content:
                 self._selector.unregister(descriptor)
-                self.log.end(one.child.name)
+                self.log.end(running.child.name)
                 return
-            self.log.feed(one.child.name, content)
+            self.log.feed(running.child.name, content)
             if len(content) < _READ:
                 return
 
     def _see_ends(self) -> None:
-        for one in self.running:
-            code = one.ended()
+        for running in self.running:
+            code = running.ended()
             if code is None or self._ending:
                 continue
-            self._drain(one)
+            self._drain(running)
             # What it started must not run beside its successor.
-            if one.process is not None:
+            if running.process is not None:
                 with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(one.process.pid, signal.SIGKILL)
-            wait = one.plan_restart()
-            self.log.say(f"{one.child.name} {reason(code)}; it starts again in {wait:g} s.")
+                    os.killpg(running.process.pid, signal.SIGKILL)
+            wait = running.plan_restart()
+            self.log.say(f"{running.child.name} {reason(code)}; it starts again in {wait:g} s.")
 
-    def _drain(self, one: Running) -> None:
-        if one.process is None or one.process.stdout is None:
+    def _drain(self, running: Running) -> None:
+        if running.process is None or running.process.stdout is None:
             return
-        descriptor = one.process.stdout.fileno()
+        descriptor = running.process.stdout.fileno()
         if descriptor in self._selector.get_map():
-            self._take(descriptor, one)
+            self._take(descriptor, running)
         if descriptor in self._selector.get_map():
             self._selector.unregister(descriptor)
-            self.log.end(one.child.name)
+            self.log.end(running.child.name)
 
     def _look_whether_ready(self) -> None:
         if self._ready or time.monotonic() < self._ask_at:
@@ -149,7 +151,7 @@ class Supervisor:
                 self.log.say(line)
 
     def _write_status(self) -> None:
-        children = {one.child.name: one.process.pid for one in self.running if one.process is not None}
+        children = {running.child.name: running.process.pid for running in self.running if running.process is not None}
         path = Path(self.plan.status_file)
         fresh = path.with_suffix(".new")
         try:
@@ -169,25 +171,25 @@ class Supervisor:
         self._say_what_was_not_said()
         self.log.say("Ending.")
         begun = time.monotonic()
-        waiting = [one for one in self.running if one.child.ends_last]
-        for one in self.running:
-            if one not in waiting:
-                one.send(signal.SIGTERM)
-        while alive := [one for one in self.running if one.process is not None and one.ended() is None]:
+        waiting = [running for running in self.running if running.child.ends_last]
+        for running in self.running:
+            if running not in waiting:
+                running.send(signal.SIGTERM)
+        while alive := [running for running in self.running if running.process is not None and running.ended() is None]:
             self._read(0.05)
             passed = time.monotonic() - begun
-            if waiting and (passed > _LAST_AFTER_S or all(one in waiting for one in alive)):
-                for one in waiting:
-                    one.send(signal.SIGTERM)
+            if waiting and (passed > _LAST_AFTER_S or all(running in waiting for running in alive)):
+                for running in waiting:
+                    running.send(signal.SIGTERM)
                 waiting = []
-            for one in alive:
-                if passed > one.child.patience_s:
-                    one.send(signal.SIGKILL)
-        for one in self.running:
-            self._drain(one)
-            if one.process is not None:
+            for running in alive:
+                if passed > running.child.patience_s:
+                    running.send(signal.SIGKILL)
+        for running in self.running:
+            self._drain(running)
+            if running.process is not None:
                 with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(one.process.pid, signal.SIGKILL)
+                    os.killpg(running.process.pid, signal.SIGKILL)
         self.log.say(f"Ended after {time.monotonic() - begun:.1f} s.")
 
 

@@ -68,8 +68,8 @@ def standing(plan: Plan) -> PlanState:
     if plan.state != PlanState.APPLYING or (plan.job is not None and plan.job.is_live):
         return PlanState(plan.state)
     now = leases.now_ms()
-    held = now < plan.claimed_until_ms <= now + 2 * LEASE_MS
-    return PlanState.APPLYING if held else PlanState.STOPPED
+    is_leased = now < plan.claimed_until_ms <= now + 2 * LEASE_MS
+    return PlanState.APPLYING if is_leased else PlanState.STOPPED
 
 
 def claim(plan: Plan, by_whom: str) -> Lease:
@@ -81,16 +81,16 @@ def claim(plan: Plan, by_whom: str) -> Lease:
         _check_fresh(plan)
     elif state is PlanState.STOPPED:
         _check_deleted(plan)
-    taken = None
+    lease = None
     if state is not PlanState.APPLYING:
         rows = Plan.objects.filter(pk=plan.pk)
         changes = {"state": PlanState.APPLYING, "applied_by": by_whom[:150], "ended_ms": None, "sentence": ""}
         first = {"applied_ms": leases.now_ms()} if plan.applied_ms is None else {}
-        taken = leases.take(rows, LEASE_MS, where=Q(state=plan.state), **changes, **first)
-    if taken is None:
+        lease = leases.take(rows, LEASE_MS, where=Q(state=plan.state), **changes, **first)
+    if lease is None:
         raise PlanError("This plan is being applied.")
     plan.refresh_from_db()
-    return taken
+    return lease
 
 
 def take_over(plan: Plan) -> Lease:
@@ -164,31 +164,31 @@ def finish(plan: Plan, lease: Lease, problem: str = "") -> None:
         # Another process goes on with it, and will do this.
         plan.refresh_from_db()
         return
-    found = None
+    records = None
     try:
-        found = records_now(plan.broker)
+        records = records_now(plan.broker)
     except BrokerError as error:
         problem = problem or f"The changes could not be read back: {error.sentence}"
-    if found is not None:
-        _read_back(plan, found)
-        told = AccessChange.objects.filter(plan=plan, password=True).values("user")
-        passwords = plan.steps.filter(password=True, outcome=StepOutcome.DONE).exclude(user__in=told)
-        history.record(plan.broker, found, plan=plan, passwords=[step_in(row).key for row in passwords])
+    if records is not None:
+        _read_back(plan, records)
+        noted = AccessChange.objects.filter(plan=plan, password=True).values("user")
+        passwords = plan.steps.filter(password=True, outcome=StepOutcome.DONE).exclude(user__in=noted)
+        history.record(plan.broker, records, plan=plan, passwords=[step_in(row).key for row in passwords])
     total, done = plan.steps.count(), plan.steps.filter(outcome=StepOutcome.DONE).count()
-    said = f"{done:,} of {total:,} changes are made." if done < total else f"{_changes(total)} made."
+    sentence = f"{done:,} of {total:,} changes are made." if done < total else f"{_changes(total)} made."
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
-    lease.release(state=state, sentence=f"{said} {problem}".strip(), ended_ms=leases.now_ms())
+    lease.release(state=state, sentence=f"{sentence} {problem}".strip(), ended_ms=leases.now_ms())
     plan.refresh_from_db()
 
 
-def _read_back(plan: Plan, found: Records) -> None:
+def _read_back(plan: Plan, records: Records) -> None:
     """Hold each step against what the broker has; what it did by itself counts as done with the others."""
     now = leases.now_ms()
     done: list[int] = []
     undone: list[int] = []
     for row in plan.steps.exclude(outcome=StepOutcome.FAILED).filter(Q(outcome=StepOutcome.DONE) | Q(follows=True)):
         step = step_in(row)
-        (done if same(step.key, found.get(step.key), step.change.after) else undone).append(row.pk)
+        (done if same(step.key, records.get(step.key), step.change.after) else undone).append(row.pk)
     for some in _batches(done):
         plan.steps.filter(pk__in=some, follows=True).update(outcome=StepOutcome.DONE, at_ms=now)
     for some in _batches(undone):
@@ -231,16 +231,16 @@ class _Run:
     def _lost(self) -> list[PlanStep]:
         """Return the steps that a broker forgot: one that is killed may lose what it confirmed last."""
         self.was_away = False
-        there = records_now(self.plan.broker)
+        records = records_now(self.plan.broker)
         rows = self.plan.steps.filter(outcome=StepOutcome.DONE, follows=False).order_by("number")
-        return [row for row in rows if self._is_lost(step_in(row), there)]
+        return [row for row in rows if self._is_lost(step_in(row), records)]
 
-    def _is_lost(self, step: PlannedChange, there: Records) -> bool:
+    def _is_lost(self, step: PlannedChange, records: Records) -> bool:
         # Nobody can see whether a new password is still there.
         return (
             step.key.user in self.result.passwords
             if step.password
-            else not same(step.key, there.get(step.key), step.change.after)
+            else not same(step.key, records.get(step.key), step.change.after)
         )
 
     def _done(self) -> int:

@@ -161,7 +161,7 @@ class _Calls:
         raise refused
 
     def _request(self, segments: list[str], body: Any, limits: Limits | None) -> Answer:
-        url = f"{self.client.endpoint.management_url}/api/" + "/".join(segment(one) for one in segments)
+        url = f"{self.client.endpoint.management_url}/api/" + "/".join(segment(name) for name in segments)
         method, sent = ("DELETE", None) if body is None else ("PUT", msgspec.json.encode(body))
         # Limits are refused to those who accept JSON alone.
         return self.client.request(method, url, body=sent, accept="*/*", limits=limits)

@@ -60,28 +60,34 @@ def _limited(steps: Iterable[PlannedChange]) -> set[tuple[str, str]]:
     }
 
 
-def at_risk(there: Iterable[Open], steps: Sequence[PlannedChange], effects: Iterable[Effect]) -> tuple[AtRisk, ...]:
+def at_risk(
+    connections: Iterable[Open], steps: Sequence[PlannedChange], effects: Iterable[Effect]
+) -> tuple[AtRisk, ...]:
     """Return the connections that the steps may break, by user and vhost. Pure."""
     gone = {(step.key.kind, step.key.user or step.key.vhost) for step in steps if step.change.after is None}
     passwords = {step.key.user for step in steps if step.password}
     losing, limited = who_loses(effects), _limited(steps)
-    found: dict[tuple[str, str, str], list[str]] = {}
-    for one in there:
-        if (RecordKind.USER, one.user) in gone:
+    by_reason: dict[tuple[str, str, str], list[str]] = {}
+    for connection in connections:
+        if (RecordKind.USER, connection.user) in gone:
             why = _DELETED_USER
-        elif (RecordKind.VHOST, one.vhost) in gone:
+        elif (RecordKind.VHOST, connection.vhost) in gone:
             why = _DELETED_VHOST
-        elif (one.user, one.vhost) in losing:
+        elif (connection.user, connection.vhost) in losing:
             why = _LOSES
-        elif (one.user, one.vhost) in limited:
+        elif (connection.user, connection.vhost) in limited:
             why = _KEYS
-        elif one.user in passwords:
+        elif connection.user in passwords:
             why = _PASSWORD
         else:
             continue
-        shown = f"{one.user_provided_name} ({one.name})" if isinstance(one.user_provided_name, str) else one.name
-        found.setdefault((one.user, one.vhost, why), []).append(shown)
+        label = (
+            f"{connection.user_provided_name} ({connection.name})"
+            if isinstance(connection.user_provided_name, str)
+            else connection.name
+        )
+        by_reason.setdefault((connection.user, connection.vhost, why), []).append(label)
     return tuple(
         AtRisk(user, vhost, len(names), why, tuple(sorted(names)[:_NAMED]))
-        for (user, vhost, why), names in sorted(found.items())
+        for (user, vhost, why), names in sorted(by_reason.items())
     )

@@ -69,22 +69,24 @@ def draw(
 
     `temporary(vhosts)` returns what definitions leave out, by vhost.
     """
-    after, made = _steps(state, edits)
-    more = temporary({step.key.vhost for step in made if step.key.kind in {RecordKind.PERMISSIONS, RecordKind.VHOST}})
-    deleted = deleted_in(made, state.access, more)
-    warned = warnings(made, after, state.access, Own(watching, state.acting), deleted)
-    solved, new = _findings(state.access, state.records, after, made)
-    preview = Preview(
-        tuple(effects(made, state.access, more)), (*warned, *new), solved=solved, deleted=held(made, state.access)
+    after, planned = _steps(state, edits)
+    more = temporary(
+        {step.key.vhost for step in planned if step.key.kind in {RecordKind.PERMISSIONS, RecordKind.VHOST}}
     )
-    return Drawn(tuple(made), preview, _fingerprint(state, made, warned))
+    deleted = deleted_in(planned, state.access, more)
+    warned = warnings(planned, after, state.access, Own(watching, state.acting), deleted)
+    solved, new = _findings(state.access, state.records, after, planned)
+    preview = Preview(
+        tuple(effects(planned, state.access, more)), (*warned, *new), solved=solved, deleted=held(planned, state.access)
+    )
+    return Drawn(tuple(planned), preview, _fingerprint(state, planned, warned))
 
 
 def fingerprint(state: AccessState, edits: tuple[Edit, ...], watching: str) -> str:
     """Return the fingerprint of the plan that `draw` makes, without working out the rest of it. Raises EditError."""
-    after, made = _steps(state, edits)
-    deleted = deleted_in(made, state.access, {})
-    return _fingerprint(state, made, warnings(made, after, state.access, Own(watching, state.acting), deleted))
+    after, planned = _steps(state, edits)
+    deleted = deleted_in(planned, state.access, {})
+    return _fingerprint(state, planned, warnings(planned, after, state.access, Own(watching, state.acting), deleted))
 
 
 def held(steps: Iterable[PlannedChange], access: Access) -> dict[str, str]:
@@ -96,46 +98,48 @@ def held(steps: Iterable[PlannedChange], access: Access) -> dict[str, str]:
 def _steps(state: AccessState, edits: tuple[Edit, ...]) -> tuple[Records, Sequence[PlannedChange]]:
     """Return the records as the edits want them, and the steps to there."""
     goal = wanted(state.records, edits, state.access, state.acting)
-    made = steps(state.records, goal, state.acting)
-    if not made:
+    planned = steps(state.records, goal, state.acting)
+    if not planned:
         raise EditError("Nothing would change: the broker has all of this already.")
-    if (key := losing_others(made, goal.records)) is not None:
+    if (key := losing_others(planned, goal.records)) is not None:
         raise EditError(clears_others(key.user, key.vhost))
-    if len(made) > 1 and any(step.password and step.key.user == state.acting for step in made):
+    if len(planned) > 1 and any(step.password and step.key.user == state.acting for step in planned):
         # Nothing could be done after it.
         raise EditError(f"Warren signs in as {quoted(state.acting)}. Give it a new password in a plan of its own.")
-    return goal.records, made
+    return goal.records, planned
 
 
-def _fingerprint(state: AccessState, made: Sequence[PlannedChange], warned: Iterable[Warned]) -> str:
+def _fingerprint(state: AccessState, planned: Sequence[PlannedChange], warned: Iterable[Warned]) -> str:
     """Return a digest of what a person agrees to: values before and after, kinds of warnings, what is deleted."""
     # Temporary queues come and go: they make no plan stale.
-    deleted = deleted_in(made, state.access, {})
-    agreed: list[Any] = [[step.change, step.password, step.follows] for step in made]
-    text = msgspec.json.encode([agreed, [one.code for one in warned], sorted(deleted.items())], order="deterministic")
+    deleted = deleted_in(planned, state.access, {})
+    agreed: list[Any] = [[step.change, step.password, step.follows] for step in planned]
+    text = msgspec.json.encode(
+        [agreed, [warning.code for warning in warned], sorted(deleted.items())], order="deterministic"
+    )
     return hashlib.sha256(text).hexdigest()
 
 
 def _findings(
-    access: Access, before: Records, after: Records, made: Sequence[PlannedChange]
+    access: Access, before: Records, after: Records, planned: Sequence[PlannedChange]
 ) -> tuple[tuple[str, ...], tuple[Warned, ...]]:
     """Return the sentences of findings that a plan solves, and warnings of those that it brings."""
-    rows = {(step.key.user, step.key.vhost) for step in made if step.key.kind is RecordKind.PERMISSIONS}
+    rows = {(step.key.user, step.key.vhost) for step in planned if step.key.kind is RecordKind.PERMISSIONS}
     names = Counter(vhost for vhost, _ in access.exchanges)
     names.update({vhost: len(queues) for vhost, queues in access.queues.items()})
     if sum(names[vhost] for _, vhost in rows) > _MOST_FOR_FINDINGS:
         return (), ()
-    users = {step.key.user for step in made if step.key.user}
-    old = {_about(one): one for one in findings(_only(access, before, users, rows))}
-    new = {_about(one): one for one in findings(_only(access, after, users, rows))}
-    solved = tuple(one.says for about, one in old.items() if about not in new)
+    users = {step.key.user for step in planned if step.key.user}
+    old = {_about(finding): finding for finding in findings(_only(access, before, users, rows))}
+    new = {_about(finding): finding for finding in findings(_only(access, after, users, rows))}
+    solved = tuple(finding.says for about, finding in old.items() if about not in new)
     # One that was there before and says something else now has grown, or is solved in part.
-    brought = (one for about, one in new.items() if one != old.get(about))
-    return solved, tuple(Warned(one.code, one.severity, one.says) for one in brought)
+    brought = (finding for about, finding in new.items() if finding != old.get(about))
+    return solved, tuple(Warned(finding.code, finding.severity, finding.says) for finding in brought)
 
 
-def _about(one: AccessFinding) -> tuple[str, ...]:
-    return one.code, one.user, one.vhost, one.permission, one.expression
+def _about(finding: AccessFinding) -> tuple[str, ...]:
+    return finding.code, finding.user, finding.vhost, finding.permission, finding.expression
 
 
 def _only(access: Access, records: Records, users: set[str], changed: Set[tuple[str, str]]) -> Access:
@@ -146,25 +150,27 @@ def _only(access: Access, records: Records, users: set[str], changed: Set[tuple[
         return PermissionRow(key.user, key.vhost, **(value if counts else _NOTHING))
 
     # Administrators are counted together.
-    mine = {
+    relevant = {
         key: value
         for key, value in records.items()
         if key.user in users or (key.kind is RecordKind.USER and "administrator" in value["tags"])
     }
     topics: dict[tuple[str, str], tuple[TopicRow, ...]] = {}
-    for key, value in mine.items():
+    for key, value in relevant.items():
         if key.kind is RecordKind.TOPIC_PERMISSIONS:
             row = TopicRow(key.user, key.vhost, key.exchange, value["write"], value["read"])
             topics[key.user, key.vhost] = (*topics.get((key.user, key.vhost), ()), row)
     return replace(
         access,
         users={
-            key.user: User(key.user, tuple(value["tags"])) for key, value in mine.items() if key.kind is RecordKind.USER
+            key.user: User(key.user, tuple(value["tags"]))
+            for key, value in relevant.items()
+            if key.kind is RecordKind.USER
         },
         vhosts=frozenset(key.vhost for key in records if key.kind is RecordKind.VHOST),
         rows={
             (key.user, key.vhost): row_of(key, value)
-            for key, value in mine.items()
+            for key, value in relevant.items()
             if key.kind is RecordKind.PERMISSIONS
         },
         topics=topics,

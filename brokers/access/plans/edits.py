@@ -78,56 +78,56 @@ class EditError(Exception):
         self.field = field
 
 
-def edits_of(given: Any) -> tuple[Edit, ...]:
+def edits_of(document: Any) -> tuple[Edit, ...]:
     """Return edits from JSON: `{"edits": [{"operation": …}, …]}`, or the list alone. Raises EditError."""
-    listed = given.get("edits") if isinstance(given, Mapping) else given
-    if isinstance(given, Mapping) and set(given) - {"edits"}:
-        strange = min(set(given) - {"edits"})
+    listed = document.get("edits") if isinstance(document, Mapping) else document
+    if isinstance(document, Mapping) and set(document) - {"edits"}:
+        strange = min(set(document) - {"edits"})
         raise EditError(f"A plan has no field {quoted(str(strange))}, only `edits`.")
     if not isinstance(listed, Sequence) or isinstance(listed, str) or not listed:
         raise EditError('A plan is a JSON object with a list of edits: {"edits": [{"operation": "add_user", …}]}.')
     if len(listed) > MOST_EDITS:
         raise EditError(f"A plan takes at most {MOST_EDITS:,} edits. `vhost_pattern` covers many vhosts with one.")
-    edits = tuple(_edit(one, number) for number, one in enumerate(listed, 1))
-    if sum(one.operation in _WITH_PASSWORD and not one.without_password for one in edits) > MOST_PASSWORDS:
+    edits = tuple(_edit(fields, number) for number, fields in enumerate(listed, 1))
+    if sum(edit.operation in _WITH_PASSWORD and not edit.without_password for edit in edits) > MOST_PASSWORDS:
         raise EditError(f"A plan makes at most {MOST_PASSWORDS} new passwords. Split it into several plans.")
     return edits
 
 
-def _edit(given: Any, number: int) -> Edit:
+def _edit(fields: Any, number: int) -> Edit:
     try:
-        found = msgspec.convert(given, Edit)
+        edit = msgspec.convert(fields, Edit)
     except msgspec.ValidationError as error:
         raise EditError(f"{error}.".replace("`$.", "`"), number) from error
-    if found.operation not in OPERATIONS:
+    if edit.operation not in OPERATIONS:
         raise EditError(
-            f"There is no operation {quoted(found.operation)}. These are possible: {', '.join(OPERATIONS)}.",
+            f"There is no operation {quoted(edit.operation)}. These are possible: {', '.join(OPERATIONS)}.",
             number,
             "operation",
         )
-    needed, possible = OPERATIONS[found.operation]
+    needed, possible = OPERATIONS[edit.operation]
     for name in Edit.__struct_fields__[1:]:
         place = _VHOSTS if name == "vhost_pattern" else name
-        if getattr(found, name) is not None and place not in {*needed, *possible}:
-            raise EditError(f"{found.operation} takes no `{name}`.", number, name)
-    missing = [name for name in needed if getattr(found, name) is None]
-    if _VHOSTS in missing and found.vhost_pattern is not None and found.operation != "add_vhost":
+        if getattr(edit, name) is not None and place not in {*needed, *possible}:
+            raise EditError(f"{edit.operation} takes no `{name}`.", number, name)
+    missing = [name for name in needed if getattr(edit, name) is None]
+    if _VHOSTS in missing and edit.vhost_pattern is not None and edit.operation != "add_vhost":
         missing.remove(_VHOSTS)
     if missing:
-        raise EditError(f"{found.operation} needs `{'`, `'.join(missing)}`.", number, missing[0])
-    expressions = EXPRESSIONS.get(found.operation, ())
-    if expressions and all(getattr(found, name) is None for name in expressions):
+        raise EditError(f"{edit.operation} needs `{'`, `'.join(missing)}`.", number, missing[0])
+    expressions = EXPRESSIONS.get(edit.operation, ())
+    if expressions and all(getattr(edit, name) is None for name in expressions):
         listed = f"`{'`, `'.join(expressions[:-1])}` or `{expressions[-1]}`"
-        raise EditError(f"{found.operation} needs {listed}.", number, expressions[0])
-    if found.vhost is not None and found.vhost_pattern is not None:
+        raise EditError(f"{edit.operation} needs {listed}.", number, expressions[0])
+    if edit.vhost is not None and edit.vhost_pattern is not None:
         raise EditError("Send `vhost` or `vhost_pattern`, not both.", number, "vhost_pattern")
-    _check_names(found, number)
-    _check_limits(found, number)
-    return found
+    _check_names(edit, number)
+    _check_limits(edit, number)
+    return edit
 
 
 def _check_names(edit: Edit, number: int) -> None:
-    named = [("user", edit.user), *(("vhost", one) for one in edit.vhosts), ("exchange", edit.exchange or None)]
+    named = [("user", edit.user), *(("vhost", vhost) for vhost in edit.vhosts), ("exchange", edit.exchange or None)]
     if edit.operation == "set_topic_permissions" and not edit.exchange:
         sentence = "Name a topic exchange: on the default exchange topic permissions limit nothing."
         raise EditError(sentence, number, "exchange")

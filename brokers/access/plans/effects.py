@@ -53,14 +53,18 @@ def effects(steps: Iterable[PlannedChange], access: Access, more: Mapping[str, O
     """
     ends = time.monotonic() + _PATIENCE_S
     objects: dict[str, Objects] = {}
-    found = []
+    all_effects = []
     for step in steps:
         if step.key.kind is RecordKind.PERMISSIONS:
             vhost = step.key.vhost
             if vhost not in objects:
                 objects[vhost] = objects_of(access, vhost, more.get(vhost, ()))
-            found.append(_effect(step, objects[vhost], access.engine, ends))
-    return [one for one in found if one.gains or one.losses or one.enters is not None or one.undecided]
+            all_effects.append(_effect(step, objects[vhost], access.engine, ends))
+    return [
+        effect
+        for effect in all_effects
+        if effect.gains or effect.losses or effect.enters is not None or effect.undecided
+    ]
 
 
 def objects_of(access: Access, vhost: str, more: Objects = ()) -> Objects:
@@ -77,7 +81,7 @@ def _effect(step: PlannedChange, objects: Objects, engine: Engine, ends: float) 
         old, new = _expression(before, permission), _expression(after, permission)
         if old == new:
             continue
-        opened, closed = [], []
+        gained, lost = [], []
         for kind, name in objects:
             if time.monotonic() > ends:
                 undecided += 1
@@ -86,11 +90,11 @@ def _effect(step: PlannedChange, objects: Objects, engine: Engine, ends: float) 
             if had is None or has is None:
                 undecided += 1
             elif has and not had:
-                opened.append(f"{kind} {name}")
+                gained.append(f"{kind} {name}")
             elif had and not has:
-                closed.append(f"{kind} {name}")
-        gains += _touched(permission, opened)
-        losses += _touched(permission, closed)
+                lost.append(f"{kind} {name}")
+        gains += _touched(permission, gained)
+        losses += _touched(permission, lost)
     enters = None if (before is None) == (after is None) else after is not None
     return Effect(step.key.user, step.key.vhost, enters, tuple(gains), tuple(losses), undecided)
 
@@ -103,9 +107,9 @@ def _touched(permission: str, names: Sequence[str]) -> list[Touched]:
     return [Touched(permission, len(names), tuple(names[:_NAMED]))] if names else []
 
 
-def who_loses(found: Iterable[Effect]) -> Mapping[tuple[str, str], Effect]:
+def who_loses(all_effects: Iterable[Effect]) -> Mapping[tuple[str, str], Effect]:
     """Return the effects that take something away, by user and vhost."""
-    return {(one.user, one.vhost): one for one in found if one.losses or one.enters is False}
+    return {(effect.user, effect.vhost): effect for effect in all_effects if effect.losses or effect.enters is False}
 
 
 def deleted_in(steps: Iterable[PlannedChange], access: Access, more: Mapping[str, Objects]) -> dict[str, Objects]:
@@ -113,5 +117,6 @@ def deleted_in(steps: Iterable[PlannedChange], access: Access, more: Mapping[str
     gone = [step.key.vhost for step in steps if step.key.kind is RecordKind.VHOST and step.change.after is None]
     built_in = {("exchange", name) for name in BUILT_IN}
     return {
-        vhost: [one for one in objects_of(access, vhost, more.get(vhost, ())) if one not in built_in] for vhost in gone
+        vhost: [entry for entry in objects_of(access, vhost, more.get(vhost, ())) if entry not in built_in]
+        for vhost in gone
     }

@@ -95,15 +95,15 @@ def step_in(row: PlanStep) -> PlannedChange:
 
 def _temporary(broker: Broker, vhosts: Collection[str]) -> dict[str, Objects]:
     """Return the queues and exchanges of vhosts that are not durable, which definitions leave out."""
-    names, found = sorted(vhosts), defaultdict[str, list[tuple[str, str]]](list)
+    names, by_vhost = sorted(vhosts), defaultdict[str, list[tuple[str, str]]](list)
     for first in range(0, len(names), _VHOSTS_AT_ONCE):
         some = names[first : first + _VHOSTS_AT_ONCE]
         rows = BrokerObject.objects.filter(broker=broker, kind__in=_OBJECTS, vhost__in=some, gone_ms=None)
         for vhost, kind, name, stored in rows.values_list("vhost", "kind", "name", "detail").iterator():
             detail = msgspec.json.decode(bytes(stored), type=_Detail)
             if detail.durable is False and not detail.exclusive:
-                found[vhost].append((kind, name))
-    return dict(found)
+                by_vhost[vhost].append((kind, name))
+    return dict(by_vhost)
 
 
 def _rows(plan: Plan, steps: Iterable[PlannedChange]) -> list[PlanStep]:
@@ -126,7 +126,7 @@ def _with_connections(broker: Broker, drawn: Drawn) -> Preview:
     if not needs_connections(drawn.steps, preview.effects):
         return preview
     try:
-        there = open_connections(acting_client(broker))
+        connections = open_connections(acting_client(broker))
     except BrokerError as error:
         return msgspec.structs.replace(preview, unseen=f"{error.sentence} {error.remedy}".strip())
-    return msgspec.structs.replace(preview, connections=at_risk(there, drawn.steps, preview.effects))
+    return msgspec.structs.replace(preview, connections=at_risk(connections, drawn.steps, preview.effects))

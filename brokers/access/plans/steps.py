@@ -24,20 +24,20 @@ class PlannedChange:
         return self.change.key
 
 
-def steps(found: Mapping[Key, Value], goal: Wanted, acting: str) -> list[PlannedChange]:
+def steps(records: Mapping[Key, Value], goal: Wanted, acting: str) -> list[PlannedChange]:
     """Return the steps from what is found to what is wanted, the ones on Warren's own user last."""
-    changed = {change.key: change for change in changes(found, goal.records)}
+    changed = {change.key: change for change in changes(records, goal.records)}
     for user in goal.passwords:
         key = Key(RecordKind.USER, user)
-        changed.setdefault(key, Change(key, found.get(key), goal.records[key]))
-    made = [_step(change, changed, goal, acting) for change in changed.values()]
+        changed.setdefault(key, Change(key, records.get(key), goal.records[key]))
+    planned = [_step(change, changed, goal, acting) for change in changed.values()]
     for key in changed:
         # The broker gives the user that makes a vhost everything there; that is taken back where nobody wants it.
         own = Key(RecordKind.PERMISSIONS, acting, key.vhost)
-        is_user = Key(RecordKind.USER, acting) in found
-        if key.kind is RecordKind.VHOST and key not in found and is_user and own not in goal.records:
-            made.append(PlannedChange(Change(own, EVERYTHING, None)))
-    return sorted(made, key=lambda step: (_phase(step, acting), _clears_all(step), step.key))
+        is_user = Key(RecordKind.USER, acting) in records
+        if key.kind is RecordKind.VHOST and key not in records and is_user and own not in goal.records:
+            planned.append(PlannedChange(Change(own, EVERYTHING, None)))
+    return sorted(planned, key=lambda step: (_phase(step, acting), _clears_all(step), step.key))
 
 
 def clears_others(user: str, vhost: str) -> str:
@@ -48,9 +48,9 @@ def clears_others(user: str, vhost: str) -> str:
     )
 
 
-def losing_others(made: Iterable[PlannedChange], after: Mapping[Key, Value]) -> Key | None:
+def losing_others(planned: Iterable[PlannedChange], after: Mapping[Key, Value]) -> Key | None:
     """Return the first topic permissions that can't be cleared without others that are to stay."""
-    alone = [step.key for step in made if _clears_all(step)]
+    alone = [step.key for step in planned if _clears_all(step)]
     stay = {(key.user, key.vhost) for key in after if key.kind is RecordKind.TOPIC_PERMISSIONS} if alone else set()
     return next((key for key in alone if (key.user, key.vhost) in stay), None)
 
@@ -73,8 +73,8 @@ def _step(change: Change, changed: Mapping[Key, Change], goal: Wanted, acting: s
     gone = any(parent is not None and parent.after is None for parent in (vhost, user))
     if vhost is not None and vhost.before is None and key == Key(RecordKind.PERMISSIONS, acting, key.vhost):
         # The broker gives it everything there: that is what another row replaces.
-        given = change.after == EVERYTHING
-        return PlannedChange(change if given else Change(key, EVERYTHING, change.after), follows=given)
+        is_default = change.after == EVERYTHING
+        return PlannedChange(change if is_default else Change(key, EVERYTHING, change.after), follows=is_default)
     return PlannedChange(change, follows=gone and change.after is None)
 
 

@@ -30,23 +30,23 @@ def undo(plan: Plan, by_whom: str) -> Plan:
     if standing(plan) is PlanState.APPLYING:
         raise PlanError("This plan is being applied. Undo it once it has ended.")
     state = state_of(plan.broker) if plan.applied_ms else None
-    there = state.records if state else {}
+    records = state.records if state else {}
     rows = list(plan.steps.order_by("number"))
     cut_off = next((row for row in rows if not row.outcome and not row.follows), None)
-    done = [step for row in rows if _was_done(row, step := step_in(row), there, cut_off)]
+    done = [step for row in rows if _was_done(row, step := step_in(row), records, cut_off)]
     if state is None or not done:
         raise PlanError("This plan changed nothing, so there is nothing to undo.")
-    left = [without_theirs(step, there.get(step.key)) for step in done]
+    left = [without_theirs(step, records.get(step.key)) for step in done]
     kept = [step for step in left if step is not None]
-    edits = edits_back(kept, state.acting if Key(RecordKind.USER, state.acting) in there else "")
-    edits, left_out = possible(there, edits, state.access, state.acting)
+    edits = edits_back(kept, state.acting if Key(RecordKind.USER, state.acting) in records else "")
+    edits, left_out = possible(records, edits, state.access, state.acting)
     if not edits:
         if left_out:
             raise PlanError(f"Nothing of this can come back. {left_out[0]}")
         if any(step.password for step in done):
             raise PlanError("Warren can't restore the old password. Set a new one.")
         raise PlanError("Others changed all of this since, so there is nothing left to undo.")
-    changed = sum(one is not step for one, step in zip(left, done, strict=True))
+    changed = sum(rest is not step for rest, step in zip(left, done, strict=True))
     what = "1 change was" if changed == 1 else f"{changed:,} changes were"
     says = f"{what} changed again since by somebody else. What they changed is left alone."
     notes = [Warned("changed_since", FindingSeverity.WARNING, says)] if changed else []
@@ -65,7 +65,7 @@ def undo(plan: Plan, by_whom: str) -> Plan:
         raise PlanError(error.sentence) from error
 
 
-def _was_done(row: PlanStep, step: PlannedChange, there: Records, cut_off: PlanStep | None) -> bool:
+def _was_done(row: PlanStep, step: PlannedChange, records: Records, cut_off: PlanStep | None) -> bool:
     """Tell whether a step was made, also where a crash came before that was written down.
 
     That can be the first one without an outcome, and what the broker did by itself. What comes after was never tried.
@@ -75,7 +75,7 @@ def _was_done(row: PlanStep, step: PlannedChange, there: Records, cut_off: PlanS
         return True
     sent = row is cut_off and (row.at_ms is not None or not row.password)
     change, open_yet = step.change, not row.outcome and (row.follows or sent)
-    return open_yet and change.before != change.after and same(step.key, there.get(step.key), change.after)
+    return open_yet and change.before != change.after and same(step.key, records.get(step.key), change.after)
 
 
 def without_theirs(step: PlannedChange, now: Value | None) -> PlannedChange | None:
@@ -91,10 +91,10 @@ def without_theirs(step: PlannedChange, now: Value | None) -> PlannedChange | No
     if key.kind not in _BY_NAME or before is None or after is None or now is None:
         return None
     values = {name: after if now.get(name) == after.get(name) else before for name in (*before, *after)}
-    mine = {name: value[name] for name, value in values.items() if name in value}
-    if mine == after:
+    remaining = {name: value[name] for name, value in values.items() if name in value}
+    if remaining == after:
         return step
-    return None if mine == before else replace(step, change=Change(key, before, mine))
+    return None if remaining == before else replace(step, change=Change(key, before, remaining))
 
 
 def edits_back(done: Iterable[PlannedChange], acting: str) -> tuple[Edit, ...]:

@@ -26,26 +26,26 @@ class Wanted:
     passwords: set[str] = field(default_factory=set)
 
 
-def wanted(found: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str) -> Wanted:
+def wanted(records: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str) -> Wanted:
     """Return what the edits make of the records, one after the other. Raises EditError where one can't be done.
 
     `acting` is the user that Warren signs in as: the broker gives it all permissions in vhosts that it makes.
     """
-    made = Wanted(dict(found))
+    goal = Wanted(dict(records))
     for number, edit in enumerate(edits, 1):
-        work = _Edits(made, access, acting, edit, number)
+        work = _Edits(goal, access, acting, edit, number)
         _DO[edit.operation](work)
-    return made
+    return goal
 
 
 def possible(
-    found: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str
+    records: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str
 ) -> tuple[tuple[Edit, ...], list[str]]:
     """Return the edits that can be done, and a sentence for each of the others."""
-    made, kept, refused = Wanted(dict(found)), [], []
+    goal, kept, refused = Wanted(dict(records)), [], []
     for number, edit in enumerate(edits, 1):
         try:
-            _DO[edit.operation](_Edits(made, access, acting, edit, number))
+            _DO[edit.operation](_Edits(goal, access, acting, edit, number))
         except EditError as error:
             refused.append(error.sentence)
         else:
@@ -90,10 +90,10 @@ class _Edits:
     def vhosts(self) -> list[str]:
         pattern = self.edit.vhost_pattern
         if pattern is not None:
-            there = (key.vhost for key in self.made.records if key.kind is RecordKind.VHOST)
+            names = (key.vhost for key in self.made.records if key.kind is RecordKind.VHOST)
             # Only * is special here.
             glob = re.sub(r"[?\[]", r"[\g<0>]", pattern)
-            matching = sorted(name for name in there if fnmatchcase(name, glob))
+            matching = sorted(name for name in names if fnmatchcase(name, glob))
             if not matching:
                 raise self.refuse(f"No vhost matches {quoted(pattern)}.", "vhost_pattern")
             return matching
@@ -118,9 +118,9 @@ class _Edits:
         """Set the expressions that the edit gives; the others stay, and are `missing` where there is no row yet."""
         names = EXPRESSIONS[self.edit.operation]
         now = self.made.records.get(key, {})
-        given = {name: getattr(self.edit, name) for name in names}
+        expressions = {name: getattr(self.edit, name) for name in names}
         self.made.records[key] = {
-            name: now.get(name, missing) if value is None else value for name, value in given.items()
+            name: now.get(name, missing) if value is None else value for name, value in expressions.items()
         }
 
     def check_expressions(self) -> None:

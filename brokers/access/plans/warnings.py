@@ -40,7 +40,7 @@ def warnings(
     steps: Sequence[PlannedChange], after: Records, access: Access, own: Own, deleted: Mapping[str, Objects]
 ) -> list[Warned]:
     """Return the warnings of a plan, worst first."""
-    found = [
+    unsorted = [
         *_own(steps, after, own),
         *_administrators(steps, after),
         *_made_administrators(steps),
@@ -51,7 +51,7 @@ def warnings(
         *_made(steps, own),
     ]
     order = list(FindingSeverity)
-    return sorted(found, key=lambda one: -order.index(one.severity))
+    return sorted(unsorted, key=lambda warning: -order.index(warning.severity))
 
 
 def _own(steps: Sequence[PlannedChange], after: Records, own: Own) -> Iterator[Warned]:
@@ -182,9 +182,9 @@ def _exchanges(steps: Iterable[PlannedChange], access: Access) -> Iterator[Warne
 
 
 def _made(steps: Iterable[PlannedChange], own: Own) -> Iterator[Warned]:
-    given = [step.key.vhost for step in steps if step.follows and step.change.before is None and step.change.after]
-    if given:
-        says = f"RabbitMQ gives {own.acting}, which makes {listed(given)}, all permissions there."
+    vhosts = [step.key.vhost for step in steps if step.follows and step.change.before is None and step.change.after]
+    if vhosts:
+        says = f"RabbitMQ gives {own.acting}, which makes {listed(vhosts)}, all permissions there."
         yield Warned("creator", FindingSeverity.NOTICE, says)
 
 

@@ -61,7 +61,7 @@ def locate(endpoint: Endpoint, overview: Callable[[], Overview], vhost: str, nod
             "Enter an acting user on the broker's settings page.",
         )
     urls = list(endpoint.amqp_urls) or _found(endpoint, overview(), node)
-    url = urls[0] if len(urls) == 1 else next((one for one in urls if _accepts(one)), urls[0])
+    url = urls[0] if len(urls) == 1 else next((candidate for candidate in urls if _accepts(candidate)), urls[0])
     return address_at(endpoint, url, vhost)
 
 
@@ -86,17 +86,17 @@ def listening(overview: Overview, endpoint: Endpoint, node: str | None = None) -
     They come from its listeners. Plain AMQP goes first, TLS where the management address is https. The host of the
     management address stands for a node that listens on every interface. With `node` its listeners come first.
     """
-    found = [one for one in overview.listeners or () if one.protocol in _SCHEMES and one.port]
+    listeners = [listener for listener in overview.listeners or () if listener.protocol in _SCHEMES and listener.port]
     preferred = "amqps" if endpoint.scheme == "https" else "amqp"
-    if any(_SCHEMES[one.protocol] == preferred for one in found):
-        found = [one for one in found if _SCHEMES[one.protocol] == preferred]
-    answering = overview.node if len({one.node for one in found}) > 1 else None
-    found.sort(key=lambda one: (one.node != node if node else False, one.node != answering))
+    if any(_SCHEMES[listener.protocol] == preferred for listener in listeners):
+        listeners = [listener for listener in listeners if _SCHEMES[listener.protocol] == preferred]
+    answering = overview.node if len({listener.node for listener in listeners}) > 1 else None
+    listeners.sort(key=lambda listener: (listener.node != node if node else False, listener.node != answering))
     return list(
         dict.fromkeys(
-            f"{_SCHEMES[one.protocol]}://{bracketed(host)}:{one.port}"
-            for one in found
-            for host in _hosts(one, endpoint.host, answers=answering in {None, one.node})
+            f"{_SCHEMES[listener.protocol]}://{bracketed(host)}:{listener.port}"
+            for listener in listeners
+            for host in _hosts(listener, endpoint.host, answers=answering in {None, listener.node})
         )
     )
 
@@ -140,10 +140,10 @@ def _accepts(url: str) -> bool:
 
 
 def _context(endpoint: Endpoint) -> ssl.SSLContext:
-    made = tls.context(endpoint)
+    context = tls.context(endpoint)
     # Those of HTTP calls end with the call; an AMQP connection stays and has timeouts of its own.
-    made.sslsocket_class = ssl.SSLSocket
-    return made
+    context.sslsocket_class = ssl.SSLSocket
+    return context
 
 
 def _hosts(listener: Listener, entered: str, *, answers: bool) -> list[str]:

@@ -97,40 +97,40 @@ class Channel:
 
         RabbitMQ says 0 of a quorum queue whose leader has not answered it in time, so that a late 0 is asked for again.
         """
-        asked = b"\x00\x00" + f.short(queue) + b"\x01" + f.long(b"")
+        request = b"\x00\x00" + f.short(queue) + b"\x01" + f.long(b"")
         for _ in range(_COUNTED_AT_MOST):
             began = time.monotonic()
-            _, told = self.call(f.QUEUE_DECLARE, asked, f.QUEUE_DECLARE_OK)
-            ready, consumers = struct.unpack(">II", told[-8:])
+            _, reply = self.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
+            ready, consumers = struct.unpack(">II", reply[-8:])
             if ready or time.monotonic() - began < _LEADER_ANSWERS_WITHIN_S:
                 break
         return ready, consumers
 
     def exchange_exists(self, exchange: bytes) -> None:
         """Ask for an exchange passively. Raises NotFoundError, after which the channel is closed."""
-        asked = b"\x00\x00" + f.short(exchange) + f.short(b"direct") + b"\x01" + f.long(b"")
-        self.call(f.EXCHANGE_DECLARE, asked, f.EXCHANGE_DECLARE_OK)
+        request = b"\x00\x00" + f.short(exchange) + f.short(b"direct") + b"\x01" + f.long(b"")
+        self.call(f.EXCHANGE_DECLARE, request, f.EXCHANGE_DECLARE_OK)
 
     def declare(self, queue: bytes, arguments: Table = ()) -> None:
         """Declare a durable queue."""
-        asked = b"\x00\x00" + f.short(queue) + b"\x02" + f.long(encode_table(arguments))
-        self.call(f.QUEUE_DECLARE, asked, f.QUEUE_DECLARE_OK)
+        request = b"\x00\x00" + f.short(queue) + b"\x02" + f.long(encode_table(arguments))
+        self.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
 
     def bind(self, queue: bytes, exchange: bytes, key: bytes) -> None:
         """Bind a queue to an exchange."""
-        asked = b"\x00\x00" + f.short(queue) + f.short(exchange) + f.short(key) + b"\x00" + f.long(b"")
-        self.call(f.QUEUE_BIND, asked, f.QUEUE_BIND_OK)
+        request = b"\x00\x00" + f.short(queue) + f.short(exchange) + f.short(key) + b"\x00" + f.long(b"")
+        self.call(f.QUEUE_BIND, request, f.QUEUE_BIND_OK)
 
     def delete(self, queue: bytes, *, only_empty: bool, only_unused: bool = False) -> int:
         """Delete a queue; return how many messages went with it. Quorum queues refuse both conditions."""
         bits = bytes((only_unused | only_empty << 1,))
-        _, told = self.call(f.QUEUE_DELETE, b"\x00\x00" + f.short(queue) + bits, f.QUEUE_DELETE_OK)
-        return int.from_bytes(told, "big")
+        _, reply = self.call(f.QUEUE_DELETE, b"\x00\x00" + f.short(queue) + bits, f.QUEUE_DELETE_OK)
+        return int.from_bytes(reply, "big")
 
     def purge(self, queue: bytes) -> int:
         """Delete all messages that are ready; return how many."""
-        _, told = self.call(f.QUEUE_PURGE, b"\x00\x00" + f.short(queue) + b"\x00", f.QUEUE_PURGE_OK)
-        return int.from_bytes(told, "big")
+        _, reply = self.call(f.QUEUE_PURGE, b"\x00\x00" + f.short(queue) + b"\x00", f.QUEUE_PURGE_OK)
+        return int.from_bytes(reply, "big")
 
     def get(self, queue: bytes) -> Delivery | None:
         """Take one message, to be acknowledged or returned; None where none is ready."""
@@ -144,9 +144,9 @@ class Channel:
     def consume(self, queue: bytes, arguments: Table = (), *, exclusive: bool = False, auto_ack: bool = False) -> bytes:
         """Let the broker send; return the consumer's tag."""
         bits = bytes((auto_ack << 1 | exclusive << 2,))
-        asked = b"\x00\x00" + f.short(queue) + f.short(b"") + bits + f.long(encode_table(arguments))
-        _, told = self.call(f.BASIC_CONSUME, asked, f.BASIC_CONSUME_OK)
-        return told[1 : 1 + told[0]]
+        request = b"\x00\x00" + f.short(queue) + f.short(b"") + bits + f.long(encode_table(arguments))
+        _, reply = self.call(f.BASIC_CONSUME, request, f.BASIC_CONSUME_OK)
+        return reply[1 : 1 + reply[0]]
 
     def cancel(self, consumer: bytes) -> None:
         """Let the broker send no more; what came until then waits in `deliveries`."""

@@ -36,13 +36,13 @@ _ABILITIES = (
 
 def connect(address: Address, name: str, timeout: float = 10.0) -> Connection:
     """Open a connection and sign in; `name` is what RabbitMQ lists it under. Raises BrokerError with a sentence."""
-    made = reach(address, timeout)
+    connection = reach(address, timeout)
     try:
-        made.open(name)
+        connection.open(name)
     except BaseException:
-        made.drop()
+        connection.drop()
         raise
-    return made
+    return connection
 
 
 def reach(address: Address, timeout: float = 10.0) -> Connection:
@@ -69,9 +69,9 @@ class Connection(Wire):
     def channel(self) -> Channel:
         """Open a channel."""
         number = max(self.takers, default=0) + 1
-        made = self.takers[number] = Channel(self, number)
-        made.call(f.CHANNEL_OPEN, b"\x00", f.CHANNEL_OPEN_OK)
-        return made
+        channel = self.takers[number] = Channel(self, number)
+        channel.call(f.CHANNEL_OPEN, b"\x00", f.CHANNEL_OPEN_OK)
+        return channel
 
     def open(self, name: str) -> None:
         """Shake hands. Raises BrokerError."""
@@ -112,8 +112,8 @@ class Connection(Wire):
         self.drop()
 
     def _expect(self, number: int, failure: str) -> bytes:
-        found, arguments = self.call(b"", (number,))
-        if found != number:
+        answered, arguments = self.call(b"", (number,))
+        if answered != number:
             raise AnswerError(ErrorKind.NOT_RABBITMQ, f"{self.where} {failure}.", "Check the port: 5672 is AMQP's.")
         return arguments
 
@@ -125,7 +125,7 @@ def _client(name: str) -> Table:
     return (
         (b"product", text("Warren")),
         (b"connection_name", text(name)),
-        (b"capabilities", Field("F", tuple((one.encode(), Field("t", True)) for one in _ABILITIES))),
+        (b"capabilities", Field("F", tuple((ability.encode(), Field("t", True)) for ability in _ABILITIES))),
     )
 
 

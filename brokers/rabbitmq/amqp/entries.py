@@ -41,7 +41,7 @@ def without(data: bytes, start: int, end: int, names: Container[bytes], others: 
 
 def pick(data: bytes, start: int, end: int, names: Container[bytes]) -> dict[bytes, bytes]:
     """Return the raw values of these names, the first of each. Raises `CodecError`."""
-    found: dict[bytes, bytes] = {}
+    values: dict[bytes, bytes] = {}
     at = start
     try:
         while at < end:
@@ -50,13 +50,13 @@ def pick(data: bytes, start: int, end: int, names: Container[bytes]) -> dict[byt
             name = data[entry + 1 : at]
             value = at
             at += _STEPS[data[at]] or 5 + _length(data, at + 1)[0]
-            if name in names and name not in found:
-                found[name] = data[value:at]
+            if name in names and name not in values:
+                values[name] = data[value:at]
     except (IndexError, struct.error):
         at = end + 1
     if at != end:
         raise _malformed(data[start:end])
-    return found
+    return values
 
 
 def _malformed(table: bytes) -> CodecError:

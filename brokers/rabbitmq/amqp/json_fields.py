@@ -113,12 +113,12 @@ def table_from_json(value: object, where: str, depth: int = 1) -> Table:
     if depth > DEEPEST:
         raise LetterError(f"{where:.80} is nested deeper than {DEEPEST} levels.")
     if isinstance(value, Mapping):
-        pairs = [(read_text(name, where), one, f"{where}.{name}") for name, one in value.items()]
+        pairs = [(read_text(name, where), member, f"{where}.{name}") for name, member in value.items()]
     elif isinstance(value, list):
-        pairs = [_named(one, f"{where}[{place}]") for place, one in enumerate(value)]
+        pairs = [_named(member, f"{where}[{place}]") for place, member in enumerate(value)]
     else:
         raise LetterError(f"{where} must be a JSON object, or a list of objects with name, type and value.")
-    return tuple((name, _checked(name, field_from_json(one, place, depth), place)) for name, one, place in pairs)
+    return tuple((name, _checked(name, field_from_json(member, place, depth), place)) for name, member, place in pairs)
 
 
 def field_from_json(value: object, where: str, depth: int = 1) -> Field:
@@ -130,8 +130,8 @@ def field_from_json(value: object, where: str, depth: int = 1) -> Field:
     if isinstance(value, Mapping) and "type" in value and value.keys() <= {"type", "value"}:
         tag = _TAGS.get(value["type"]) if isinstance(value["type"], str) else None
         if tag is None:
-            known = ", ".join(name for name in TYPES.values() if len(name) > 1)
-            raise LetterError(f"{where} has the unknown type {value['type']!r:.40}. Known types: {known}.")
+            types = ", ".join(name for name in TYPES.values() if len(name) > 1)
+            raise LetterError(f"{where} has the unknown type {value['type']!r:.40}. Known types: {types}.")
         return Field(tag, _value_from_json(tag, value.get("value"), where, depth))
     return _plain(value, where, depth)
 
@@ -243,14 +243,14 @@ def _array(value: object, where: str, depth: int) -> tuple[Field, ...]:
         raise LetterError(f"{where:.80} is nested deeper than {DEEPEST} levels.")
     if isinstance(value, str) or not isinstance(value, Sequence):
         raise LetterError(f"{where} must be a list.")
-    return tuple(field_from_json(one, f"{where}[{place}]", depth + 1) for place, one in enumerate(value))
+    return tuple(field_from_json(member, f"{where}[{place}]", depth + 1) for place, member in enumerate(value))
 
 
 def _named(value: object, where: str) -> tuple[bytes, object, str]:
     if not isinstance(value, Mapping) or "name" not in value or not value.keys() <= {"name", "type", "value"}:
         raise LetterError(f"{where} must be an object with name, type and value.")
     name = read_text(value["name"], f"{where}.name")
-    rest = {key: one for key, one in value.items() if key != "name"}
+    rest = {key: member for key, member in value.items() if key != "name"}
     return name, rest if "type" in rest else rest.get("value"), where
 
 

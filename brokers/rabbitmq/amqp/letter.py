@@ -92,21 +92,21 @@ def _properties(value: object, headers: object) -> bytes:
         value = {}
     if not isinstance(value, Mapping):
         raise LetterError("properties must be a JSON object.")
-    found: dict[str, Any] = {}
-    for name, one in value.items():
+    properties: dict[str, Any] = {}
+    for name, member in value.items():
         if name not in _NAMES:
-            known = ", ".join(_NAMES)
-            raise LetterError(f"AMQP has no property {name!r:.60}. Its properties are {known}.")
-        if one is not None:
-            found[name] = _property(name, one)
+            names = ", ".join(_NAMES)
+            raise LetterError(f"AMQP has no property {name!r:.60}. Its properties are {names}.")
+        if member is not None:
+            properties[name] = _property(name, member)
     if headers:
-        if found.get("headers"):
+        if properties.get("headers"):
             raise LetterError("headers are given twice: in headers and in properties.headers. Keep one of them.")
-        found["headers"] = table_from_json(headers, "headers")
+        properties["headers"] = table_from_json(headers, "headers")
     elif headers not in (None, {}, []):
         raise LetterError("headers must be a JSON object or a list of objects with name, type and value.")
     try:
-        return codec.encode(codec.Properties(**found))
+        return codec.encode(codec.Properties(**properties))
     except CodecError as error:
         raise LetterError(str(error)) from error
 
@@ -125,10 +125,10 @@ def _property(name: str, value: object) -> object:
 
 
 def _short(value: object, where: str) -> bytes:
-    found = b"" if value is None else read_text(value, where)
-    if len(found) > 255:
-        raise LetterError(f"{where} has {len(found)} bytes; AMQP allows 255.")
-    return found
+    text = b"" if value is None else read_text(value, where)
+    if len(text) > 255:
+        raise LetterError(f"{where} has {len(text)} bytes; AMQP allows 255.")
+    return text
 
 
 def _body(value: object, encoding: object) -> bytes:

@@ -102,8 +102,8 @@ def raw_headers(data: bytes, names: Container[bytes]) -> dict[bytes, bytes]:
 
 def raw_text(data: bytes, name: str) -> bytes | None:
     """Return a property that is text, None where the message has none of it. Raises `CodecError`."""
-    for found, _, start, stop in _segments(data):
-        if found == name:
+    for present, _, start, stop in _segments(data):
+        if present == name:
             return data[start + 1 : stop]
     return None
 
@@ -169,7 +169,7 @@ def _segments(data: bytes) -> tuple[tuple[str, int, int, int], ...]:
 
     A message's properties are looked at several times in a row.
     """
-    found = []
+    segments = []
     at, end = 2, len(data)
     if end < 2:
         raise CodecError("The message's properties are cut off.")
@@ -183,10 +183,10 @@ def _segments(data: bytes) -> tuple[tuple[str, int, int, int], ...]:
             at += 1 + data[at] if at < end else 1
         if at > end:
             raise CodecError(f"The message's properties are cut off within {name}.")
-        found.append((name, size, start, at))
+        segments.append((name, size, start, at))
     if at != end:
         raise CodecError("The message's properties are longer than their flags say.")
-    return tuple(found)
+    return tuple(segments)
 
 
 def _encoded(name: str, value: Any) -> bytes:

@@ -101,14 +101,14 @@ class Wire:
         if data:
             self.write(data)
         end = time.monotonic() + self.timeout
-        wanted = tuple(expected)
+        replies = tuple(expected)
         while True:
             if channel is not None and channel.error is not None:
                 raise channel.error
             if self._answer is not None:
                 number, arguments = self._answer
                 self._answer = None
-                if number in wanted:
+                if number in replies:
                     return number, arguments
             left = end - time.monotonic()
             if left <= 0:
@@ -211,16 +211,16 @@ def wait(connections: Iterable[Wire], timeout: float) -> None:
 
     Raises the BrokerError of the first that has ended.
     """
-    all_of_them = list(connections)
-    heard = [one.turn() for one in all_of_them]
+    wires = list(connections)
+    heard = [wire.turn() for wire in wires]
     if any(heard) or timeout <= 0:
         return
     poll = select.poll()
-    for one in all_of_them:
-        poll.register(one, select.POLLIN | (select.POLLOUT if one.pending() else 0))
+    for wire in wires:
+        poll.register(wire, select.POLLIN | (select.POLLOUT if wire.pending() else 0))
     if poll.poll(timeout * 1000):
-        for one in all_of_them:
-            one.turn()
+        for wire in wires:
+            wire.turn()
 
 
 def _reason(error: Exception) -> str:

@@ -175,14 +175,14 @@ ARGUMENTS: Final = (
 
 def read_arguments(entered: Mapping[str, str], queue_type: str) -> tuple[dict[str, Any], dict[str, str]]:
     """Return what was entered for a type as a queue's arguments, and a sentence for each that can't be used."""
-    found: dict[str, Any] = {"x-queue-type": queue_type}
+    arguments: dict[str, Any] = {"x-queue-type": queue_type}
     errors = {}
-    for one in ARGUMENTS:
-        text = entered.get(one.name, "").strip()
-        if not text or queue_type not in one.types:
+    for argument in ARGUMENTS:
+        text = entered.get(argument.name, "").strip()
+        if not text or queue_type not in argument.types:
             continue
         try:
-            found[one.name] = one.read(text)
+            arguments[argument.name] = argument.read(text)
         except ValueError as error:
-            errors[one.name] = str(error)
-    return found, errors
+            errors[argument.name] = str(error)
+    return arguments, errors

@@ -10,9 +10,11 @@ from brokers.rabbitmq.operations.operation import Read, Record, Step, Values
 def binding_there(read: Read, values: Values) -> Record | None:
     """Return the binding with this key and these arguments; it tells the key under which RabbitMQ can delete it."""
     kind = values["destination_type"][:1]
-    found = read("bindings", values["vhost"], "e", values["source"], kind, values["destination"]) or ()
-    wanted = values["routing_key"], values["arguments"]
-    return next((one for one in found if (one["routing_key"], one["arguments"] or {}) == wanted), None)
+    bindings = read("bindings", values["vhost"], "e", values["source"], kind, values["destination"]) or ()
+    identity = values["routing_key"], values["arguments"]
+    return next(
+        (binding for binding in bindings if (binding["routing_key"], binding["arguments"] or {}) == identity), None
+    )
 
 
 def bindings_of_queue(read: Read, values: Values) -> list[Step]:
@@ -25,12 +27,12 @@ def bindings_of_exchange(read: Read, values: Values) -> list[Step]:
     place = ("exchanges", values["vhost"], values["name"], "bindings")
     into = _steps(read(*place, "destination"))
     # One from the exchange to itself is in both lists.
-    return into + [one for one in _steps(read(*place, "source")) if one not in into]
+    return into + [step for step in _steps(read(*place, "source")) if step not in into]
 
 
 def _steps(bindings: Any) -> list[Step]:
     # Every queue is bound to the default exchange by itself.
-    return [Step("binding.add", values_of(one)) for one in bindings or () if one["source"]]
+    return [Step("binding.add", values_of(binding)) for binding in bindings or () if binding["source"]]
 
 
 def values_of(binding: Record) -> dict[str, Any]:

@@ -63,16 +63,16 @@ class Calls:
             return Before(record, ())
         # What is deleted is declared again; what is changed gets its old values.
         back = OPERATIONS[operation.undo] if operation.deletes else operation
-        found = back.values_of(record, values)
-        if not operation.deletes and found == {name: values[name] for name in found}:
+        old_values = back.values_of(record, values)
+        if not operation.deletes and old_values == {name: values[name] for name in old_values}:
             return Before(record, ())
         follows = operation.follows(self.read, values) if operation.follows else []
-        return Before(record, (Step(back.name, found), *follows))
+        return Before(record, (Step(back.name, old_values), *follows))
 
     def do(self, operation: Operation, values: Values, record: Record | None) -> None:
         """Make the call. `record` is what `before` found."""
         segments = operation.segments({**(record or {}), **values})
-        dots = next((one for one in segments if one in UNNAMEABLE), None)
+        dots = next((name for name in segments if name in UNNAMEABLE), None)
         if dots is not None:
             raise refusals.unnameable(dots, self.client.endpoint)
         url = f"{self.client.endpoint.management_url}/api/" + "/".join(map(segment, segments))
@@ -97,10 +97,10 @@ class Calls:
             return None
         # What a queue holds has no address of its own that tells of it.
         segments = operation.segments(values)
-        found = self.read(*(segments[:-1] if operation.address[-1] == "contents" else segments))
-        if found is None or found.get("vhost", values.get("vhost")) != values.get("vhost"):
+        record = self.read(*(segments[:-1] if operation.address[-1] == "contents" else segments))
+        if record is None or record.get("vhost", values.get("vhost")) != values.get("vhost"):
             return None
-        return dict(found)
+        return dict(record)
 
     def _missing(self, operation: Operation, values: Values) -> NotFoundError:
         what = operation.kind.replace("_", " ")

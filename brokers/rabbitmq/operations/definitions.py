@@ -77,35 +77,35 @@ class Comparison:
 
     def of(self, difference: Difference) -> list[Differing]:
         """Return what differs in one way."""
-        return [one for one in self.differing if one.difference is difference]
+        return [entry for entry in self.differing if entry.difference is difference]
 
 
-def compare(file: Mapping[str, Any], there: Mapping[str, Any], vhost: str | None) -> Comparison:
+def compare(file: Mapping[str, Any], current: Mapping[str, Any], vhost: str | None) -> Comparison:
     """Compare a definitions file with those of a vhost, or of a whole broker where `vhost` is None."""
-    found: list[Differing] = []
+    differing: list[Differing] = []
     unusable: list[str] = []
     same = 0
     for part, name in ((_OF_BROKER | _OF_VHOST) if vhost is None else _OF_VHOST).items():
         operation = OPERATIONS[name]
-        wanted = _values(operation, file.get(part), vhost, unusable)
-        present = _values(operation, there.get(part), vhost, [])
-        for identity, values in wanted.items():
+        in_file = _values(operation, file.get(part), vhost, unusable)
+        present = _values(operation, current.get(part), vhost, [])
+        for identity, values in in_file.items():
             now = present.get(identity)
             if now == values:
                 same += 1
                 continue
             kind = Difference.NEW if now is None else Difference.CONFLICT if name in _LASTING else Difference.CHANGED
-            found.append(
+            differing.append(
                 _differing(kind, operation, values, Step(name, values), vhost, _changes(operation, now, values))
             )
         deletion = _deletion(operation)
-        for identity in sorted(present.keys() - wanted.keys()):
+        for identity in sorted(present.keys() - in_file.keys()):
             values = present[identity]
             step = None
             if deletion is not None:
                 step = Step(deletion.name, {field.name: values[field.name] for field in deletion.fields})
-            found.append(_differing(Difference.ONLY_THERE, operation, values, step, vhost))
-    return Comparison(tuple(found), same, tuple(unusable))
+            differing.append(_differing(Difference.ONLY_THERE, operation, values, step, vhost))
+    return Comparison(tuple(differing), same, tuple(unusable))
 
 
 def _differing(
@@ -131,59 +131,59 @@ def _deletion(operation: Operation) -> Operation | None:
 
 def _values(operation: Operation, records: object, vhost: str | None, unusable: list[str]) -> dict[str, dict[str, Any]]:
     """Return the values of each thing by what tells it from others."""
-    found = {}
+    by_identity = {}
     names = [field.name for field in (_deletion(operation) or operation).fields if field in operation.fields]
     for record in records if isinstance(records, Sequence) and not isinstance(records, str) else ():
         if not isinstance(record, Mapping) or (vhost is not None and record.get("vhost", vhost) != vhost):
             continue
-        told = _plain(operation, record) | ({"vhost": vhost} if vhost is not None else {})
-        given = {
-            field.name: told[key]
+        entry = _plain(operation, record) | ({"vhost": vhost} if vhost is not None else {})
+        entered = {
+            field.name: entry[key]
             for field in operation.fields
-            if told.get(key := "vhost" if field.name == "vhost" else field.key or field.name) is not None
+            if entry.get(key := "vhost" if field.name == "vhost" else field.key or field.name) is not None
         }
         try:
-            values = operation.read(given)
+            values = operation.read(entered)
         except InvalidValuesError as error:
             unusable.append(f"{operation.kind.replace('_', ' ')} {record.get('name', '')}: {error}")
             continue
         if operation.undo == operation.name:
             names = ["vhost"]
-        found[json.dumps([values[name] for name in names], sort_keys=True)] = values
-    return found
+        by_identity[json.dumps([values[name] for name in names], sort_keys=True)] = values
+    return by_identity
 
 
 def _plain(operation: Operation, record: Mapping[str, Any]) -> dict[str, Any]:
     """Return a record of a file as the operation's call takes it."""
-    found = dict(record)
+    plain = dict(record)
     if operation.kind == "vhost":
         metadata = record.get("metadata")
-        found |= {"vhost": record.get("name"), **(metadata if isinstance(metadata, Mapping) else {})}
-    if isinstance(found.get("tags"), list):
-        found["tags"] = ",".join(map(str, found["tags"]))
-    return {key: value for key, value in found.items() if value != "undefined"}
+        plain |= {"vhost": record.get("name"), **(metadata if isinstance(metadata, Mapping) else {})}
+    if isinstance(plain.get("tags"), list):
+        plain["tags"] = ",".join(map(str, plain["tags"]))
+    return {key: value for key, value in plain.items() if value != "undefined"}
 
 
 def _flat(values: Mapping[str, Any]) -> dict[str, Any]:
     """Return values with those of objects, such as arguments, beside the others."""
-    inner = {key: one for value in values.values() if isinstance(value, Mapping) for key, one in value.items()}
+    inner = {key: member for value in values.values() if isinstance(value, Mapping) for key, member in value.items()}
     return {name: value for name, value in values.items() if not isinstance(value, Mapping)} | inner
 
 
 def _changes(
-    operation: Operation, now: Mapping[str, Any] | None, wanted: Mapping[str, Any]
+    operation: Operation, now: Mapping[str, Any] | None, in_file: Mapping[str, Any]
 ) -> tuple[tuple[str, str, str], ...]:
     if now is None:
         # What is left out is as usual.
         usual = {field.name: field.default for field in operation.fields}
-        told = {name: value for name, value in wanted.items() if name not in _SHOWN and value != usual.get(name)}
-        return tuple((name, "", new) for name, _, new in _differences({}, _flat(told)))
-    return tuple(dict.fromkeys(_differences(now, wanted)))
+        unusual = {name: value for name, value in in_file.items() if name not in _SHOWN and value != usual.get(name)}
+        return tuple((name, "", new) for name, _, new in _differences({}, _flat(unusual)))
+    return tuple(dict.fromkeys(_differences(now, in_file)))
 
 
-def _differences(now: Mapping[str, Any], wanted: Mapping[str, Any]) -> Iterable[tuple[str, str, str]]:
-    for name in sorted({*now, *wanted}):
-        old, new = now.get(name), wanted.get(name)
+def _differences(now: Mapping[str, Any], in_file: Mapping[str, Any]) -> Iterable[tuple[str, str, str]]:
+    for name in sorted({*now, *in_file}):
+        old, new = now.get(name), in_file.get(name)
         if isinstance(old, Mapping) and isinstance(new, Mapping):
             yield from _differences(old, new)
         elif old != new and name in _PASSWORD:

@@ -7,11 +7,11 @@ from brokers.rabbitmq.operations.operation import Read, Record, Values
 
 def shovel_there(read: Read, values: Values) -> Record | None:
     """Return the state of a shovel."""
-    found = read("shovels", values["vhost"]) or ()
-    return next((one for one in found if one["name"] == values["name"]), None)
+    shovels = read("shovels", values["vhost"]) or ()
+    return next((shovel for shovel in shovels if shovel["name"] == values["name"]), None)
 
 
 def link_there(read: Read, values: Values) -> Record | None:
     """Return the state of a federation link."""
-    found = read("federation-links", values["vhost"]) or ()
-    return next((one for one in found if (one["id"], one["node"]) == (values["name"], values["node"])), None)
+    links = read("federation-links", values["vhost"]) or ()
+    return next((link for link in links if (link["id"], link["node"]) == (values["name"], values["node"])), None)

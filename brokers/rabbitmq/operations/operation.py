@@ -68,16 +68,16 @@ class Field:
         """It has no default."""
         return self.default is REQUIRED
 
-    def read(self, given: Any) -> Any:
+    def read(self, value: Any) -> Any:
         """Return a value as the call takes it. Raises ValueError with a sentence."""
-        if self.choices and given not in self.choices:
+        if self.choices and value not in self.choices:
             raise ValueError(f"One of these is possible: {', '.join(filter(None, self.choices))}.")
-        wanted, sentence = _KINDS[self.kind]
-        if not isinstance(given, wanted) or (wanted is int and isinstance(given, bool)):
+        expected, sentence = _KINDS[self.kind]
+        if not isinstance(value, expected) or (expected is int and isinstance(value, bool)):
             raise ValueError(sentence)
-        if self.kind is FieldKind.NAME and len(str(given).encode("utf-8", "replace")) > LONGEST_NAME:
+        if self.kind is FieldKind.NAME and len(str(value).encode("utf-8", "replace")) > LONGEST_NAME:
             raise ValueError(f"This is longer than {LONGEST_NAME} bytes.")
-        return given
+        return value
 
 
 _KINDS: dict[FieldKind, tuple[type, str]] = {
@@ -171,24 +171,24 @@ class Operation:
         release = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
         return self.since <= (release or self.since)
 
-    def read(self, given: Values) -> dict[str, Any]:
+    def read(self, entered: Values) -> dict[str, Any]:
         """Return the values of all fields, with defaults. Raises InvalidValuesError."""
-        found, errors = {}, dict.fromkeys(given.keys() - {f.name for f in self.fields}, "There is no such field.")
+        values, errors = {}, dict.fromkeys(entered.keys() - {f.name for f in self.fields}, "There is no such field.")
         for field in self.fields:
-            value = given.get(field.name)
+            value = entered.get(field.name)
             if value is None and not field.required:
-                found[field.name] = field.default
+                values[field.name] = field.default
                 continue
             try:
-                found[field.name] = field.read(value) if value is not None else _missing()
+                values[field.name] = field.read(value) if value is not None else _missing()
             except ValueError as error:
                 errors[field.name] = str(error)
         if errors:
             raise InvalidValuesError(errors)
         for field in self.fields:
-            if field.default == found[field.name] and "{vhost}" in str(field.default):
-                found[field.name] = str(field.default).replace("{vhost}", quote(found["vhost"], safe=""))
-        return found
+            if field.default == values[field.name] and "{vhost}" in str(field.default):
+                values[field.name] = str(field.default).replace("{vhost}", quote(values["vhost"], safe=""))
+        return values
 
     def segments(self, values: Values) -> list[str]:
         """Return the address for some values."""
@@ -196,37 +196,37 @@ class Operation:
 
     def body(self, values: Values) -> dict[str, Any]:
         """Return the body for some values: what is None is left out."""
-        found: dict[str, Any] = {}
+        body: dict[str, Any] = {}
         apart = self.addressed | (self.headers or {}).keys()
         for field in self.fields:
             if field.name in apart or values[field.name] is None:
                 continue
             *path, last = (field.key or field.name).split(".")
-            place = found
-            for one in path:
-                place = place.setdefault(one, {})
+            place = body
+            for key in path:
+                place = place.setdefault(key, {})
             place[last] = values[field.name]
             if field.older_key:
                 place[field.older_key] = values[field.name]
-        return found
+        return body
 
     def values_of(self, record: Record, values: Values) -> dict[str, Any]:
         """Return the values that bring a thing back as the broker tells it; its address is that of `values`."""
-        found = {}
+        old_values = {}
         for field in self.fields:
-            told: Any = record
-            for one in (field.key or field.name).split("."):
-                told = told.get(one) if isinstance(told, Mapping) else None
-            if isinstance(told, list) and field.kind is FieldKind.TEXT:
+            value: Any = record
+            for key in (field.key or field.name).split("."):
+                value = value.get(key) if isinstance(value, Mapping) else None
+            if isinstance(value, list) and field.kind is FieldKind.TEXT:
                 # Tags are set as a text, and told as a list.
-                told = ",".join(map(str, told))
+                value = ",".join(map(str, value))
             # RabbitMQ up to 3.x shows an empty object as an empty list, and nothing as "undefined".
-            told = {} if field.kind is FieldKind.OBJECT and not told else told
+            value = {} if field.kind is FieldKind.OBJECT and not value else value
             if field.name in self.addressed:
-                found[field.name] = values[field.name]
-            elif told not in (None, "undefined"):
-                found[field.name] = told
-        return found
+                old_values[field.name] = values[field.name]
+            elif value not in (None, "undefined"):
+                old_values[field.name] = value
+        return old_values
 
 
 @dataclass(frozen=True, slots=True)

@@ -171,9 +171,9 @@ def _section(title: str, rows: tuple[Row, ...]) -> Iterator[str]:
 
 def _operations() -> str:
     lines = []
-    for one in OPERATIONS.values():
-        undone = f"No. {one.lasting}" if one.lasting else f"Yes. {one.destroys}".strip()
-        lines.append(f"| `{one.name}` | {one.says} | {undone} |\n")
+    for operation in OPERATIONS.values():
+        undone = f"No. {operation.lasting}" if operation.lasting else f"Yes. {operation.destroys}".strip()
+        lines.append(f"| `{operation.name}` | {operation.says} | {undone} |\n")
     return _OPERATIONS + "".join(lines)
 
 

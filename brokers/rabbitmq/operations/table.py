@@ -409,4 +409,4 @@ _ALL = (
         lasting="RabbitMQ can't disable a feature flag.",
     ),
 )
-OPERATIONS: Mapping[str, Operation] = {one.name: one for one in _ALL}
+OPERATIONS: Mapping[str, Operation] = {operation.name: operation for operation in _ALL}

@@ -67,17 +67,17 @@ def other_case(byte: int) -> int:
     return byte - 32 if byte in _LOWER and byte not in _LOWER_ALONE else byte
 
 
-def any_case(found: Iterable[int]) -> Bytes:
+def any_case(members: Iterable[int]) -> Bytes:
     """Return bytes with their other cases."""
-    held = frozenset(found)
-    return held | {other_case(byte) for byte in held}
+    original = frozenset(members)
+    return original | {other_case(byte) for byte in original}
 
 
-def written(found: Bytes) -> bytes:
+def written(members: Bytes) -> bytes:
     """Return bytes as brackets of an expression, the same for every engine. Nothing matches where there are none."""
-    if not found:
+    if not members:
         return b"(?!)"
-    parts, ordered = [], sorted(found)
+    parts, ordered = [], sorted(members)
     first = last = ordered[0]
     for byte in [*ordered[1:], 999]:
         if byte == last + 1:

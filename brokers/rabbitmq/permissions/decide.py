@@ -65,15 +65,15 @@ def decide(access: Access, question: Question) -> Answer:
         needed = [] if _is_direct_reply(question) else list(_checks(access, question))
     except _DeniedError as error:
         return Answer(False, (str(error),))
-    answers = [_check(access, row, one) for one in needed]
-    answers += _topics(access, question) if all(one.allowed is not False for one in answers) else []
-    denied = next((one for one in answers if one.allowed is False), None)
+    answers = [_check(access, row, check) for check in needed]
+    answers += _topics(access, question) if all(answer.allowed is not False for answer in answers) else []
+    denied = next((answer for answer in answers if answer.allowed is False), None)
     if denied is not None:
         return denied
-    open_ = next((one for one in answers if one.allowed is None), None)
-    if open_ is not None:
-        return open_
-    why = tuple(said for one in answers for said in one.why)
+    undecided = next((answer for answer in answers if answer.allowed is None), None)
+    if undecided is not None:
+        return undecided
+    why = tuple(reason for answer in answers for reason in answer.why)
     return Answer(True, why or ("This takes no further permission.",))
 
 
@@ -108,8 +108,8 @@ def _checks(access: Access, question: Question) -> Iterator[Check]:
             yield Check((WRITE,), "exchange", destination)
             yield Check((READ,), "exchange", source)
         case "basic.publish":
-            known = access.exchange(question.vhost, exchange)
-            if known is not None and known.internal:
+            target = access.exchange(question.vhost, exchange)
+            if target is not None and target.internal:
                 raise _DeniedError(f"Nobody can publish to {exchange}: it is internal.")
             yield Check((WRITE,), "exchange", exchange or DEFAULT_EXCHANGE)
         case _:
@@ -147,50 +147,50 @@ def _name(name: str, verb: str) -> str:
 
 def _check(access: Access, row: PermissionRow, check: Check) -> Answer:
     """Look for the object's name in the expression of the permission; of several permissions one is enough."""
-    found: list[tuple[bool | None, str]] = []
+    failures: list[tuple[bool | None, str]] = []
     kind = "a queue that the broker names, such as" if check.name == _SERVER_NAMED else check.kind
     for permission in check.permissions:
         expression = getattr(row, permission)
-        seen = find(expression, check.name, access.engine)
+        match = find(expression, check.name, access.engine)
         what = f"{permission} {expression!r}"
-        if check.name == _SERVER_NAMED and seen.matches is not None:
+        if check.name == _SERVER_NAMED and match.matches is not None:
             others = {find(expression, name, access.engine).matches for name in _BY_CHANCE}
-            if others != {seen.matches}:
-                found.append((None, f"{what} does not match {kind} {check.name!r}: its name is random."))
+            if others != {match.matches}:
+                failures.append((None, f"{what} does not match {kind} {check.name!r}: its name is random."))
                 continue
-        if seen.matches:
-            part = f" by {seen.part!r}" if seen.part != check.name else ""
+        if match.matches:
+            part = f" by {match.part!r}" if match.part != check.name else ""
             return Answer(True, (f"{what} matches {kind} {check.name!r}{part}.",))
-        found.append((seen.matches, f"{what} does not match {kind} {check.name!r}: {seen.why}"))
-    undecided = next((said for matches, said in found if matches is None), None)
+        failures.append((match.matches, f"{what} does not match {kind} {check.name!r}: {match.why}"))
+    undecided = next((reason for matches, reason in failures if matches is None), None)
     if undecided is not None:
         return Answer(None, (undecided.replace("does not match", "may match"),))
-    return Answer(False, tuple(said for _, said in found))
+    return Answer(False, tuple(reason for _, reason in failures))
 
 
 def _topics(access: Access, question: Question) -> Sequence[Answer]:
     """Topic permissions: of topic exchanges alone, after the others. Without a row there is nothing to pass."""
     permission, exchange, keys = _topic_asked(access, question)
-    known = access.exchange(question.vhost, exchange)
-    if not permission or (known.type if known else question.type) != "topic":
+    target = access.exchange(question.vhost, exchange)
+    if not permission or (target.type if target else question.type) != "topic":
         return ()
     rows = access.topics.get((question.user, question.vhost), ())
-    row = next((one for one in rows if one.exchange == exchange), None)
+    row = next((topic for topic in rows if topic.exchange == exchange), None)
     if row is None:
         return ()
     expression = getattr(row, permission)
     for name, value in (("username", question.user), ("vhost", question.vhost)):
         expression = expression.replace(f"{{{name}}}", _escaped(value) if _escapes(access.rabbitmq) else value)
-    found = []
+    answers = []
     for key in keys:
-        seen = find(expression, key, access.engine)
+        match = find(expression, key, access.engine)
         what = f"topic {permission} {expression!r} of {exchange}"
-        if seen.matches:
-            found.append(Answer(True, (f"{what} matches the key {key!r}.",)))
+        if match.matches:
+            answers.append(Answer(True, (f"{what} matches the key {key!r}.",)))
         else:
-            said = "may match" if seen.matches is None else "does not match"
-            found.append(Answer(seen.matches, (f"{what} {said} the key {key!r}: {seen.why}",)))
-    return found
+            verb = "may match" if match.matches is None else "does not match"
+            answers.append(Answer(match.matches, (f"{what} {verb} the key {key!r}: {match.why}",)))
+    return answers
 
 
 def _topic_asked(access: Access, question: Question) -> tuple[str, str, list[str]]:

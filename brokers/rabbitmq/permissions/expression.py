@@ -50,8 +50,8 @@ def engine_of(rabbitmq: str, erlang: str) -> Engine:
 
 def version_of(text: str) -> tuple[int, ...]:
     """Return (4, 3, 6) of "4.3.6" and the like; of what is no version, one that is newer than all."""
-    found = _VERSION.match(text)
-    return tuple(int(part) for part in found.groups() if part is not None) if found else (99,)
+    match = _VERSION.match(text)
+    return tuple(int(part) for part in match.groups() if part is not None) if match else (99,)
 
 
 def find(expression: str, name: str, engine: Engine) -> Match:
@@ -64,7 +64,7 @@ def find(expression: str, name: str, engine: Engine) -> Match:
         return Match(matches=False, why=why, invalid=True)
     try:
         pattern = _compiled(expression, engine)
-        found = pattern.search(name.encode(errors="surrogatepass"))
+        match = pattern.search(name.encode(errors="surrogatepass"))
     except BadExpressionError:
         return Match(matches=False, why="The broker can't compile the expression, and denies.", invalid=True)
     except UndecidableError as error:
@@ -73,9 +73,9 @@ def find(expression: str, name: str, engine: Engine) -> Match:
         if engine.bounded:
             return Match(matches=False, why="Matching takes too many steps, so the broker denies.")
         return Match(matches=None, why="Matching takes very many steps; the broker may deny.")
-    if found is None:
+    if match is None:
         return Match(matches=False, why="The expression is not in the name.")
-    return Match(matches=True, part=found[0].decode(errors="replace"))
+    return Match(matches=True, part=match[0].decode(errors="replace"))
 
 
 @lru_cache(maxsize=20_000)

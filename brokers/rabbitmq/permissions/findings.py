@@ -59,7 +59,7 @@ class AccessFinding:
 
 def findings(access: Access) -> list[AccessFinding]:
     """Return everything that is wrong, worst first."""
-    found = [*_users(access), *_topic_slashes(access)]
+    problems = [*_users(access), *_topic_slashes(access)]
     exchanges: dict[str, list[str]] = {}
     for vhost, name in access.exchanges:
         exchanges.setdefault(vhost, []).append(name)
@@ -68,9 +68,18 @@ def findings(access: Access) -> list[AccessFinding]:
         if vhost not in names:
             names[vhost] = sorted({*access.queues.get(vhost, ()), *exchanges.get(vhost, ()), DEFAULT_EXCHANGE})
         for permission in PERMISSIONS:
-            found += _expression(access, row, permission, names[vhost])
+            problems += _expression(access, row, permission, names[vhost])
     order = list(FindingSeverity)
-    return sorted(found, key=lambda one: (-order.index(one.severity), one.code, one.user, one.vhost, one.permission))
+    return sorted(
+        problems,
+        key=lambda finding: (
+            -order.index(finding.severity),
+            finding.code,
+            finding.user,
+            finding.vhost,
+            finding.permission,
+        ),
+    )
 
 
 def opens_everything(row: Mapping[str, str]) -> bool:
@@ -113,38 +122,38 @@ def _expression(access: Access, row: PermissionRow, permission: str, names: Sequ
     if not text or text in EVERY_NAME:
         return
     where = f"{row.user} in {row.vhost}: {permission} {text!r}"
-    made = AccessFinding("", FindingSeverity.WARNING, "", row.user, row.vhost, permission, text)
+    template = AccessFinding("", FindingSeverity.WARNING, "", row.user, row.vhost, permission, text)
     probe = find(text, "x", access.engine)
     if probe.invalid:
         fix = f"^{_literal(text.strip('^$*'))}.*$" if _GLOB.fullmatch(text) else ""
-        yield replace(made, code="invalid", says=f"{where} is no valid expression, so it allows nothing.", fix=fix)
+        yield replace(template, code="invalid", says=f"{where} is no valid expression, so it allows nothing.", fix=fix)
         return
     if _GLOB.fullmatch(text):
         fix = f"^{_literal(text.strip('^$*'))}.*$"
         says = f"{where} is a wildcard, but RabbitMQ expects a regular expression. Use {fix!r}."
-        yield replace(made, code="glob", says=says, fix=fix)
+        yield replace(template, code="glob", says=says, fix=fix)
     elif _HALF.fullmatch(text):
         fix = f"^({text[1:-1]})$"
         says = f"{where} binds ^ to the first alternative and $ to the last only; use {fix!r}."
-        yield replace(made, code="half_anchored", says=says, fix=fix)
+        yield replace(template, code="half_anchored", says=says, fix=fix)
     elif _PLAIN.fullmatch(text):
         more = [name for name in names if name != text and find(text, name, access.engine).matches]
         if more and text not in names:
             # The name alone would open nothing: only who uses it knows what it should.
             says = f"{where} matches {listed(more)}, since it may be anywhere in a name."
-            yield replace(made, code="unanchored", says=says)
+            yield replace(template, code="unanchored", says=says)
         elif more:
             fix = f"^{_literal(text)}$"
             says = f"{where} also matches {listed(more)}, since it may be anywhere in a name; use {fix!r}."
-            yield replace(made, code="unanchored", says=says, fix=fix)
+            yield replace(template, code="unanchored", says=says, fix=fix)
     elif not text.startswith("^") or "|" in text:
-        yield from _unanchored(access, made, where, names)
-    yield from _upgrade(access, made, where, names)
+        yield from _unanchored(access, template, where, names)
+    yield from _upgrade(access, template, where, names)
 
 
-def _unanchored(access: Access, made: AccessFinding, where: str, names: Sequence[str]) -> Iterator[AccessFinding]:
+def _unanchored(access: Access, template: AccessFinding, where: str, names: Sequence[str]) -> Iterator[AccessFinding]:
     """Find names that are open only since the expression may begin anywhere in them."""
-    text = made.expression
+    text = template.expression
     from_start = f"^(?:{text})"
     if find(from_start, "x", access.engine).invalid:
         return
@@ -160,11 +169,11 @@ def _unanchored(access: Access, made: AccessFinding, where: str, names: Sequence
         alternatives = "|" in _GROUPS.sub("", text)
         fix = f"^({text.removeprefix('^')})" if alternatives else f"^{text}"
         says = f"{where} also matches {listed(more)}, since it may be anywhere in a name; use {fix!r}."
-        yield replace(made, code="unanchored", says=says, fix=fix)
+        yield replace(template, code="unanchored", says=says, fix=fix)
     elif more and not text.endswith("$"):
         # With $ it is meant for endings, such as -dlq$.
         says = f"{where} matches {listed(more)}, since it may be anywhere in a name."
-        yield replace(made, code="unanchored", says=says)
+        yield replace(template, code="unanchored", says=says)
 
 
 def _literal(text: str) -> str:
@@ -172,7 +181,7 @@ def _literal(text: str) -> str:
     return text.replace(".", r"\.")
 
 
-def _upgrade(access: Access, made: AccessFinding, where: str, names: Sequence[str]) -> Iterator[AccessFinding]:
+def _upgrade(access: Access, template: AccessFinding, where: str, names: Sequence[str]) -> Iterator[AccessFinding]:
     """Erlang 28 has another engine for expressions: some change their meaning with the upgrade."""
     if not access.engine.old:
         return
@@ -180,14 +189,17 @@ def _upgrade(access: Access, made: AccessFinding, where: str, names: Sequence[st
     differ = []
     ends = time.monotonic() + _PATIENCE_S
     for name in names:
-        now, then = find(made.expression, name, access.engine).matches, find(made.expression, name, after).matches
+        now, then = (
+            find(template.expression, name, access.engine).matches,
+            find(template.expression, name, after).matches,
+        )
         if now is not None and then is not None and now != then:
             differ.append(name)
         if time.monotonic() > ends:
             break
     if differ:
         says = f"{where} will be answered differently for {listed(differ)} once the broker runs on Erlang 28 or later."
-        yield replace(made, code="upgrade", says=says)
+        yield replace(template, code="upgrade", says=says)
 
 
 def _topic_slashes(access: Access) -> Iterator[AccessFinding]:

@@ -113,22 +113,22 @@ class Access:
         return self.exchanges.get((vhost, name))
 
 
-def access_of(found: Definitions, rabbitmq: str = "", erlang: str = "") -> Access:
+def access_of(definitions: Definitions, rabbitmq: str = "", erlang: str = "") -> Access:
     """Return definitions indexed, to be judged as a broker of these versions does."""
-    rabbitmq = rabbitmq or found.rabbitmq_version
+    rabbitmq = rabbitmq or definitions.rabbitmq_version
     topics: dict[tuple[str, str], tuple[TopicRow, ...]] = {}
-    for row in found.topic_permissions:
+    for row in definitions.topic_permissions:
         topics[row.user, row.vhost] = (*topics.get((row.user, row.vhost), ()), row)
     queues: dict[str, list[str]] = {}
-    for queue in found.queues:
+    for queue in definitions.queues:
         queues.setdefault(queue.vhost, []).append(queue.name)
     return Access(
         rabbitmq,
         engine_of(rabbitmq, erlang),
-        {user.name: user for user in found.users},
-        frozenset(vhost.name for vhost in found.vhosts),
-        {(row.user, row.vhost): row for row in found.permissions},
+        {user.name: user for user in definitions.users},
+        frozenset(vhost.name for vhost in definitions.vhosts),
+        {(row.user, row.vhost): row for row in definitions.permissions},
         topics,
-        {(one.vhost, one.name): one for one in found.exchanges},
+        {(exchange.vhost, exchange.name): exchange for exchange in definitions.exchanges},
         {vhost: tuple(names) for vhost, names in queues.items()},
     )

@@ -55,20 +55,22 @@ def question_of(fields: Mapping[str, Any]) -> Question:
     apart = {name: value for name, value in fields.items() if name in OF_DECLARATIONS}
     if apart:
         others = {name: value for name, value in fields.items() if name not in apart}
-        given = others.get("arguments") or {}
-        fields = {**others, "arguments": {**given, **apart} if isinstance(given, Mapping) else given}
+        arguments = others.get("arguments") or {}
+        fields = {**others, "arguments": {**arguments, **apart} if isinstance(arguments, Mapping) else arguments}
     strange = next((name for name in fields if name not in Question.__struct_fields__), None)
     if strange is not None:
-        known = ", ".join(Question.__struct_fields__)
-        raise QuestionError(f"A question has no field {strange!r}. These are possible: {known}.")
+        names = ", ".join(Question.__struct_fields__)
+        raise QuestionError(f"A question has no field {strange!r}. These are possible: {names}.")
     try:
-        found = msgspec.convert(fields, Question, strict=False)
+        question = msgspec.convert(fields, Question, strict=False)
     except msgspec.ValidationError as error:
         raise QuestionError(f"{error}.".replace("`$.", "`")) from error
-    if found.operation not in OPERATIONS:
-        raise QuestionError(f"There is no operation {found.operation!r}. These are possible: {', '.join(OPERATIONS)}.")
+    if question.operation not in OPERATIONS:
+        raise QuestionError(
+            f"There is no operation {question.operation!r}. These are possible: {', '.join(OPERATIONS)}."
+        )
     # An empty name is the default exchange, or a queue that the broker names.
-    missing = [name for name in OPERATIONS[found.operation] if name not in fields]
+    missing = [name for name in OPERATIONS[question.operation] if name not in fields]
     if missing:
-        raise QuestionError(f"{found.operation} needs {' and '.join(missing)}.")
-    return found
+        raise QuestionError(f"{question.operation} needs {' and '.join(missing)}.")
+    return question

@@ -102,15 +102,15 @@ class _Rewriter:
         return bool(self.groups) and self.groups[-1][2]
 
     def _brace(self) -> None:
-        found = _QUANTIFIER.match(self.text, self.at)
-        if found is None:
+        quantifier = _QUANTIFIER.match(self.text, self.at)
+        if quantifier is None:
             # PCRE2 takes `{,3}` and `{ 1, 3 }` for quantifiers, too.
             self.out.append(rb"\{")
             self.at += 1
             return
-        if self.behind and found[2] and found[3] != found[1]:
+        if self.behind and quantifier[2] and quantifier[3] != quantifier[1]:
             raise BadExpressionError
-        self._keep(len(found[0]))
+        self._keep(len(quantifier[0]))
 
     def _group(self) -> None:
         text, at = self.text, self.at
@@ -202,11 +202,11 @@ class _Rewriter:
             self._keep(2)
 
     def _old_escape(self, letter: int) -> None:
-        whole = _PROPERTY.match(self.text, self.at) or _WITH_BRACES.match(self.text, self.at)
-        if whole is not None:
+        escape = _PROPERTY.match(self.text, self.at) or _WITH_BRACES.match(self.text, self.at)
+        if escape is not None:
             # PCRE2 takes `\p{Lu}` for any letter where case doesn't count.
-            self.out.append(b"(?-i:" + whole[0] + b")" if letter in b"pP" else whole[0])
-            self.at = whole.end()
+            self.out.append(b"(?-i:" + escape[0] + b")" if letter in b"pP" else escape[0])
+            self.at = escape.end()
             return
         self.at += 2
         if letter in ESCAPES:
@@ -245,11 +245,11 @@ class _Rewriter:
                 raise BadExpressionError
             return value
         digits = _HEX.match(self.text, self.at + 2)
-        found = digits[0] if digits else b""
-        if not found and (not self.old or self.text[self.at + 2 : self.at + 3] == b"{"):
+        number = digits[0] if digits else b""
+        if not number and (not self.old or self.text[self.at + 2 : self.at + 3] == b"{"):
             raise BadExpressionError
-        self.at += 2 + len(found)
-        return int(found or b"0", 16)
+        self.at += 2 + len(number)
+        return int(number or b"0", 16)
 
     def _brackets(self) -> None:
         text = self.text
@@ -280,9 +280,9 @@ class _Rewriter:
             # The engine is the same: only what stands for a byte by its number is written otherwise.
             self.out.append(_NUMBERS.sub(_two_digits, text[start : self.at]))
             return
-        found = _members(items)
-        found = any_case(found) if self.caseless else found
-        self.out.append(written(ALL - found if negated else found))
+        members = _members(items)
+        members = any_case(members) if self.caseless else members
+        self.out.append(written(ALL - members if negated else members))
 
     def _skip_empty_quotes(self) -> None:
         """PCRE 8 takes no notice of them where brackets begin: a `]` behind them is the first thing in these."""
@@ -299,9 +299,9 @@ class _Rewriter:
             self.at = posix.end()
             if posix[2] not in POSIX:
                 raise BadExpressionError
-            known = POSIX[posix[2]]
-            known = any_case(known) if self.caseless and posix[2] in {b"upper", b"lower"} else known
-            return [ALL - known if posix[1] else known]
+            members = POSIX[posix[2]]
+            members = any_case(members) if self.caseless and posix[2] in {b"upper", b"lower"} else members
+            return [ALL - members if posix[1] else members]
         if byte != 0x5C:
             self.at += 1
             return [byte]
@@ -338,30 +338,30 @@ class _Rewriter:
 
 def _members(items: list[Bytes | int | None]) -> Bytes:
     """Return the bytes of brackets for PCRE 8, where a hyphen beside a class stands for itself."""
-    found: set[int] = set()
+    members: set[int] = set()
     place = 0
     while place < len(items):
-        one = items[place]
+        member = items[place]
         after = items[place + 2] if place + 2 < len(items) else None
-        if isinstance(one, int) and items[place + 1 : place + 2] == [None] and after is not None:
-            if isinstance(after, frozenset) or after < one:
+        if isinstance(member, int) and items[place + 1 : place + 2] == [None] and after is not None:
+            if isinstance(after, frozenset) or after < member:
                 raise BadExpressionError
-            found.update(range(one, after + 1))
+            members.update(range(member, after + 1))
             place += 3
             continue
-        if isinstance(one, frozenset):
-            found |= one
+        if isinstance(member, frozenset):
+            members |= member
         else:
-            found.add(0x2D if one is None else one)
+            members.add(0x2D if member is None else member)
         place += 1
-    return frozenset(found)
+    return frozenset(members)
 
 
 _EMPTY_QUOTES: Final = re.compile(rb"(?:\\Q)?\\E")
 _NUMBERS: Final = re.compile(rb"\\(?:x\{([0-9A-Fa-f]+)\}|x([0-9A-Fa-f]{0,2})|([^x]))", re.DOTALL)
 
 
-def _two_digits(found: re.Match[bytes]) -> bytes:
-    if found[3] is not None:
-        return found[0]
-    return f"\\x{int(found[1] or found[2] or b'0', 16):02x}".encode()
+def _two_digits(escape: re.Match[bytes]) -> bytes:
+    if escape[3] is not None:
+        return escape[0]
+    return f"\\x{int(escape[1] or escape[2] or b'0', 16):02x}".encode()
