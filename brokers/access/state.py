@@ -29,8 +29,8 @@ T = TypeVar("T")
 _TAG = "administrator"
 
 
-class _Whole(Definitions, frozen=True):
-    """Definitions with what their readers for questions leave out."""
+class _DefinitionsWithLimits(Definitions, frozen=True):
+    """Definitions whose users have their limits."""
 
     users: tuple[LimitedUser, ...] = ()
 
@@ -46,30 +46,32 @@ class AccessState:
 
 def state_of(broker: Broker) -> AccessState:
     """Read users, vhosts, permissions, limits, queues and exchanges. Takes an administrator. Raises BrokerError."""
-    client = acting_client(broker)
-    overview = Management(client.endpoint, client=client).overview()
-    definitions = _decoded(client, ["definitions"], _Whole)
+    api = _api(broker)
+    overview = api.overview()
+    definitions = _decoded(api, ["definitions"], _DefinitionsWithLimits)
     if not definitions.users:
         # A user without the tag gets definitions that have no users.
-        raise refusals.refusal(replace(_answer(client, ["users"]), status=403), client.endpoint, missing_tag=_TAG)
+        raise refusals.refusal(replace(api.get(["users"]), status=403), api.endpoint, missing_tag=_TAG)
     access = access_of(definitions, overview.rabbitmq_version or "", overview.erlang_version or "")
-    records = _records(client, definitions.users, definitions.permissions, definitions.topic_permissions)
-    return AccessState(access, records, acting_user(client))
+    records = _records(api, definitions.users, definitions.permissions, definitions.topic_permissions)
+    # With a token, the broker tells the name.
+    return AccessState(access, records, api.endpoint.username or api.whoami().name)
 
 
 def records_now(broker: Broker) -> Records:
     """Read users, vhosts, permissions and limits alone. Takes an administrator. Raises BrokerError."""
-    client = acting_client(broker)
+    api = _api(broker)
     return _records(
-        client,
-        _decoded(client, ["users"], tuple[LimitedUser, ...]),
-        _decoded(client, ["permissions"], tuple[PermissionRow, ...]),
-        _decoded(client, ["topic-permissions"], tuple[TopicRow, ...]),
+        api,
+        _decoded(api, ["users"], tuple[LimitedUser, ...]),
+        _decoded(api, ["permissions"], tuple[PermissionRow, ...]),
+        _decoded(api, ["topic-permissions"], tuple[TopicRow, ...]),
     )
 
 
 def record_now(client: Client, key: Key) -> Value | None:
     """Read one record, None where there is none. Takes an administrator. Raises BrokerError."""
+    api = Management(client.endpoint, client=client)
     users: tuple[LimitedUser, ...] = ()
     vhosts: tuple[DescribedVhost, ...] = ()
     rows: tuple[PermissionRow, ...] = ()
@@ -77,57 +79,51 @@ def record_now(client: Client, key: Key) -> Value | None:
     limits: tuple[VhostLimits, ...] = ()
     match key.kind:
         case RecordKind.USER | RecordKind.USER_LIMITS:
-            users = _one(client, ["users", key.user], LimitedUser)
+            users = _zero_or_one(api, ["users", key.user], LimitedUser)
         case RecordKind.VHOST:
-            vhosts = _one(client, ["vhosts", key.vhost], DescribedVhost)
+            vhosts = _zero_or_one(api, ["vhosts", key.vhost], DescribedVhost)
         case RecordKind.PERMISSIONS:
-            rows = _one(client, ["permissions", key.vhost, key.user], PermissionRow)
+            rows = _zero_or_one(api, ["permissions", key.vhost, key.user], PermissionRow)
         case RecordKind.TOPIC_PERMISSIONS:
-            topics = _there(client, ["topic-permissions", key.vhost, key.user], tuple[TopicRow, ...]) or ()
+            topics = _optional(api, ["topic-permissions", key.vhost, key.user], tuple[TopicRow, ...]) or ()
         case RecordKind.VHOST_LIMITS:
-            limits = _there(client, ["vhost-limits", key.vhost], tuple[VhostLimits, ...]) or ()
+            limits = _optional(api, ["vhost-limits", key.vhost], tuple[VhostLimits, ...]) or ()
     return records_of(users, vhosts, rows, topics, limits).get(key)
 
 
-def acting_user(client: Client) -> str:
-    """Return the name that a client signs in with; with a token, the one that the broker tells."""
-    return client.endpoint.username or Management(client.endpoint, client=client).whoami().name
+def _api(broker: Broker) -> Management:
+    client = acting_client(broker)
+    return Management(client.endpoint, client=client)
 
 
 def _records(
-    client: Client, users: tuple[LimitedUser, ...], rows: tuple[PermissionRow, ...], topics: tuple[TopicRow, ...]
+    api: Management, users: tuple[LimitedUser, ...], rows: tuple[PermissionRow, ...], topics: tuple[TopicRow, ...]
 ) -> Records:
-    vhosts = _decoded(client, ["vhosts"], tuple[DescribedVhost, ...])
-    return records_of(users, vhosts, rows, topics, _decoded(client, ["vhost-limits"], tuple[VhostLimits, ...]))
+    vhosts = _decoded(api, ["vhosts"], tuple[DescribedVhost, ...])
+    return records_of(users, vhosts, rows, topics, _decoded(api, ["vhost-limits"], tuple[VhostLimits, ...]))
 
 
-def _answer(client: Client, segments: list[str]) -> Answer:
-    return Management(client.endpoint, client=client).get(segments)
-
-
-def _one(client: Client, segments: list[str], shape: type[T]) -> tuple[T, ...]:
-    record = _there(client, segments, shape)
+def _zero_or_one(api: Management, segments: list[str], shape: type[T]) -> tuple[T, ...]:
+    record = _optional(api, segments, shape)
     return () if record is None else (record,)
 
 
-def _there(client: Client, segments: list[str], shape: type[T]) -> T | None:
+def _optional(api: Management, segments: list[str], shape: type[T]) -> T | None:
     """Decode what the broker has under an address, None where it has nothing there."""
-    answer = _answer(client, segments)
+    answer = api.get(segments)
     if answer.status == HTTPStatus.NOT_FOUND:
         if "/" in "".join(segments):
-            Management(client.endpoint, client=client).check_slashes(answer)
+            api.check_slashes(answer)
         return None
-    return _read(client, answer, shape)
+    return _read(api, answer, shape)
 
 
-def _decoded(client: Client, segments: list[str], shape: type[T]) -> T:
-    return _read(client, _answer(client, segments), shape)
+def _decoded(api: Management, segments: list[str], shape: type[T]) -> T:
+    return _read(api, api.get(segments), shape)
 
 
-def _read(client: Client, answer: Answer, shape: type[T]) -> T:
+def _read(api: Management, answer: Answer, shape: type[T]) -> T:
     if answer.status != 200:
-        raise refusals.refusal(answer, client.endpoint, missing_tag=_TAG, root=True)
-    try:
+        raise refusals.refusal(answer, api.endpoint, missing_tag=_TAG, root=True)
+    with refusals.decoding(answer, api.endpoint):
         return msgspec.json.decode(answer.body, type=shape)
-    except msgspec.MsgspecError as error:
-        raise refusals.malformed(answer, error, client.endpoint) from error

@@ -13,7 +13,7 @@ What a caller wants, and where it is:
 `prometheus`           one node's Prometheus endpoint: `Prometheus`; who answers where: `locate`
 `capabilities`         from version, listeners, flags and settings to what can be asked: `capabilities`, `located`
 `connect_check`        *Test connection*, step by step: `check`; its verdicts are in `connect_verdicts`
-`handshake`            TLS by itself, for that check; `certificates` reads what a server's certificate says
+`handshake`            TLS by itself, for that check, and what a server's certificate says
 `policy`               the effective policy of a queue, each key with its origin
 `routing`              which queues a message reaches: `Router`
 `keys`                 routing keys of which only the outline is known, and the index of topic bindings

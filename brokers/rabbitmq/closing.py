@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 from brokers.rabbitmq import refusals
 from brokers.rabbitmq.http import Client
-from brokers.rabbitmq.management import segment
+from brokers.rabbitmq.management import api_url
 
 
 def close_connection(client: Client, name: str, reason: str) -> None:
@@ -15,7 +15,7 @@ def close_connection(client: Client, name: str, reason: str) -> None:
 
     Raises NotFoundError where it has ended, and other BrokerErrors.
     """
-    url = f"{client.endpoint.management_url}/api/connections/{segment(name)}"
+    url = api_url(client.endpoint, ["connections", name])
     plain = " ".join(reason.encode("ascii", "replace").decode().split())
     answer = client.request("DELETE", url, headers={"X-Reason": plain})
     if answer.status == HTTPStatus.UNAUTHORIZED and b"access object" in answer.body:

@@ -38,7 +38,6 @@ class DeprecatedFeature(Answered, frozen=True, kw_only=True):
 
     name: str = ""
     desc: str = ""
-    deprecation_phase: str = ""
 
 
 class AuthAttempts(Answered, frozen=True, kw_only=True):

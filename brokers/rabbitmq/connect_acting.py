@@ -59,13 +59,13 @@ def acting_steps(
         yield verdicts.acting_user_step(address.username, tags())
     ends_at = time.monotonic() + left(2 * _VHOST_S)
 
-    def tried(vhost: str) -> Allowed | None:
+    def try_vhost(vhost: str) -> Allowed | None:
         seconds = ends_at - time.monotonic()
         return _allowed(replace(address, vhost=vhost), seconds) if seconds > 0 else None
 
     with ThreadPoolExecutor(4, thread_name_prefix="acting") as pool:
         others = vhosts[1:_MOST_VHOSTS]
-        answers = zip(others, pool.map(tried, others), strict=True)
+        answers = zip(others, pool.map(try_vhost, others), strict=True)
         rights |= {vhost: answer for vhost, answer in answers if answer is not None}
     yield verdicts.acting_rights_step(address.username, len(vhosts), rights, acting=acting)
 
@@ -79,29 +79,24 @@ def _allowed(address: Address, seconds: float) -> Allowed:
     """Try what the user may do in a vhost. Raises BrokerError where it can't sign in, or can't reach the broker."""
     try:
         with connect(address, _NAME, seconds) as connection:
-            return Allowed(reads=_reads(connection), publishes=_publishes(connection))
+            reads = _is_permitted(lambda: connection.channel().get(_absent()))
+            return Allowed(reads=reads, publishes=_publishes(connection))
     except BrokerError as error:
         if error.kind is ErrorKind.NO_PERMISSION_ROW:
             return Allowed(reads=False, publishes=False)
         raise
 
 
-def _reads(connection: Connection) -> bool:
-    try:
-        connection.channel().get(_absent())
-    except NotFoundError:
-        return True
-    except ForbiddenError:
-        return False
-    return True
-
-
 def _publishes(connection: Connection) -> bool:
     channel = connection.channel()
     channel.publish(_absent(), b"", b"\x00\x00", b"")
+    # The answer to the next call tells what became of the message.
+    return _is_permitted(channel.confirm)
+
+
+def _is_permitted(call: Callable[[], object]) -> bool:
     try:
-        # The answer to what is asked next tells what became of it.
-        channel.confirm()
+        call()
     except NotFoundError:
         return True
     except ForbiddenError:

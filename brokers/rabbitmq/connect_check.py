@@ -64,7 +64,7 @@ class _Run:
         self.addresses: list[Address] = []
         self.user = Whoami()
         self.overview = Overview()
-        self.found = Capabilities("", "", ())
+        self.capabilities = Capabilities("", "", ())
         self.nodes: list[Node] = []
         self.clients: list[Client] = []
 
@@ -89,14 +89,14 @@ class _Run:
                 for step in stage():
                     yield replace(step, seconds=time.monotonic() - began)
             except BrokerError as failure:
-                error = self.recognised(failure)
+                error = self.cause_of(failure)
                 took = time.monotonic() - began
                 yield CheckStep(name, Verdict.CRITICAL, error.sentence, error.remedy, seconds=took, kind=error.kind)
                 for later, _ in stages[index + 1 :]:
                     yield CheckStep(later, Verdict.IDLE, "Not tried.")
                 return
 
-    def recognised(self, error: BrokerError) -> BrokerError:
+    def cause_of(self, error: BrokerError) -> BrokerError:
         """Return what an error comes from, where another port than the management API's was entered."""
         left = min(_PROBE_S, (self.ends_at - time.monotonic()) / 4)
         return recognised(error, self.endpoint, left, self.addresses) if self.addresses and left > 0 else error
@@ -176,11 +176,11 @@ class _Run:
     def plugins(self) -> Iterator[CheckStep]:
         self.overview = overview = self.ask(Management.overview)
         self.nodes = self.ask_if_allowed(Management.nodes, [])
-        self.found = capabilities(overview, self.endpoint, self.nodes)
-        yield verdicts.plugins_step(self.found, overview.management_version or "", self.nodes)
+        self.capabilities = capabilities(overview, self.endpoint, self.nodes)
+        yield verdicts.plugins_step(self.capabilities, overview.management_version or "", self.nodes)
 
     def prometheus(self) -> Iterator[CheckStep]:
-        addresses = [url for urls in self.found.addresses.values() for url in urls]
+        addresses = [url for urls in self.capabilities.addresses.values() for url in urls]
         if not addresses:
             yield verdicts.no_listener_step(self.user, self.overview)
             return
@@ -188,7 +188,7 @@ class _Run:
         answers = locate(
             self.client(self.endpoint.at_prometheus()), addresses, Limits(connect=left, read=left, total=left)
         )
-        yield from verdicts.prometheus_steps(self.found, self.nodes, answers)
+        yield from verdicts.prometheus_steps(self.capabilities, self.nodes, answers)
 
     def acting(self) -> Iterator[CheckStep]:
         needed = bool(self.endpoint.acting_username)

@@ -16,7 +16,6 @@ from brokers.rabbitmq.structs import Node, Overview, Whoami
 
 _SOON_DAYS = 21
 _PROMETHEUS_ON = "rabbitmq-plugins enable rabbitmq_prometheus"
-_ACT = "read every queue and publish to every exchange"
 
 
 class Verdict(StrEnum):
@@ -80,7 +79,9 @@ def tls_step(handshake: Handshake, now: datetime) -> CheckStep:
     days = certificate.days_left(now)
     signer = "itself" if certificate.self_signed else quoted(certificate.issuer, 80)
     until = f"valid until {certificate.ends:%Y-%m-%d}"
-    sentence = f"{handshake.protocol}; the certificate is for {certificate.shown_names()}, signed by {signer}, {until}."
+    sentence = (
+        f"{handshake.protocol}; the certificate is for {certificate.listed_names()}, signed by {signer}, {until}."
+    )
     if days < _SOON_DAYS:
         left = f"It expires in {days} days." if days > 1 else "It expires within two days."
         return CheckStep(
@@ -254,9 +255,8 @@ def acting_rights_step(username: str, vhosts: int, rights: Mapping[str, Allowed]
     if not closed:
         many = "its one vhost" if vhosts == 1 else f"all {vhosts} vhosts"
         many = many if len(rights) == vhosts else f"{len(rights)} of {vhosts} vhosts that were tried"
-        return CheckStep(
-            "Acting rights", Verdict.OK, f"{user} may read every queue and publish to every exchange in {many}."
-        )
+        sentence = f"{user} may read every queue and publish to every exchange in {many}."
+        return CheckStep("Acting rights", Verdict.OK, sentence)
     if not acting:
         sentence = f"{user} watches, and may not read and publish everywhere."
         return CheckStep(
@@ -264,7 +264,7 @@ def acting_rights_step(username: str, vhosts: int, rights: Mapping[str, Allowed]
         )
     names = ", ".join(quoted(vhost, 60) for vhost in closed[:5]) + (" and more" if len(closed) > 5 else "")
     where = f"{len(closed)} of {len(rights)} vhosts" if len(rights) > 1 else "its one vhost"
-    lacks = _ACT
+    lacks = "read every queue and publish to every exchange"
     if all(rights[vhost].reads for vhost in closed):
         lacks = "publish to every exchange"
     elif all(rights[vhost].publishes for vhost in closed):

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from brokers.rabbitmq.dead_letter_routes import Dying, Reason, Step, Ways
-from brokers.rabbitmq.policy import in_effect
+from brokers.rabbitmq.policy import in_effect, version_numbers
 
 
 class Code(StrEnum):
@@ -144,7 +144,7 @@ def _cycle(ways: Ways, queue: Dying, version: str) -> Iterator[Fault]:
     ring = _ring(ways, queue)
     if not ring:
         return
-    rejected_too = len(ring) > 2 and bool(version) and _release(version) < _RINGS_SAFE
+    rejected_too = len(ring) > 2 and bool(version) and version_numbers(version) < _RINGS_SAFE
     lost = tuple(reason for reason in queue.reasons if reason is not Reason.REJECTED or rejected_too)
     if lost:
         yield Fault(Code.CYCLE, queues=ring, reasons=lost, kept=queue.keeps)
@@ -166,11 +166,7 @@ def _ring(ways: Ways, queue: Dying) -> tuple[str, ...]:
 
 def _limits_deliveries(limit: Any, version: str) -> bool:
     """Tell whether a quorum queue gives up messages that are returned too often."""
-    if _release(version) >= (4, 0):
+    if version_numbers(version) >= (4, 0):
         # 20 where none is set, and none where it is below zero.
         return not isinstance(limit, int) or limit >= 0
     return limit is not None
-
-
-def _release(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split(".")[:3] if part.isdigit())

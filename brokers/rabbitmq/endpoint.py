@@ -68,12 +68,6 @@ class Endpoint:
         object.__setattr__(self, "prometheus_urls", checked)
         object.__setattr__(self, "amqp_urls", tuple(amqp_url(url) for url in self.amqp_urls))
 
-    @classmethod
-    def parse(cls, text: str) -> Endpoint:
-        """Return the endpoint that a URL names; credentials in it are split off and percent-decoded."""
-        url, username, password = split_url(text)
-        return cls(url, username=username, password=password)
-
     @property
     def scheme(self) -> str:
         """`http` or `https`."""
@@ -150,24 +144,18 @@ def split_url(
         sentence = f"A character before the last @ of the {what} has to be percent-encoded."
         raise BadEndpointError(ErrorKind.BAD_URL, sentence, _ENCODE)
     parts = _split(text, what)
-    if parts.username is not None or parts.password is not None:
-        username, password = unquote(parts.username or ""), unquote(parts.password or "")
-    else:
-        username = password = ""
+    username, password = unquote(parts.username or ""), unquote(parts.password or "")
     if parts.query:
         raise _bad(f"The {what} has a query (?…) in it.")
-    path = parts.path.rstrip("/")
-    if path.endswith("/api"):
-        path = path.removesuffix("/api")
+    path = parts.path.rstrip("/").removesuffix("/api")
     if _UNSAFE.search(path):
         raise _bad(f"The path of the {what} has a character that can't stand in a URL.")
-    host = parts.hostname or ""
-    netloc = f"[{host}]" if ":" in host else host
+    host = bracketed(parts.hostname or "")
     ports = DEFAULT_PORTS if default_ports is None else default_ports
     port = parts.port
     if port is None and not path and parts.scheme == "http":
         port = ports.get("http")
-    return f"{parts.scheme}://{netloc}{'' if port is None else f':{port}'}{path}", username, password
+    return f"{parts.scheme}://{host}{'' if port is None else f':{port}'}{path}", username, password
 
 
 def amqp_url(text: str, what: str = "AMQP address") -> str:
@@ -175,8 +163,7 @@ def amqp_url(text: str, what: str = "AMQP address") -> str:
     parts = _split(text.strip(), what, tuple(AMQP_PORTS), _AMQP_EXAMPLE)
     if parts.path.strip("/") or parts.query or parts.fragment or "@" in parts.netloc:
         raise _bad(f"The {what} has more in it than host and port: Warren adds user and vhost.", _AMQP_EXAMPLE)
-    host = parts.hostname or ""
-    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{parts.port or AMQP_PORTS[parts.scheme]}"
+    return f"{parts.scheme}://{bracketed(parts.hostname or '')}:{parts.port or AMQP_PORTS[parts.scheme]}"
 
 
 def addresses_in(text: str) -> list[str]:
@@ -196,8 +183,12 @@ def without_credentials(text: str) -> str:
 def address_of(url: str) -> str:
     """Return `host:port` of a URL, for sentences."""
     parts = urlsplit(url)
-    host = parts.hostname or ""
-    return f"{f'[{host}]' if ':' in host else host}:{port_of(parts)}"
+    return f"{bracketed(parts.hostname or '')}:{port_of(parts)}"
+
+
+def bracketed(host: str) -> str:
+    """Return a host as it stands in a URL: an IPv6 address in brackets."""
+    return f"[{host}]" if ":" in host else host
 
 
 def port_of(parts: SplitResult) -> int:

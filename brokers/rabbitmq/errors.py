@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import html
 import re
+import shlex
 from collections.abc import Iterable
 from enum import StrEnum
 
@@ -162,9 +163,7 @@ def _shell(text: str) -> str:
             for char in text
         )
         return f"$'{escaped}'"
-    if re.fullmatch(r"[A-Za-z0-9_@%+=:,./-]+", text):
-        return text
-    return "'" + text.replace("'", "'\"'\"'") + "'"
+    return shlex.quote(text)
 
 
 def _rebuild(cls: type[BrokerError], state: dict[str, object]) -> BrokerError:

@@ -41,14 +41,14 @@ class TruncatedExpositionError(ExpositionError):
     """The text ends in the middle: samples at its end may be missing or wrong, so none is taken."""
 
 
-def samples(body: bytes, names: Collection[str], *, open_metrics: bool = False) -> dict[str, Samples]:
+def samples(body: bytes, names: Collection[str]) -> dict[str, Samples]:
     """Return the samples of the wanted metrics; a name that does not occur is not in the answer.
 
-    Raises TruncatedExpositionError where the last line is not ended (or `# EOF` is missing, with `open_metrics`). Lines
-    that no parser accepts (3.10 writes names with quotes as they are) keep their label text, see `labels`; without a
-    number at their end they are left out. Timestamps are ignored.
+    Raises TruncatedExpositionError where the last line is not ended. Lines that no parser accepts (3.10 writes names
+    with quotes as they are) keep their label text, see `labels`; without a number at their end they are left out.
+    Timestamps are ignored.
     """
-    check_whole(body, open_metrics=open_metrics)
+    check_whole(body)
     return {name: taken.samples for name, taken in read(body, names).items()}
 
 
@@ -97,12 +97,10 @@ def _text(value: bytes) -> str:
     return value.decode("utf-8", "replace").replace("\0", "\ufffd")
 
 
-def check_whole(body: bytes, *, open_metrics: bool = False) -> None:
+def check_whole(body: bytes) -> None:
     """Raise TruncatedExpositionError where a body is cut off."""
     if not body.endswith(b"\n"):
         raise TruncatedExpositionError("The exposition ends in the middle of a line.")
-    if open_metrics and not body.endswith(b"# EOF\n"):
-        raise TruncatedExpositionError("The exposition ends before its end mark.")
 
 
 def _block(text: bytes, name: bytes) -> bytes:

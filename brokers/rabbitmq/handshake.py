@@ -2,22 +2,46 @@
 
 from __future__ import annotations
 
-import socket
 import ssl
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
-from brokers.rabbitmq import certificates, tls
-from brokers.rabbitmq.certificates import Certificate
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.x509.oid import NameOID
+
+from brokers.rabbitmq import tls
 from brokers.rabbitmq.connection import CALL, Address, connect
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.errors import ErrorKind, TLSError, quoted
+from brokers.rabbitmq.errors import ErrorKind, TLSError, clipped, quoted
 from brokers.rabbitmq.failures import explain
 
 # With TLS 1.3 a server refuses a missing client certificate only after the client thinks that all is well.
 _AFTERTHOUGHT_S = 0.25
+
+
+@dataclass(frozen=True, slots=True)
+class Certificate:
+    """A certificate's own words, untrusted; `names` are the host names and addresses that it is for."""
+
+    subject: str
+    issuer: str
+    names: tuple[str, ...]
+    self_signed: bool
+    starts: datetime
+    ends: datetime
+    fingerprint: str
+
+    def days_left(self, now: datetime) -> int:
+        """Return whole days until it expires; negative since it has."""
+        return (self.ends - now).days
+
+    def listed_names(self) -> str:
+        """Return the names for a sentence."""
+        if not self.names:
+            return "no host at all"
+        more = f" and {len(self.names) - 4} more" if len(self.names) > 4 else ""
+        return clipped(", ".join(self.names[:4]), 200) + more
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +90,7 @@ def explained(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> 
         way = f"Enter {named} as the host" if named else "Enter the host by a name that it has"
         return TLSError(
             error.kind,
-            f"The certificate of {address} is for {certificate.shown_names()}, not for {endpoint.host}.",
+            f"The certificate of {address} is for {certificate.listed_names()}, not for {endpoint.host}.",
             f"{way}, or give the broker a certificate for {endpoint.host}.",
         )
     if error.kind is ErrorKind.TLS_UNTRUSTED and certificate.self_signed:
@@ -89,7 +113,7 @@ def explained(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> 
 def _shake(endpoint: Endpoint, addresses: list[Address], timeout: float) -> Handshake:
     context = tls.context(endpoint)
     CALL.begin(timeout, timeout)
-    with _explained(endpoint, timeout):
+    try:
         plain = connect(addresses, timeout)
         try:
             secure = context.wrap_socket(plain, server_hostname=endpoint.host)
@@ -100,7 +124,9 @@ def _shake(endpoint: Endpoint, addresses: list[Address], timeout: float) -> Hand
             der = secure.getpeercert(binary_form=True)
             protocol = (secure.version() or "TLS").replace("TLSv", "TLS ")
             _hear_afterthought(secure)
-    return Handshake(protocol, certificates.read(der) if der else None)
+    except OSError as error:
+        raise explain(error, endpoint.management_url, timeout) from error
+    return Handshake(protocol, _certificate(der) if der else None)
 
 
 def _hear_afterthought(secure: ssl.SSLSocket) -> None:
@@ -111,9 +137,27 @@ def _hear_afterthought(secure: ssl.SSLSocket) -> None:
         return  # nothing to say, or it hung up on our silence: the calls will tell
 
 
-@contextmanager
-def _explained(endpoint: Endpoint, timeout: float) -> Iterator[None]:
+def _certificate(der: bytes) -> Certificate | None:
+    """Return what a certificate says; None where it can't be read."""
     try:
-        yield
-    except (OSError, socket.gaierror) as error:
-        raise explain(error, endpoint.management_url, timeout) from error
+        certificate = x509.load_der_x509_certificate(der)
+        subject, issuer = _name(certificate.subject), _name(certificate.issuer)
+        names = _hosts(certificate)
+        starts, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    except (ValueError, x509.UnsupportedGeneralNameType):
+        return None
+    fingerprint = certificate.fingerprint(SHA256()).hex(":").upper()
+    return Certificate(subject, issuer, names, certificate.subject == certificate.issuer, starts, ends, fingerprint)
+
+
+def _hosts(certificate: x509.Certificate) -> tuple[str, ...]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return ()
+    return (*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress)))
+
+
+def _name(name: x509.Name) -> str:
+    common = name.get_attributes_for_oid(NameOID.COMMON_NAME) or name.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    return clipped(str(common[0].value) if common else name.rfc4514_string(), 120)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 import zlib
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from http.cookiejar import DefaultCookiePolicy
 from io import BytesIO
 from typing import Any
@@ -20,7 +21,7 @@ from urllib3.response import BaseHTTPResponse
 from brokers.rabbitmq import tls
 from brokers.rabbitmq.connection import CALL, DeadlinePools
 from brokers.rabbitmq.endpoint import Endpoint, address_of
-from brokers.rabbitmq.errors import AnswerError, BrokerError, ErrorKind
+from brokers.rabbitmq.errors import AnswerError, ErrorKind
 from brokers.rabbitmq.failures import explain, is_reset
 
 _CHUNK = 1 << 18
@@ -74,7 +75,6 @@ class Client:
     def __init__(self, endpoint: Endpoint, limits: Limits | None = None, *, signed_in: bool = True) -> None:
         self.endpoint = endpoint
         self.limits = limits or Limits()
-        self.signed_in = signed_in
         self._session = _Session()
         # No proxy and no netrc from the environment: they would send credentials to places that nobody entered.
         self._session.trust_env = False
@@ -132,10 +132,10 @@ class Client:
         if body is not None:
             sent["Content-Type"] = "application/json"
         for _ in range(4):
-            answer, location = self._once(method, url, body, sent, limits, began)
-            if not location:
+            answer = _retried(partial(self._send, method, url, body, sent, limits, began), method, url, began)
+            if answer.status not in _REDIRECTS or not answer.location:
                 return answer
-            url = _same_place(url, location, answer.status)
+            url = _same_place(url, answer.location, answer.status)
             if method != "GET":
                 break
         raise AnswerError(
@@ -144,39 +144,14 @@ class Client:
             "Enter the address that the official UI has in the browser's address bar.",
         )
 
-    def _once(
-        self,
-        method: str,
-        url: str,
-        body: bytes | None,
-        headers: Mapping[str, str],
-        limits: Limits,
-        began: float,
-    ) -> tuple[Answer, str]:
-        try:
-            return self._exchange(method, url, body, headers, limits, began)
-        except (requests.RequestException, HTTPError, OSError) as error:
-            if method != "GET" or CALL.connected or not is_reset(error):
-                raise explain(error, url, time.perf_counter() - began) from error
-        try:
-            return self._exchange(method, url, body, headers, limits, began)
-        except (requests.RequestException, HTTPError, OSError) as error:
-            raise explain(error, url, time.perf_counter() - began) from error
-
-    def _exchange(
-        self,
-        method: str,
-        url: str,
-        body: bytes | None,
-        headers: Mapping[str, str],
-        limits: Limits,
-        began: float,
-    ) -> tuple[Answer, str]:
+    def _send(
+        self, method: str, url: str, body: bytes | None, headers: dict[str, str], limits: Limits, began: float
+    ) -> Answer:
         response = self._session.request(
             method,
             url,
             data=body,
-            headers=dict(headers),
+            headers=headers,
             timeout=(limits.connect, limits.read),
             allow_redirects=False,
             stream=True,
@@ -189,7 +164,7 @@ class Client:
             # What is left of the body is not read to its end: the connection can't serve another call.
             raw.close()
             raise
-        answer = Answer(
+        return Answer(
             status=response.status_code,
             body=content,
             content_type=response.headers.get("Content-Type", ""),
@@ -198,7 +173,19 @@ class Client:
             url=url,
             location=response.headers.get("Location", ""),
         )
-        return answer, answer.location if answer.status in _REDIRECTS else ""
+
+
+def _retried(send: Callable[[], Answer], method: str, url: str, began: float) -> Answer:
+    """Send a request; a GET once more where the broker had closed the pooled connection. Raises BrokerError."""
+    try:
+        return send()
+    except (requests.RequestException, HTTPError, OSError) as error:
+        if method != "GET" or CALL.connected or not is_reset(error):
+            raise explain(error, url, time.perf_counter() - began) from error
+    try:
+        return send()
+    except (requests.RequestException, HTTPError, OSError) as error:
+        raise explain(error, url, time.perf_counter() - began) from error
 
 
 def _read(raw: BaseHTTPResponse, url: str, max_bytes: int) -> tuple[bytes, int]:
@@ -318,6 +305,3 @@ class _Adapter(HTTPAdapter):
 
     def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
         """Leave the connection alone: all is in the context."""
-
-
-__all__ = ["Answer", "BrokerError", "Client", "Limits", "Measure"]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import count
 from typing import TypeVar
 from urllib.parse import quote, urlencode
 
@@ -12,7 +13,7 @@ from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.cluster import AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
 from brokers.rabbitmq.decoding import MalformedError, decode_list, decode_one
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.errors import AnswerError, ErrorKind, NotFoundError
+from brokers.rabbitmq.errors import AnswerError, ErrorKind, NoPermissionRowError
 from brokers.rabbitmq.http import Answer, Client, Limits, Measure
 from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
 from brokers.rabbitmq.streams import StreamConsumer, StreamPublisher
@@ -140,10 +141,8 @@ class Management:
             return None
         if answer.status not in {200, 503}:
             raise refusals.refusal(answer, self.endpoint, missing_tag="monitoring")
-        try:
+        with refusals.decoding(answer, self.endpoint):
             return decode_one(answer.body, HealthCheck)
-        except MalformedError as error:
-            raise refusals.malformed(answer, error, self.endpoint) from error
 
     def vhosts(self) -> list[Vhost]:
         """Return the vhosts: all with the tag monitoring, those with a permission row without it."""
@@ -169,22 +168,15 @@ class Management:
 
     # --- queues
 
-    def queues(
-        self,
-        vhost: str | None = None,
-        *,
-        columns: str | None = QUEUE_COLUMNS,
-        page_size: int = PAGE_SIZE,
-    ) -> list[Queue]:
+    def queues(self, vhost: str | None = None, *, columns: str | None = QUEUE_COLUMNS) -> list[Queue]:
         """Return queues with statistics, the dear way. `columns` None asks for every field.
 
         All in one answer, as definitions are: with the counters of 10,000 queues alone that takes the broker 1.2 s of
         its CPU, and 3.9 s in twenty pages [measured on 3.10].
         """
-        query = {"columns": columns} if columns else {}
-        return once(self._whole_or_paged(["queues", *_one_or_all(vhost)], Queue, query, page_size, vhost))
+        return self._queue_list(vhost, {"columns": columns} if columns else {})
 
-    def queue_definitions(self, vhost: str | None = None, *, page_size: int = PAGE_SIZE) -> list[Queue]:
+    def queue_definitions(self, vhost: str | None = None) -> list[Queue]:
         """Return queues with definition, state and place, without statistics and totals: the cheap way.
 
         With totals of messages (`enable_queue_totals`) it would cost twice as much on 3.10, and tell less: of streams
@@ -194,8 +186,7 @@ class Management:
         CPU in one answer of 2.9 MB, and 8.5 s in twenty pages [measured on 4.3]. An answer that would be larger than
         the client accepts is asked for page by page.
         """
-        query = {"disable_stats": "true"}
-        return once(self._whole_or_paged(["queues", *_one_or_all(vhost)], Queue, query, page_size, vhost))
+        return self._queue_list(vhost, {"disable_stats": "true"})
 
     def queue(self, vhost: str, name: str) -> Queue:
         """Return one queue with everything, its consumers included. Raises NotFoundError."""
@@ -204,10 +195,6 @@ class Management:
     def queue_bindings(self, vhost: str, name: str) -> list[Binding]:
         """Return the bindings that lead to a queue."""
         return self._list(["queues", vhost, name, "bindings"], Binding, vhost=vhost)
-
-    def consumers(self, vhost: str | None = None) -> list[Consumer]:
-        """Return consumers of one vhost or of all."""
-        return self._list(["consumers", *_one_or_all(vhost)], Consumer, vhost=vhost)
 
     def prefetches(self) -> list[Consumer]:
         """Return the consumers of all vhosts, with what each may hold and nothing of its channel but the name."""
@@ -271,7 +258,7 @@ class Management:
         """True where the user has a permission row in the vhost (or is an administrator). One small call."""
         try:
             self.policies(vhost)
-        except refusals.NoPermissionRowError:
+        except NoPermissionRowError:
             return False
         return True
 
@@ -297,21 +284,16 @@ class Management:
         *,
         packed: bool = True,
     ) -> Answer:
-        """GET `/api/` and the segments, each percent-encoded wholly; any status is an answer.
+        """GET `/api/` and the segments; any status is an answer.
 
         `packed`: see `Client.get`. A call that fails for a moment is made once more: RabbitMQ answers 500 while a vhost
         is being deleted, and a proxy 502 or 503 while a node restarts. The 503 of a health check is its result.
 
-        Raises AnswerError for a name of one dot or two: RabbitMQ's web server takes it for a step in the path, encoded
-        or not, and would answer for another place [measured on 3.10, 4.0 and 4.3].
+        Raises AnswerError: see `check_nameable`.
         """
         segments = list(segments)
-        dots = next((name for name in segments if name in UNNAMEABLE), None)
-        if dots is not None:
-            raise refusals.unnameable(dots, self.endpoint)
-        url = self.endpoint.management_url + "/api/" + "/".join(segment(name) for name in segments)
-        if query:
-            url += "?" + urlencode(query)
+        check_nameable(segments, self.endpoint)
+        url = api_url(self.endpoint, segments, query)
         answer = self._measured_get(url, limits, packed=packed)
         if answer.status in _MOMENTARY and segments[0] != "health":
             time.sleep(_PAUSE_S)
@@ -360,7 +342,7 @@ class Management:
             user = decode_one(whoami.body, Whoami).name
         except MalformedError as error:
             return refusals.malformed(whoami, error, self.endpoint)
-        return refusals.NoPermissionRowError(vhost, user, self.endpoint.address, status=answer.status)
+        return NoPermissionRowError(vhost, user, self.endpoint.address, status=answer.status)
 
     def _one(
         self,
@@ -373,10 +355,8 @@ class Management:
         what: str = "",
     ) -> S:
         answer = self._checked(segments, query, vhost=vhost, root=root, what=what)
-        try:
+        with refusals.decoding(answer, self.endpoint):
             return decode_one(answer.body, shape)
-        except MalformedError as error:
-            raise refusals.malformed(answer, error, self.endpoint) from error
 
     def _list(
         self,
@@ -388,41 +368,50 @@ class Management:
         tag: str = "management",
     ) -> list[S]:
         answer = self._checked(segments, query, vhost=vhost, tag=tag)
-        try:
+        with refusals.decoding(answer, self.endpoint):
             return decode_list(answer.body, shape)
-        except MalformedError as error:
-            raise refusals.malformed(answer, error, self.endpoint) from error
 
-    def _whole_or_paged(
-        self, segments: list[str], shape: type[S], query: dict[str, str], page_size: int, vhost: str | None
-    ) -> list[S]:
-        """Return a list from one answer, or from pages where that answer is larger than the client accepts."""
+    def _queue_list(self, vhost: str | None, query: dict[str, str]) -> list[Queue]:
+        """Return queues from one answer, or from pages where that answer is larger than the client accepts."""
+        segments = ["queues", *_one_or_all(vhost)]
         try:
-            return self._list(segments, shape, query, vhost=vhost)
+            return once(self._list(segments, Queue, query, vhost=vhost))
         except AnswerError as error:
             if error.kind is not ErrorKind.TOO_LARGE:
                 raise
-        return self._paged(segments, shape, query, page_size, vhost)
+        return once(list(self._paged(segments, query, vhost)))
 
-    def _paged(
-        self, segments: list[str], shape: type[S], query: dict[str, str], page_size: int, vhost: str | None
-    ) -> list[S]:
-        """Return all pages. Pages move while they are read, so that an object can come twice."""
-        objects: list[S] = []
-        page = 1
-        while True:
-            paging = {"page": str(page), "page_size": str(page_size)}
+    def _paged(self, segments: list[str], query: dict[str, str], vhost: str | None) -> Iterator[Queue]:
+        """Yield the queues of all pages. Pages move while they are read, so that a queue can come twice."""
+        for page in count(1):
             try:
-                answer = self._checked(segments, {**paging, **query}, vhost=vhost)
+                answer = self._checked(segments, {"page": str(page), "page_size": str(PAGE_SIZE), **query}, vhost=vhost)
             except AnswerError as error:
                 if error.kind is ErrorKind.PAGE_OUT_OF_RANGE:
-                    return objects  # the list grew shorter meanwhile, or is empty
+                    return  # the list grew shorter meanwhile, or is empty
                 raise
-            items, pages = _page(answer, shape, self.endpoint)
-            objects += items
+            with refusals.decoding(answer, self.endpoint):
+                queues, pages = _page(answer.body)
+            yield from queues
             if page >= pages:
-                return objects
-            page += 1
+                return
+
+
+def api_url(endpoint: Endpoint, segments: Iterable[str], query: Mapping[str, str] | None = None) -> str:
+    """Return the URL of `/api/` and the segments, each percent-encoded wholly."""
+    url = f"{endpoint.management_url}/api/{'/'.join(map(segment, segments))}"
+    return f"{url}?{urlencode(query)}" if query else url
+
+
+def check_nameable(segments: Iterable[str], endpoint: Endpoint) -> None:
+    """Raise AnswerError for a name of one dot or two.
+
+    RabbitMQ's web server takes it for a step in the path, encoded or not, and would answer for another place
+    [measured on 3.10, 4.0 and 4.3].
+    """
+    for name in segments:
+        if name in UNNAMEABLE:
+            raise refusals.unnameable(name, endpoint)
 
 
 def segment(name: str) -> str:
@@ -434,15 +423,12 @@ def _one_or_all(vhost: str | None) -> list[str]:
     return [] if vhost is None else [vhost]
 
 
-def _page(answer: Answer, shape: type[S], endpoint: Endpoint) -> tuple[list[S], int]:
-    """Return (items, number of pages). A server that ignores paging sends the plain list: one page."""
-    try:
-        if answer.body.lstrip()[:1] == b"[":
-            return decode_list(answer.body, shape), 1
-        head = decode_one(answer.body, Page)
-        return decode_list(head.items, shape), head.page_count
-    except MalformedError as error:
-        raise refusals.malformed(answer, error, endpoint) from error
+def _page(body: bytes) -> tuple[list[Queue], int]:
+    """Return (queues, number of pages). A server that ignores paging sends the plain list: one page."""
+    if body.lstrip()[:1] == b"[":
+        return decode_list(body, Queue), 1
+    head = decode_one(body, Page)
+    return decode_list(head.items, Queue), head.page_count
 
 
-__all__ = ["PAGE_SIZE", "QUEUE_COLUMNS", "Management", "Measure", "NotFoundError", "segment"]
+__all__ = ["UNNAMEABLE", "Management", "Measure", "api_url", "check_nameable", "segment"]

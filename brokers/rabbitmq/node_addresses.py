@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.endpoint import Endpoint, bracketed
 from brokers.rabbitmq.structs import Listener, Overview
 
 # What a node calls its management API among the web applications that it serves.
@@ -57,11 +57,6 @@ def is_loopback(host: str) -> bool:
         return ip_address(host).is_loopback
     except ValueError:
         return host == "localhost" or host.endswith(".localhost")
-
-
-def bracketed(host: str) -> str:
-    """Return a host as it stands in a URL: an IPv6 address in brackets."""
-    return f"[{host}]" if ":" in host else host
 
 
 def own_hosts(listener: Listener, entered: str) -> list[str]:

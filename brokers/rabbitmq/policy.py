@@ -8,7 +8,7 @@ that does, or from the broker's default. How two of them are settled depends on 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pcre2
@@ -110,20 +110,13 @@ def effective(
     `version` is the broker's, for its defaults ("" where unknown).
     """
     kind = queue_type or "classic"
-    layer = _policies(policy, operator_policy, told)
+    settings = _policies(policy, operator_policy, told)
     own = {name.removeprefix("x-"): value for name, value in arguments.items()}
-    settings: dict[str, Effective] = {}
-    for name in sorted(own.keys() | layer.keys()):
-        by_policy = layer.get(name)
-        if name not in own:
-            if by_policy is not None:
-                settings[name] = by_policy
-        else:
-            settings[name] = _settled(Effective(name, own[name], ARGUMENT), by_policy, kind, version)
+    for name, value in own.items():
+        settings[name] = _settled(Effective(name, value, ARGUMENT), settings.get(name), kind, version)
     _add_defaults(settings, kind, version)
     return tuple(
-        Effective(setting.name, setting.value, setting.source, setting.hides, _remark(setting, settings, kind, version))
-        for setting in sorted(settings.values(), key=lambda setting: setting.name)
+        replace(setting, remark=_remark(setting, settings, kind, version)) for _, setting in sorted(settings.items())
     )
 
 
@@ -170,7 +163,7 @@ def matching(
     if kind != "exchange":
         applies = _APPLIES.get(queue_type or "classic", _APPLIES["classic"])
         unsupported = _UNSUPPORTED.get(queue_type or "classic", frozenset())
-        if queue_type in {None, "classic"} and _release(version) >= (4, 0):
+        if queue_type in {None, "classic"} and version_numbers(version) >= (4, 0):
             unsupported |= _IN_MEMORY
     candidates = [
         policy
@@ -181,6 +174,11 @@ def matching(
         and pattern_matches(policy.pattern, name)
     ]
     return min(candidates, key=lambda policy: (-policy.priority, policy.name), default=None)
+
+
+def version_numbers(version: str) -> tuple[int, ...]:
+    """Return (4, 3, 6) of "4.3.6"; () where the version is unknown."""
+    return tuple(int(part) for part in version.split(".")[:3] if part.isdigit())
 
 
 def pattern_matches(pattern: str, name: str) -> bool:
@@ -231,13 +229,13 @@ def _policies(
     for name, value in values.items():
         by_policy = Hidden(first[name], f"policy {policy.name}") if policy and name in first else None
         by_operator = Hidden(second[name], f"operator policy {operator.name}") if operator and name in second else None
-        hidden: Hidden | None = None
+        hides: tuple[Hidden, ...] = ()
         if by_policy and by_operator:
             # The same value twice: the policy's own holds, the operator's limit changes nothing.
             holds, hidden = (by_policy, by_operator) if by_policy.value == value else (by_operator, by_policy)
+            hides = (hidden,)
         else:
             holds = by_policy or by_operator or Hidden(value, _named(policy, operator))
-        hides = (hidden,) if hidden is not None else ()
         settings[name] = Effective(name, value, holds.source, hides)
     return settings
 
@@ -272,14 +270,14 @@ def _policy_holds(name: str, own: Any, by_policy: Any, kind: str, version: str) 
         return True
     if name not in _SMALLER or not _numbers(own, by_policy):
         return False
-    if name == "delivery-limit" and _release(version) >= (4, 0) and (own < 0 or by_policy < 0):
+    if name == "delivery-limit" and version_numbers(version) >= (4, 0) and (own < 0 or by_policy < 0):
         # Below zero means without a limit: a limit that is set goes before it.
         return bool(by_policy > own)
     return bool(by_policy < own)
 
 
 def _add_defaults(settings: dict[str, Effective], kind: str, version: str) -> None:
-    if kind == "quorum" and "delivery-limit" not in settings and _release(version) >= (4, 0):
+    if kind == "quorum" and "delivery-limit" not in settings and version_numbers(version) >= (4, 0):
         settings["delivery-limit"] = Effective("delivery-limit", 20, DEFAULT)
     limited = "max-length" in settings or "max-length-bytes" in settings
     if kind != "stream" and limited and "overflow" not in settings:
@@ -293,7 +291,7 @@ def _remark(setting: Effective, settings: Mapping[str, Effective], kind: str, ve
         return "Without effect: the queue has no dead-letter exchange."
     if setting.name in _IDLE_ARGUMENTS and setting.source == ARGUMENT:
         return "RabbitMQ accepts this argument and does nothing with it."
-    if setting.name in _IDLE_SINCE and _release(version) >= _IDLE_SINCE[setting.name]:
+    if setting.name in _IDLE_SINCE and version_numbers(version) >= _IDLE_SINCE[setting.name]:
         what = "argument" if setting.source == ARGUMENT else "setting"
         return f"RabbitMQ accepts this {what} and does nothing with it."
     if (
@@ -307,7 +305,3 @@ def _remark(setting: Effective, settings: Mapping[str, Effective], kind: str, ve
 
 def _numbers(*values: Any) -> bool:
     return all(isinstance(value, int | float) and not isinstance(value, bool) for value in values)
-
-
-def _release(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split(".")[:2] if part.isdigit())

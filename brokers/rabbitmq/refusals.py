@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http import HTTPStatus
+
+import msgspec
 
 from brokers.rabbitmq.decoding import MalformedError, decode_one
 from brokers.rabbitmq.endpoint import Endpoint, address_of
@@ -11,7 +15,6 @@ from brokers.rabbitmq.errors import (
     AnswerError,
     ErrorKind,
     ForbiddenError,
-    NoPermissionRowError,
     NotFoundError,
     ServerSideError,
     UnauthorisedError,
@@ -21,17 +24,6 @@ from brokers.rabbitmq.errors import (
 )
 from brokers.rabbitmq.http import Answer
 from brokers.rabbitmq.structs import Refusal
-
-__all__ = [
-    "NoPermissionRowError",
-    "described",
-    "malformed",
-    "missing",
-    "reason_of",
-    "refusal",
-    "slashes_changed",
-    "unnameable",
-]
 
 _TITLE = re.compile(rb"<title[^>]*>([^<]{1,3000})", re.IGNORECASE)
 
@@ -124,6 +116,15 @@ def slashes_changed(endpoint: Endpoint, *, refused: bool = False) -> AnswerError
         "Let the proxy pass addresses on unchanged. nginx: proxy_pass without a path behind the port. "
         "Apache: AllowEncodedSlashes NoDecode, and nocanon behind ProxyPass.",
     )
+
+
+@contextmanager
+def decoding(answer: Answer, endpoint: Endpoint) -> Iterator[None]:
+    """Decode an answer in the body. Raises AnswerError where it is not the JSON that was expected."""
+    try:
+        yield
+    except (MalformedError, msgspec.DecodeError) as error:
+        raise malformed(answer, error, endpoint) from error
 
 
 def malformed(answer: Answer, error: Exception, endpoint: Endpoint) -> AnswerError:

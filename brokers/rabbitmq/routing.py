@@ -13,6 +13,7 @@ from typing import Any
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.header_bindings import lets_in, told
 from brokers.rabbitmq.keys import ANY_KEY, Key, StepBudget, TopicIndex, exact, topic
+from brokers.rabbitmq.policy import version_numbers
 from brokers.rabbitmq.structs import Binding, Exchange, Policy
 
 DEFAULT_EXCHANGE = ""
@@ -70,7 +71,7 @@ class Router:
         version: str = "",
     ) -> None:
         self.queues = frozenset(queues)
-        self.old = _release(version) < (3, 13) if version else False
+        self.old = version_numbers(version) < (3, 13) if version else False
         self._alternates: dict[str, str] = {}
         self._bound: dict[str, _Bound] = {}
         self._internal: set[str] = set()
@@ -252,7 +253,3 @@ def _known(exchange_type: str, key: str) -> Key:
     if exchange_type != "topic":
         return ANY_KEY
     return topic(key)
-
-
-def _release(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split(".")[:2] if part.isdigit())

@@ -25,7 +25,6 @@ class StreamConsumer(Answered, frozen=True, kw_only=True):
     active: bool | None = None
     activity_status: str | None = None
     consumed: int | None = None
-    credits: int | None = None
     offset: int | str | None = None
     offset_lag: int | None = None
     properties: MaybeDict = None

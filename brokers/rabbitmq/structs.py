@@ -22,7 +22,6 @@ class Whoami(Answered, frozen=True, kw_only=True):
 
     name: str = ""
     tags: list[str] | str = ""
-    is_internal_user: bool | None = None
 
     @property
     def tag_set(self) -> frozenset[str]:
@@ -42,7 +41,6 @@ class MessageStats(Answered, frozen=True, kw_only=True):
     deliver_get: Count | None = None
     get: Count | None = None
     get_no_ack: Count | None = None
-    get_empty: Count | None = None
     ack: Count | None = None
     redeliver: Count | None = None
     return_unroutable: Count | None = None
@@ -68,9 +66,6 @@ class WebContext(Answered, frozen=True, kw_only=True):
     node: str = ""
     description: str | None = None
     path: str | None = None
-    protocol: str | None = None
-    ip: str | None = None
-    port: str | int | None = None
 
 
 class ObjectTotals(Answered, frozen=True, kw_only=True):
@@ -98,7 +93,6 @@ class ChurnRates(Answered, frozen=True, kw_only=True):
     connection_closed: Count | None = None
     channel_created: Count | None = None
     channel_closed: Count | None = None
-    queue_declared: Count | None = None
     queue_created: Count | None = None
     queue_deleted: Count | None = None
 
@@ -108,8 +102,6 @@ class Overview(Answered, frozen=True, kw_only=True):
 
     rabbitmq_version: str | None = None
     management_version: str | None = None
-    product_name: str | None = None
-    product_version: str | None = None
     # LavinMQ's own.
     lavinmq_version: str | None = None
     erlang_version: str | None = None
@@ -117,9 +109,7 @@ class Overview(Answered, frozen=True, kw_only=True):
     node: str | None = None
     rates_mode: str | None = None
     disable_stats: bool | None = None
-    enable_queue_totals: bool | None = None
     default_queue_type: str | None = None
-    statistics_db_event_queue: Count | None = None
     listeners: list[Listener] | None = None
     contexts: list[WebContext] | None = None
     object_totals: ObjectTotals | list[Any] | None = None
@@ -173,8 +163,6 @@ class Node(Answered, frozen=True, kw_only=True):
     disk_free_alarm: bool | None = None
     fd_used: Count | None = None
     fd_total: Count | None = None
-    sockets_used: Count | None = None
-    sockets_total: Count | None = None
     proc_used: Count | None = None
     proc_total: Count | None = None
     uptime: Count | None = None
@@ -252,7 +240,6 @@ class Consumer(Answered, frozen=True, kw_only=True):
     activity_status: str | None = None
     exclusive: bool | None = None
     prefetch_count: int | None = None
-    consumer_timeout: int | str | None = None
     arguments: MaybeDict = None
 
     @property
@@ -282,19 +269,14 @@ class Queue(Answered, frozen=True, kw_only=True):
     messages: Count | None = None
     messages_ready: Count | None = None
     messages_unacknowledged: Count | None = None
-    messages_dlx: Count | None = None
     message_bytes: Count | None = None
     message_bytes_ready: Count | None = None
     memory: Count | None = None
     consumers: Count | None = None
-    consumer_utilisation: Amount | None = None
     consumer_capacity: Amount | None = None
-    head_message_timestamp: int | None = None
     idle_since: str | None = None
     # A number or "unlimited"; absent on a 4.x quorum queue means the default, 20.
     delivery_limit: int | str | None = None
-    storage_version: int | None = None
-    single_active_consumer_tag: str | None = None
     consumer_details: list[Consumer] | None = None
     message_stats: MaybeStats = None
 
@@ -332,7 +314,6 @@ class Exchange(Answered, frozen=True, kw_only=True):
     internal: bool | None = None
     arguments: MaybeDict = None
     policy: str | None = None
-    user_who_performed_action: str | None = None
     message_stats: MaybeStats = None
 
     @property
@@ -355,7 +336,6 @@ class Binding(Answered, frozen=True, kw_only=True):
     destination_type: str = "queue"
     routing_key: str = ""
     arguments: MaybeDict = None
-    properties_key: str | None = None
 
     @property
     def declared(self) -> dict[str, Any]:
@@ -392,12 +372,7 @@ class Page(Answered, frozen=True, kw_only=True):
     """The head of a paged answer; the items are decoded apart."""
 
     items: msgspec.Raw = msgspec.Raw(b"[]")
-    page: int = 1
     page_count: int = 1
-    page_size: int = 500
-    filtered_count: int | None = None
-    item_count: int | None = None
-    total_count: int | None = None
 
 
 class Refusal(Answered, frozen=True, kw_only=True):

@@ -56,7 +56,7 @@ class Clients:
             client.close()
 
 
-_held: ByBroker[Clients] = ByBroker(end=Clients.close)
+_clients: ByBroker[Clients] = ByBroker(end=Clients.close)
 _lock = threading.Lock()
 
 
@@ -68,7 +68,7 @@ def management_of(broker: Broker) -> Clients:
     away = away_of(broker)
     instead = away.url if away is not None else ""
     with _lock:
-        cached = _held.get(broker.id)
+        cached = _clients.get(broker.id)
         if cached is not None and cached.revision == broker.revision and cached.instead == instead:
             return cached
     entered = endpoint_of(broker)
@@ -87,7 +87,7 @@ def management_of(broker: Broker) -> Clients:
         local=_is_local(endpoint),
     )
     with _lock:
-        old, _held[broker.id] = _held.get(broker.id), clients
+        old, _clients[broker.id] = _clients.get(broker.id), clients
     if old is not None:
         old.close()
     return clients

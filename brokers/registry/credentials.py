@@ -42,13 +42,13 @@ def seal(secrets: Secrets, keys: Sequence[str] | None = None) -> bytes:
     return fernet(keys).encrypt(msgspec.json.encode({name: getattr(secrets, name) for name in SECRETS}))
 
 
-def unseal(broker: Broker, keys: Sequence[str] | None = None) -> Secrets:
+def unseal(broker: Broker) -> Secrets:
     """Decrypt a broker's credentials. Raises SealedError with a sentence for the person."""
     sealed = bytes(broker.sealed)
     if not sealed:
         return Secrets()
     try:
-        return msgspec.json.decode(fernet(keys).decrypt(sealed), type=Secrets)
+        return msgspec.json.decode(fernet().decrypt(sealed), type=Secrets)
     except InvalidToken as error:
         raise SealedError(
             f"The credentials of {broker.name} were stored under a key that is not in the key list any more. "
@@ -56,10 +56,10 @@ def unseal(broker: Broker, keys: Sequence[str] | None = None) -> Secrets:
         ) from error
 
 
-def reseal(broker: Broker, keys: Sequence[str] | None = None) -> bytes:
+def reseal(broker: Broker) -> bytes:
     """Return the broker's sealed credentials, encrypted anew under the first key."""
     sealed = bytes(broker.sealed)
-    return fernet(keys).rotate(sealed) if sealed else b""
+    return fernet().rotate(sealed) if sealed else b""
 
 
 def fernet(keys: Sequence[str] | None = None) -> MultiFernet:

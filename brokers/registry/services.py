@@ -19,7 +19,6 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.credentials import SealedError, Secrets
 from brokers.registry.models import Broker, ObjectRevision
 from brokers.registry.settings import (
-    BYTES_PER_S,
     CADENCES_S,
     KB_S,
     SHARE,
@@ -30,24 +29,8 @@ from brokers.registry.settings import (
     store,
 )
 
-__all__ = [
-    "BYTES_PER_S",
-    "SHARE",
-    "AddressOutcome",
-    "BrokerInput",
-    "InvalidBrokerError",
-    "Registered",
-    "Registering",
-    "add",
-    "edit",
-    "endpoint_of",
-    "input_of",
-    "pause",
-    "register_from_environment",
-    "remove",
-    "resume",
-    "validate",
-]
+# Callers take these of `settings` from here, too.
+__all__ = ["SHARE", "BrokerInput", "input_of"]
 
 _NAME_LENGTH = 80
 _URL_LENGTH = 500
@@ -92,7 +75,7 @@ class Registering:
     name: str
     management_url: str
     username: str
-    known: Broker | None
+    broker: Broker | None
 
 
 def validate(settings: BrokerInput, broker_id: int | None = None) -> dict[str, str]:
@@ -229,8 +212,7 @@ def _renewed(broker: Broker, settings: BrokerInput) -> BrokerInput | None:
 
 
 def _refuse_invalid(settings: BrokerInput, broker_id: int | None) -> None:
-    errors = validate(settings, broker_id)
-    if errors:
+    if errors := validate(settings, broker_id):
         raise InvalidBrokerError(errors)
 
 

@@ -27,8 +27,7 @@ from dashboard.accounts.rights import Power
 from dashboard.acting import operations, replays
 from dashboard.acting.failures import told
 from dashboard.acting.replay_asked import ReplayRequest
-from dashboard.assistants.asker import ASKER, Asker, NoAnswerError
-from dashboard.assistants.words import as_data
+from dashboard.assistants.asker import ASKER, Asker, NoAnswerError, as_data
 
 # A code is good for so long, and up to twice that.
 _GOOD_S: Final = 600
@@ -100,10 +99,7 @@ def _acting(broker: str, vhost: str) -> tuple[Asker, Broker]:
     asker = ASKER.get()
     if not asker.may_act:
         raise NoAnswerError(_SWITCHED_OFF)
-    row = asker.broker(broker)
-    if not asker.rights.sees_vhost(row.pk, vhost):
-        raise NoAnswerError(f"You see no vhost {vhost} on {row.name}.")
-    return asker, row
+    return asker, asker.broker_with(broker, vhost)
 
 
 @contextmanager

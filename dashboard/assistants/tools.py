@@ -6,20 +6,19 @@ What comes from brokers and messages is other people's text: it stands between m
 from __future__ import annotations
 
 import datetime as dt
-import time
 from collections.abc import Callable
 from typing import Final
 
 from django.urls import reverse
 from django.utils import timezone
 
+from brokers.leases import now_ms
 from brokers.messages.scan import WantedLetters
 from dashboard.accounts import trail
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.acting import messages
-from dashboard.assistants.asker import ASKER, NoAnswerError, queue_path
-from dashboard.assistants.words import as_data
+from dashboard.assistants.asker import ASKER, NoAnswerError, as_data, queue_path
 from dashboard.queries.access.everywhere import ASKED, everywhere
 from dashboard.queries.find.page import find
 from dashboard.queries.fleet.page import fleet
@@ -38,7 +37,7 @@ _LONGEST_BODY: Final = 300
 def attention() -> str:
     """What needs attention now, over all RabbitMQ brokers, the worst first. Begin here when something is wrong."""
     asker = ASKER.get()
-    page = fleet(asker.rights, timezone.get_current_timezone(), _now())
+    page = fleet(asker.rights, timezone.get_current_timezone(), now_ms())
     lines = [page.cells["page.headline"].text, page.cells["page.answered"].text]
     for need in page.needs:
         since = f" Since {need.since_text}." if need.since_text else ""
@@ -52,7 +51,7 @@ def attention() -> str:
 def find_by_name(text: str) -> str:
     """Find queues, exchanges, vhosts, nodes and brokers by a part of their names."""
     asker = ASKER.get()
-    results = find(asker.rights, text, _now())
+    results = find(asker.rights, text, now_ms())
     lines = []
     for group in results.groups:
         lines.append(f"{group.title}: {group.total}")
@@ -63,7 +62,7 @@ def find_by_name(text: str) -> str:
 def queue(broker: str, vhost: str, name: str) -> str:
     """Why a queue waits: its state with the evidence, its figures, and the consumers that hold it up."""
     asker = ASKER.get()
-    row, now = asker.broker(broker), _now()
+    row, now = asker.broker(broker), now_ms()
     target = find_queue(asker.rights, row.pk, vhost, name, now)
     if target is None:
         raise NoAnswerError(f"There is no queue {name} in {vhost} on {row.name}. Find it by a part of its name.")
@@ -99,9 +98,7 @@ def dead_letters(broker: str) -> str:
 def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> str:
     """What failed in a dead-letter queue: its first messages by cause, each with an example. They stay in the queue."""
     asker = ASKER.get()
-    row = asker.broker(broker)
-    if not asker.rights.sees_vhost(row.pk, vhost):
-        raise NoAnswerError(f"You see no vhost {vhost} on {row.name}.")
+    row = asker.broker_with(broker, vhost)
     limit = max(1, min(count, _READ_AT_MOST))
     try:
         scan = messages.scan(asker.actor, row, vhost, queue, limit, WantedLetters(keep=limit))
@@ -183,7 +180,3 @@ def replays() -> str:
 TOOLS: Final[tuple[Callable[..., str], ...]] = (
     *(attention, find_by_name, queue, dead_letters, failed_messages, who_may, changes, alerts, route, replays),
 )
-
-
-def _now() -> int:
-    return time.time_ns() // 1_000_000

@@ -82,14 +82,14 @@ def refuse_company(connection: BaseDatabaseWrapper) -> None:
                 # SQLite leaves its log only for who is alone, and nobody gets in during a transaction without it.
                 cursor.execute("PRAGMA journal_mode=DELETE")
         except OperationalError as error:
-            raise BackupError(_company(connection, "another process")) from error
+            raise BackupError(_in_use(connection, "another process")) from error
         return
     end = time.monotonic() + _LEAVING_S
     while (others := _others(connection))[0] and time.monotonic() < end:
         time.sleep(0.05)
     count, hosts = others
     if count:
-        raise BackupError(_company(connection, f"{count} other connection{'s' * (count > 1)} (from {hosts})"))
+        raise BackupError(_in_use(connection, f"{count} other connection{'s' * (count > 1)} (from {hosts})"))
 
 
 def _others(connection: BaseDatabaseWrapper) -> tuple[int, str]:
@@ -126,7 +126,7 @@ def named(connection: BaseDatabaseWrapper) -> str:
     return f"the database {settings['NAME']} on {settings['HOST'] or 'this machine'}"
 
 
-def _company(connection: BaseDatabaseWrapper, who: str) -> str:
+def _in_use(connection: BaseDatabaseWrapper, who: str) -> str:
     return (
         f"{who[0].upper()}{who[1:]} has {named(connection)} open. Stop Warren first, on every "
         "machine, so that nothing is written meanwhile."

@@ -39,6 +39,7 @@ from dashboard.backup.databases import (
     refuse_company,
     unknown_migrations,
 )
+from dashboard.install.preparation import missing_migrations
 from dashboard.supervisor.guards import lock_folder
 
 _ALIAS = "other"
@@ -80,13 +81,13 @@ def restore_file(path: Path, *, replace: bool) -> Restored:
             paused = under_way.update(
                 state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, sentence=_PAUSED
             )
-            _give_up_old_news()
+            _give_up_old_notifications()
     with act(by_command(), "backup.restore", needs=None, intent={"taken_ms": taken_ms, "replace": replace}) as done:
         done.sentence = f"Restored {sum(counts.values())} rows."
     return Restored(counts, paused, _locked())
 
 
-def _give_up_old_news() -> None:
+def _give_up_old_notifications() -> None:
     """Send nothing that was due long ago. Alerts that it told of, and that still fire, are told anew."""
     old = Notification.objects.filter(outcome=Notification.Outcome.DUE, created_ms__lt=now_ms() - _OLD_NEWS_MS)
     firing = Alert.objects.filter(state__in=OPEN, told_ms__in=old.values("created_ms"))
@@ -108,7 +109,7 @@ def move_to(url: str, *, replace: bool) -> dict[str, int]:
     except ValueError as error:
         raise BackupError(f"The address can't be read: {error}. Percent-encode special characters in it.") from error
     with _stopped(), connected(_ALIAS, target_settings) as target:
-        if _pending(connections[DEFAULT_DB_ALIAS]):
+        if missing_migrations():
             raise BackupError("The tables here are of an older version. Run `migrate` first, or start Warren once.")
         if is_same(connections[DEFAULT_DB_ALIAS], target):
             raise BackupError("Warren runs on that database already.")
@@ -154,7 +155,7 @@ def _make_ready(target: BaseDatabaseWrapper, *, replace: bool) -> None:
             f"Warren has stored something in {name} already. `--replace` deletes all of that, people and brokers too, "
             "and puts the other rows in its place."
         )
-    if _pending(target):
+    if missing_migrations(target.alias):
         call_command("migrate", database=target.alias, interactive=False, verbosity=0)
 
 
@@ -164,7 +165,7 @@ def _brought_up_to_date(path: Path) -> Iterator[None]:
     with connected(_ALIAS, read_only(path)) as file:
         if unknown_migrations(file):
             raise BackupError("The backup was made by a newer version of Warren. Update Warren here first.")
-        if not _pending(file):
+        if not missing_migrations(file.alias):
             yield
             return
     with in_data_folder() as copy:
@@ -175,11 +176,6 @@ def _brought_up_to_date(path: Path) -> Iterator[None]:
             executor = MigrationExecutor(file)
             executor.migrate(executor.loader.graph.leaf_nodes())
             yield
-
-
-def _pending(connection: BaseDatabaseWrapper) -> bool:
-    executor = MigrationExecutor(connection)
-    return bool(executor.migration_plan(executor.loader.graph.leaf_nodes()))
 
 
 def _locked() -> list[str]:

@@ -6,7 +6,7 @@ from base64 import b64encode
 from typing import Any
 
 from brokers.messages.look import FoundLetter, Looked
-from brokers.rabbitmq.amqp.fields import Field, Table
+from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode
 
 
@@ -47,13 +47,11 @@ def _plain(value: Any) -> Any:
         return _plain(value.value)
     if isinstance(value, bytes):
         return _text(value)
+    if isinstance(value, tuple) and value and isinstance(value[0], tuple):
+        return {_text(name): _plain(field) for name, field in value}
     if isinstance(value, tuple):
-        return _table(value) if value and isinstance(value[0], tuple) else [_plain(member) for member in value]
+        return [_plain(member) for member in value]
     return value
-
-
-def _table(table: Table) -> dict[str, Any]:
-    return {_text(name): _plain(field) for name, field in table}
 
 
 def _text(value: bytes) -> str:

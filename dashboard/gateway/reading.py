@@ -19,8 +19,8 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.gateway import cutting
 from dashboard.gateway.answers import LIMITS, as_json, passed, refused
+from dashboard.gateway.concurrent_calls import SharedCalls
 from dashboard.gateway.routes import Needs, Route
-from dashboard.gateway.shared_calls import SharedCalls
 
 SHARED: Final = SharedCalls()
 # Warren does these itself after it has cut a list.
@@ -110,10 +110,8 @@ class Reader:
         answer = self._get(segments, query)
         if answer.status != HTTPStatus.OK:
             raise _BrokerRefusedError(answer)
-        try:
+        with refusals.decoding(answer, management_of(self.broker).endpoint):
             return msgspec.json.decode(answer.body)
-        except msgspec.DecodeError as error:
-            raise refusals.malformed(answer, error, management_of(self.broker).endpoint) from error
 
     def _get(self, segments: list[str], query: dict[str, str]) -> Answer:
         """Ask as the watching user, and as the acting one where that is not enough: in a new vhost, say."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from brokers.rabbitmq.operations.operation import Operation, Right
+from brokers.rabbitmq.operations.operation import Right
 from brokers.rabbitmq.operations.table import OPERATIONS
 
 
@@ -49,6 +49,7 @@ class Route:
         return names
 
 
+_SEEN_BY_ALL: Final = ("overview", "whoami", "cluster-name", "version", "extensions")
 _SEEN_BY_ITEM: Final = (
     *("queues", "exchanges", "bindings", "connections", "channels", "consumers"),
     *("policies", "operator-policies", "vhosts"),
@@ -177,21 +178,14 @@ _RIGHTS: Final = {
 
 
 def _all() -> Iterator[Route]:
-    yield Route("GET overview", Needs.SEE_BROKER)
-    yield Route("GET whoami", Needs.SEE_BROKER)
-    yield Route("GET cluster-name", Needs.SEE_BROKER)
-    yield Route("GET version", Needs.SEE_BROKER)
-    yield Route("GET extensions", Needs.SEE_BROKER)
+    yield from (Route(f"GET {path}", Needs.SEE_BROKER) for path in _SEEN_BY_ALL)
     yield from (Route(f"GET {path}", Needs.SEE_ITEMS) for path in _SEEN_BY_ITEM)
     yield from (Route(f"GET {path}", Needs.ADMINISTER) for path in _TELLS_SECRETS)
     yield from (Route(f"GET {path}", Needs.SEE) for path in _SEEN)
     yield from _CHANGES
-    yield from (_of(operation) for operation in OPERATIONS.values())
-
-
-def _of(operation: Operation) -> Route:
     # Parameters stand above with the right that they take, whatever is in them.
-    return Route(operation.call, _RIGHTS[operation.right], operation.name)
+    for operation in OPERATIONS.values():
+        yield Route(operation.call, _RIGHTS[operation.right], operation.name)
 
 
 _ROUTES: Final = tuple(_all())

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import binascii
+from base64 import b64decode
 from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlencode
 
 import msgspec
 from django.contrib.auth.decorators import login_not_required
@@ -15,10 +16,11 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.csrf import csrf_exempt
 
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
-from brokers.rabbitmq.http import Answer, Client
-from brokers.rabbitmq.management import UNNAMEABLE, Management, segment
+from brokers.rabbitmq.http import Answer
+from brokers.rabbitmq.management import UNNAMEABLE, Management, api_url
 from brokers.registry.connections import acting_client, management_of
 from brokers.registry.models import Broker
+from dashboard.accounts import tokens
 from dashboard.accounts.audit import Actor, ActRefusedError, Via, by_request
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
@@ -27,11 +29,10 @@ from dashboard.acting import gateway as acting
 from dashboard.acting.failures import told
 from dashboard.api.undecoded import as_sent, decoded
 from dashboard.gateway.answers import LIMITS, as_json, passed, refused
+from dashboard.gateway.concurrent_calls import BusyError, waiting
 from dashboard.gateway.messages import as_told
 from dashboard.gateway.reading import SHARED, Reader
 from dashboard.gateway.routes import Needs, Route, route_of
-from dashboard.gateway.signed_in import person_of
-from dashboard.gateway.waiting_calls import BusyError, waiting
 
 ROOT = "/rabbitmq/"
 _RETURNS = frozenset({"ack_requeue_true", "reject_requeue_true"})
@@ -47,7 +48,7 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
     `call` has lost which slashes are part of a name, so the path is read as it was sent.
     """
     del call
-    user = person_of(request)
+    user = _user_of(request)
     if user is None:
         answer = refused(
             HTTPStatus.UNAUTHORIZED,
@@ -57,7 +58,7 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
         answer.headers["WWW-Authenticate"] = 'Basic realm="Warren"'
         return answer
     try:
-        broker, segments = _place(request, user)
+        broker, segments = _target(request, user)
         match = route_of("GET" if request.method == "HEAD" else request.method or "", segments)
         if match is None:
             return refused(
@@ -84,7 +85,7 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
         return refused(status, "broker_unavailable", told(rights_for(request), broker, error))
 
 
-def _place(request: HttpRequest, user: User) -> tuple[Broker, list[str]]:
+def _target(request: HttpRequest, user: User) -> tuple[Broker, list[str]]:
     """Return the broker and the segments after `/api/`, decoded. Raises Http404."""
     request.user = user
     request.__dict__.pop("_warren_rights", None)
@@ -129,7 +130,7 @@ def _change(
     def call() -> Answer:
         return client.request(
             request.method or "",
-            _url(client, segments, request.GET.dict()),
+            api_url(client.endpoint, segments, request.GET.dict()),
             body=body or None,
             accept="*/*",
             limits=LIMITS,
@@ -156,9 +157,22 @@ def _number(value: object) -> int | None:
     return int(str(value)[:9]) if str(value).isdecimal() else None
 
 
-def _url(client: Client, segments: list[str], query: Mapping[str, str]) -> str:
-    url = f"{client.endpoint.management_url}/api/{'/'.join(map(segment, segments))}"
-    return f"{url}?{urlencode(query)}" if query else url
+def _user_of(request: HttpRequest) -> User | None:
+    """Return the user of a request's API token, None where there is none. A browser's session does not count.
+
+    Tools for RabbitMQ send it by HTTP Basic, with the user's name.
+    """
+    scheme, _, credentials = request.headers.get("Authorization", "").partition(" ")
+    if scheme.lower() == "bearer":
+        return tokens.user_of(credentials.strip())
+    if scheme.lower() != "basic":
+        return None
+    try:
+        name, _, token = b64decode(credentials.strip(), validate=True).decode().partition(":")
+    except (binascii.Error, UnicodeDecodeError):
+        return None
+    user = tokens.user_of(token)
+    return user if user is not None and user.get_username() == name else None
 
 
 urlpatterns: list[URLPattern] = [path("rabbitmq/<path:call>", gateway, name="gateway")]

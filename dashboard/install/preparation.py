@@ -32,7 +32,6 @@ class Prepared:
     """What there was to do. `brokers` and `sign_in` are sentences for the terminal; the latter may hold a password."""
 
     migrated: bool
-    collected: bool
     brokers: list[str]
     sign_in: list[str]
 
@@ -44,18 +43,16 @@ def prepare(addresses: Iterable[str], say: Callable[[str], object]) -> Prepared:
     OSError and DatabaseError.
     """
     with one_at_a_time(say):
-        return Prepared(
-            migrated=migrate(),
-            collected=collect_static(),
-            brokers=register_brokers(addresses),
-            # Last: a password that was made up is lost where anything fails after it.
-            sign_in=make_first_admin(),
-        )
+        migrated = migrate()
+        collect_static()
+        brokers = register_brokers(addresses)
+        # Last: a password that was made up is lost where anything fails after it.
+        return Prepared(migrated, brokers, sign_in=make_first_admin())
 
 
-def missing_migrations() -> list[str]:
-    """Return the migrations that the database lacks, as `app.name`. Raises DatabaseError."""
-    executor = MigrationExecutor(connections[DEFAULT_DB_ALIAS])
+def missing_migrations(alias: str = DEFAULT_DB_ALIAS) -> list[str]:
+    """Return the migrations that a database lacks, as `app.name`. Raises DatabaseError."""
+    executor = MigrationExecutor(connections[alias])
     plan = executor.migration_plan(executor.loader.graph.leaf_nodes())
     return [f"{migration.app_label}.{migration.name}" for migration, _backwards in plan]
 
@@ -113,14 +110,16 @@ def _audited(change: Registering) -> Iterator[None]:
     """Write what the environment changes of a broker into the audit trail, as if a person had done it."""
     with act(
         by_start(),
-        "broker.edit" if change.known else "broker.add",
+        "broker.edit" if change.broker else "broker.add",
         needs=Role.ADMINISTRATOR,
-        broker=change.known,
+        broker=change.broker,
         subject=change.name,
         intent={"from": "WARREN_BROKERS", "address": change.management_url, "user": change.username},
     ) as done:
         yield
-        done.sentence = "WARREN_BROKERS has another address or sign-in." if change.known else "WARREN_BROKERS names it."
+        done.sentence = (
+            "WARREN_BROKERS has another address or sign-in." if change.broker else "WARREN_BROKERS names it."
+        )
 
 
 def _files() -> Iterator[tuple[str, Path]]:

@@ -83,6 +83,12 @@ class Running:
             with suppress(ProcessLookupError):
                 os.killpg(self.process.pid, number)
 
+    def kill_group(self) -> None:
+        """Kill what is left of the child's process group, also after the child has ended."""
+        if self.process is not None:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+
 
 def _bound_to(parent: int, number: int) -> Callable[[], None]:
     """Return what a child does before exec: a group of its own (Ctrl-C reaches the supervisor alone), and its end

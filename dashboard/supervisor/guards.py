@@ -94,16 +94,16 @@ def database_named(database: Mapping[str, Any]) -> str:
 
 def running_at(data_dir: Path) -> str:
     """Return the address at which Warren runs on a data folder now; empty: no `up` does."""
-    status = _told(data_dir)
+    status = _status(data_dir)
     return str(status["address"]) if status and Path(f"/proc/{status['pid']}").exists() else ""
 
 
 def _where(data_dir: Path) -> str:
-    status = _told(data_dir)
+    status = _status(data_dir)
     return f" (process {status['pid']}, {status['address']})" if status else ""
 
 
-def _told(data_dir: Path) -> dict[str, Any]:
+def _status(data_dir: Path) -> dict[str, Any]:
     """Return what a running `up` wrote of itself: `pid` and `address`; empty where there is nothing to go by."""
     try:
         status = json.loads((data_dir / "up.json").read_text())

@@ -29,9 +29,9 @@ _NOT_FOR_CHILDREN = ("WARREN_ADMIN_PASSWORD", "WARREN_BROKERS")
 class Supervisor:
     """Keeps the children of a plan running until SIGINT, SIGTERM or SIGHUP."""
 
-    def __init__(self, plan: ProcessPlan, log: Log | None = None) -> None:
+    def __init__(self, plan: ProcessPlan) -> None:
         self.plan = plan
-        self.log = log or Log([child.name for child in plan.children])
+        self.log = Log([child.name for child in plan.children])
         self.running = [Running(child) for child in plan.children]
         self._selector = selectors.DefaultSelector()
         self._environment = {name: value for name, value in os.environ.items() if name not in _NOT_FOR_CHILDREN}
@@ -56,7 +56,7 @@ class Supervisor:
                 self._start_due()
                 self._look_whether_ready()
                 self._read(self._pause())
-                self._see_ends()
+                self._restart_ended()
         finally:
             self._end_all()
             Path(self.plan.status_file).unlink(missing_ok=True)
@@ -115,16 +115,14 @@ class Supervisor:
             if len(content) < _READ:
                 return
 
-    def _see_ends(self) -> None:
+    def _restart_ended(self) -> None:
         for running in self.running:
             code = running.ended()
             if code is None or self._ending:
                 continue
             self._drain(running)
             # What it started must not run beside its successor.
-            if running.process is not None:
-                with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(running.process.pid, signal.SIGKILL)
+            running.kill_group()
             wait = running.plan_restart()
             self.log.say(f"{running.child.name} {reason(code)}; it starts again in {wait:g} s.")
 
@@ -161,14 +159,11 @@ class Supervisor:
             # It tells others who runs here; no reason to end what runs.
             self.log.say(f"{path} could not be written: {error.strerror}.")
 
-    def _say_what_was_not_said(self) -> None:
-        """A first password is made once, and shown once: also where nothing was ever ready."""
-        for line in self.plan.welcome if not self._ready else ():
-            self.log.say(line)
-
     def _end_all(self) -> None:
         """SIGTERM to all at once, SIGKILL to those whose patience ran out; their last lines are still read."""
-        self._say_what_was_not_said()
+        # A first password is shown only once, so it is shown even if nothing was ever ready.
+        for line in self.plan.welcome if not self._ready else ():
+            self.log.say(line)
         self.log.say("Ending.")
         begun = time.monotonic()
         waiting = [running for running in self.running if running.child.ends_last]
@@ -187,9 +182,7 @@ class Supervisor:
                     running.send(signal.SIGKILL)
         for running in self.running:
             self._drain(running)
-            if running.process is not None:
-                with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(running.process.pid, signal.SIGKILL)
+            running.kill_group()
         self.log.say(f"Ended after {time.monotonic() - begun:.1f} s.")
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import TextIO
 
 _COLOURS = ("36", "33", "35", "32", "34", "31")
 _OWN = "warren"
@@ -14,8 +13,8 @@ _LONGEST = 64 * 1024
 class Log:
     """Writes prefixed lines to standard output."""
 
-    def __init__(self, names: list[str], stream: TextIO | None = None) -> None:
-        self._stream = stream or sys.stdout
+    def __init__(self, names: list[str]) -> None:
+        self._stream = sys.stdout
         self._coloured = self._stream.isatty()
         self._width = max(map(len, [_OWN, *names]))
         self._colour = {name: _COLOURS[index % len(_COLOURS)] for index, name in enumerate(names)}

@@ -9,8 +9,8 @@ from mcp.client.session import ClientSession
 from mcp.client.streamable_http import create_mcp_http_client, streamable_http_client
 
 from dashboard.assistants.acting import ACTING
+from dashboard.assistants.asker import as_data
 from dashboard.assistants.tools import TOOLS
-from dashboard.assistants.words import as_data
 from tests.support.collected import wait_until
 
 pytestmark = pytest.mark.timeout(300)

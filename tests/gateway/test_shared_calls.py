@@ -6,9 +6,8 @@ from threading import Event
 import pytest
 
 from brokers.rabbitmq.http import Answer
-from dashboard.gateway import waiting_calls
-from dashboard.gateway.shared_calls import SharedCalls
-from dashboard.gateway.waiting_calls import BusyError, waiting
+from dashboard.gateway import concurrent_calls
+from dashboard.gateway.concurrent_calls import BusyError, SharedCalls, waiting
 
 
 def answer(number):
@@ -46,7 +45,7 @@ def test_a_call_that_fails_fails_for_each_and_is_made_anew():
 
 
 def test_a_broker_that_does_not_answer_holds_no_more_calls_than_it_may(monkeypatch):
-    monkeypatch.setattr(waiting_calls, "MOST_WAITING", 2)
+    monkeypatch.setattr(concurrent_calls, "MOST_WAITING", 2)
     with waiting(1), waiting(1):
         with pytest.raises(BusyError, match="Try again"), waiting(1):
             pass

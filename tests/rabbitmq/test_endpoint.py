@@ -11,6 +11,10 @@ from brokers.rabbitmq.errors import BadEndpointError
 from tests.support.cases import all_cases
 
 
+def parse(typed: str) -> Endpoint:
+    return Endpoint(*split_url(typed))
+
+
 @all_cases(
     ("typed", "url"),
     [
@@ -25,11 +29,11 @@ from tests.support.cases import all_cases
     ],
 )
 def test_it_takes_an_address_as_it_is_pasted(typed: str, url: str) -> None:
-    assert Endpoint.parse(typed).management_url == url
+    assert parse(typed).management_url == url
 
 
 def test_it_splits_credentials_off() -> None:
-    endpoint = Endpoint.parse("http://us%40er:p%2Fw%3A@rabbit:1/x")
+    endpoint = parse("http://us%40er:p%2Fw%3A@rabbit:1/x")
     assert (endpoint.username, endpoint.password) == ("us@er", "p/w:")
     assert endpoint.management_url == "http://rabbit:1/x"
     with pytest.raises(BadEndpointError, match="has credentials in it"):
@@ -55,7 +59,7 @@ def test_it_splits_credentials_off() -> None:
 )
 def test_it_says_what_is_wrong_with_an_address(typed: str, words: str) -> None:
     with pytest.raises(BadEndpointError) as raised:
-        Endpoint.parse(typed)
+        parse(typed)
     assert words in raised.value.sentence
     assert raised.value.remedy
 
@@ -65,13 +69,13 @@ def test_it_says_what_is_wrong_with_an_address(typed: str, words: str) -> None:
 def test_it_refuses_a_password_that_is_not_encoded_and_repeats_none_of_it(char: str, password: str) -> None:
     typed = f"http://watch:{password.format(char)}@127.0.0.1:18001#depot"
     with pytest.raises(BadEndpointError, match="percent-encoded") as raised:
-        Endpoint.parse(typed)
+        parse(typed)
     assert "Percent-encode the password" in raised.value.remedy
     assert not any(part in told(typed) for part in ("18098", "op3n", "wint3r"))
 
 
 def test_it_takes_a_name_with_an_at_sign_behind_a_whole_address() -> None:
-    endpoint = Endpoint.parse("http://watch:pw@rabbit:15672#ops@berlin")
+    endpoint = parse("http://watch:pw@rabbit:15672#ops@berlin")
     assert (endpoint.management_url, endpoint.password) == ("http://rabbit:15672", "pw")
 
 
@@ -86,7 +90,7 @@ def test_it_takes_a_name_with_an_at_sign_behind_a_whole_address() -> None:
     ],
 )
 def test_it_takes_every_password_that_is_no_riddle(typed: str, password: str) -> None:
-    endpoint = Endpoint.parse(typed)
+    endpoint = parse(typed)
     assert (endpoint.management_url, endpoint.password) == ("http://rabbit:1", password)
 
 

@@ -165,12 +165,6 @@ def test_it_refuses_a_body_without_its_end(body: bytes) -> None:
         exposition.samples(body, NAMES)
 
 
-def test_it_wants_the_end_mark_of_open_metrics() -> None:
-    assert "up" in exposition.samples(b"up 1\n# EOF\n", ["up"], open_metrics=True)
-    with pytest.raises(TruncatedExpositionError):
-        exposition.samples(b"up 1\n", ["up"], open_metrics=True)
-
-
 @all_cases(
     ("name", "raw"),
     [

@@ -116,7 +116,7 @@ def test_it_tells_consumers_with_their_prefetch(
     channel.basic_consume("q", lambda *_: None, consumer_tag="tag")
     # The broker tells its statistics of a consumer a moment after it lets it consume.
     end = time.monotonic() + 60
-    while not (found := management.consumers(vhost)) or not found[0].channel.user:
+    while not (found := management.queue(vhost, "q").consumer_details) or not found[0].channel.user:
         assert time.monotonic() < end, found
         amqp.process_data_events(0.1)
     (consumer,) = found
@@ -136,7 +136,11 @@ def _declare_many(amqp: pika.BlockingConnection) -> set[str]:
 
 @pytest.mark.parametrize("call", [Management.queues, Management.queue_definitions])
 def test_it_reads_all_queues_in_one_answer_and_by_pages_where_that_is_too_large(
-    call: Callable[..., list[Queue]], management: Management, vhost: str, amqp: pika.BlockingConnection
+    call: Callable[..., list[Queue]],
+    management: Management,
+    vhost: str,
+    amqp: pika.BlockingConnection,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     wanted = _declare_many(amqp)
     # The broker may begin to tell of their messages in between: then an answer is nearly twice as long.
@@ -145,8 +149,9 @@ def test_it_reads_all_queues_in_one_answer_and_by_pages_where_that_is_too_large(
     assert {one.name for one in whole} == wanted
     assert len(whole) == len(wanted)
     assert ["page=" in measure.what for measure in taken] == [False]
+    monkeypatch.setattr("brokers.rabbitmq.management.PAGE_SIZE", 150)
     narrow = Client(management.endpoint, Limits(max_bytes=taken.pop().bytes * 2 // 3))
-    found = call(Management(management.endpoint, client=narrow, measured=taken.append), vhost, page_size=150)
+    found = call(Management(management.endpoint, client=narrow, measured=taken.append), vhost)
     assert {one.name for one in found} == wanted
     assert len(found) == len(wanted)
     assert [measure.what.partition("page=")[2][0] for measure in taken] == ["1", "2", "3", "4"]
@@ -156,7 +161,6 @@ def test_it_reads_an_empty_list(management: Management, vhost: str) -> None:
     assert management.queues(vhost) == []
     assert management.queue_definitions(vhost) == []
     assert management.policies(vhost) == []
-    assert management.consumers(vhost) == []
     assert management.bindings(vhost) == []
 
 

@@ -14,7 +14,7 @@ from brokers.access.records import Key, RecordKind, Value
 from brokers.rabbitmq import refusals
 from brokers.rabbitmq.errors import AnswerError, ErrorKind, quoted
 from brokers.rabbitmq.http import Answer, Client, Limits
-from brokers.rabbitmq.management import Management, segment
+from brokers.rabbitmq.management import Management, api_url
 
 # Some 160 bits, of letters and digits that can't be taken for one another: they pass every shell, URL and file.
 _LETTERS: Final = "".join(sorted({*string.ascii_letters, *string.digits} - set("0O1lI")))
@@ -161,7 +161,7 @@ class _Calls:
         raise refused
 
     def _request(self, segments: list[str], body: Any, limits: Limits | None) -> Answer:
-        url = f"{self.client.endpoint.management_url}/api/" + "/".join(segment(name) for name in segments)
+        url = api_url(self.client.endpoint, segments)
         method, sent = ("DELETE", None) if body is None else ("PUT", msgspec.json.encode(body))
         # Limits are refused to those who accept JSON alone.
         return self.client.request(method, url, body=sent, accept="*/*", limits=limits)

@@ -38,10 +38,8 @@ def open_connections(client: Client) -> list[Open]:
     answer = Management(client.endpoint, client=client).get(["connections"], {"columns": _COLUMNS})
     if answer.status != 200:
         raise refusals.refusal(answer, client.endpoint, missing_tag="monitoring", root=True)
-    try:
+    with refusals.decoding(answer, client.endpoint):
         return msgspec.json.decode(answer.body, type=list[Open])
-    except msgspec.MsgspecError as error:
-        raise refusals.malformed(answer, error, client.endpoint) from error
 
 
 def needs_connections(steps: Sequence[PlannedChange], effects: Iterable[Effect]) -> bool:

@@ -10,6 +10,7 @@ import msgspec
 from django.db import transaction
 
 from brokers import leases
+from brokers.access.history import key_of
 from brokers.access.models import Plan, PlanStep
 from brokers.access.plans.connections import at_risk, needs_connections, open_connections
 from brokers.access.plans.drawing import Drawn, Preview, draw, fingerprint
@@ -17,7 +18,7 @@ from brokers.access.plans.edits import Edit
 from brokers.access.plans.effects import Objects
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import Warned
-from brokers.access.records import Change, Key, RecordKind
+from brokers.access.records import Change
 from brokers.access.state import state_of
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import acting_client
@@ -36,12 +37,6 @@ class _Detail(msgspec.Struct, frozen=True):
     exclusive: bool | None = None
 
 
-def drawn_now(broker: Broker, edits: tuple[Edit, ...]) -> Drawn:
-    """Return what edits would do on a broker as it is now. Raises BrokerError and EditError."""
-    state = state_of(broker)
-    return draw(state, edits, broker.username or state.acting, partial(_temporary, broker))
-
-
 def fingerprint_now(broker: Broker, edits: tuple[Edit, ...]) -> str:
     """Return the fingerprint of the plan that edits would make now. Raises BrokerError and EditError."""
     state = state_of(broker)
@@ -55,7 +50,8 @@ def make(
 
     `notes` are further warnings.
     """
-    drawn = drawn_now(broker, edits)
+    state = state_of(broker)
+    drawn = draw(state, edits, broker.username or state.acting, partial(_temporary, broker))
     preview = _with_connections(broker, drawn)
     preview = msgspec.structs.replace(
         preview,
@@ -89,8 +85,7 @@ def preview_in(plan: Plan) -> Preview:
 
 def step_in(row: PlanStep) -> PlannedChange:
     """Return a stored step."""
-    key = Key(RecordKind(row.kind), row.user, row.vhost, row.exchange)
-    return PlannedChange(Change(key, row.before, row.after), row.password, row.follows)
+    return PlannedChange(Change(key_of(row), row.before, row.after), row.password, row.follows)
 
 
 def _temporary(broker: Broker, vhosts: Collection[str]) -> dict[str, Objects]:

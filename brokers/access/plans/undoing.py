@@ -17,8 +17,8 @@ from brokers.access.records import Change, Key, RecordKind, Records, Value, same
 from brokers.access.state import state_of
 from brokers.rabbitmq.permissions.findings import FindingSeverity
 
-# What others stand on comes first, what is deleted last.
 _NAMED: Final = 3
+# What others depend on comes first, what is deleted last.
 _ORDER: Final = ("add_vhost", "add_user", "set_user_tags")
 _LIMITS: Final = frozenset({RecordKind.USER_LIMITS, RecordKind.VHOST_LIMITS})
 # Records whose values are edited one by one.
@@ -54,13 +54,7 @@ def undo(plan: Plan, by_whom: str) -> Plan:
         says = f"Not everything can come back: {' '.join(left_out[:_NAMED])}"
         notes.append(Warned("left_out", FindingSeverity.WARNING, says))
     try:
-        return make(
-            plan.broker,
-            edits,
-            by_whom,
-            undo_of=plan,
-            notes=notes,
-        )
+        return make(plan.broker, edits, by_whom, undo_of=plan, notes=notes)
     except EditError as error:
         raise PlanError(error.sentence) from error
 

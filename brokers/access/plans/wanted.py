@@ -33,8 +33,7 @@ def wanted(records: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access
     """
     goal = Wanted(dict(records))
     for number, edit in enumerate(edits, 1):
-        work = _Edits(goal, access, acting, edit, number)
-        _DO[edit.operation](work)
+        _Editor(goal, access, acting, edit, number).apply()
     return goal
 
 
@@ -45,7 +44,7 @@ def possible(
     goal, kept, refused = Wanted(dict(records)), [], []
     for number, edit in enumerate(edits, 1):
         try:
-            _DO[edit.operation](_Edits(goal, access, acting, edit, number))
+            _Editor(goal, access, acting, edit, number).apply()
         except EditError as error:
             refused.append(error.sentence)
         else:
@@ -54,14 +53,18 @@ def possible(
 
 
 @dataclass
-class _Edits:
-    """One edit at work."""
+class _Editor:
+    """Applies one edit to the goal."""
 
-    made: Wanted
+    goal: Wanted
     access: Access
     acting: str
     edit: Edit
     number: int
+
+    def apply(self) -> None:
+        """Change the goal. Raises EditError."""
+        getattr(self, self.edit.operation)()
 
     @property
     def user(self) -> str:
@@ -72,14 +75,14 @@ class _Edits:
 
     def known_user(self) -> Key:
         key = Key(RecordKind.USER, self.user)
-        if key not in self.made.records:
+        if key not in self.goal.records:
             raise self.refuse(f"The broker has no user {quoted(self.user)}.", "user")
         return key
 
     def changeable_user(self) -> Key:
         """Return the user's key; from 4.2 on the broker refuses to change protected users over HTTP."""
         key = self.known_user()
-        if _PROTECTED in self.made.records[key]["tags"] and version_of(self.access.rabbitmq) >= (4, 2):
+        if _PROTECTED in self.goal.records[key]["tags"] and version_of(self.access.rabbitmq) >= (4, 2):
             raise self.refuse(
                 f"{quoted(self.user)} has the tag protected, so the broker lets nobody change it over HTTP. "
                 "Use rabbitmqctl.",
@@ -90,7 +93,7 @@ class _Edits:
     def vhosts(self) -> list[str]:
         pattern = self.edit.vhost_pattern
         if pattern is not None:
-            names = (key.vhost for key in self.made.records if key.kind is RecordKind.VHOST)
+            names = (key.vhost for key in self.goal.records if key.kind is RecordKind.VHOST)
             # Only * is special here.
             glob = re.sub(r"[?\[]", r"[\g<0>]", pattern)
             matching = sorted(name for name in names if fnmatchcase(name, glob))
@@ -98,7 +101,7 @@ class _Edits:
                 raise self.refuse(f"No vhost matches {quoted(pattern)}.", "vhost_pattern")
             return matching
         for name in self.edit.vhosts:
-            if Key(RecordKind.VHOST, vhost=name) not in self.made.records:
+            if Key(RecordKind.VHOST, vhost=name) not in self.goal.records:
                 raise self.refuse(f"The broker has no vhost {quoted(name)}.", "vhost")
         return list(self.edit.vhosts)
 
@@ -111,15 +114,15 @@ class _Edits:
 
     def drop(self, gone: Callable[[Key], bool]) -> None:
         """Delete the records whose keys pass a test."""
-        for key in list(filter(gone, self.made.records)):
-            del self.made.records[key]
+        for key in list(filter(gone, self.goal.records)):
+            del self.goal.records[key]
 
     def set_row(self, key: Key, missing: str) -> None:
         """Set the expressions that the edit gives; the others stay, and are `missing` where there is no row yet."""
         names = EXPRESSIONS[self.edit.operation]
-        now = self.made.records.get(key, {})
+        now = self.goal.records.get(key, {})
         expressions = {name: getattr(self.edit, name) for name in names}
-        self.made.records[key] = {
+        self.goal.records[key] = {
             name: now.get(name, missing) if value is None else value for name, value in expressions.items()
         }
 
@@ -128,128 +131,105 @@ class _Edits:
         for name in EXPRESSIONS[self.edit.operation]:
             self.check(name, getattr(self.edit, name) or "")
 
+    # The operations, named as in `edits.OPERATIONS`.
 
-def _set_permissions(work: _Edits) -> None:
-    work.known_user()
-    work.check_expressions()
-    for vhost in work.vhosts():
-        work.set_row(Key(RecordKind.PERMISSIONS, work.user, vhost), missing="")
+    def set_permissions(self) -> None:
+        self.known_user()
+        self.check_expressions()
+        for vhost in self.vhosts():
+            self.set_row(Key(RecordKind.PERMISSIONS, self.user, vhost), missing="")
 
+    def clear_permissions(self) -> None:
+        self.known_user()
+        for vhost in self.vhosts():
+            self.goal.records.pop(Key(RecordKind.PERMISSIONS, self.user, vhost), None)
 
-def _clear_permissions(work: _Edits) -> None:
-    work.known_user()
-    for vhost in work.vhosts():
-        work.made.records.pop(Key(RecordKind.PERMISSIONS, work.user, vhost), None)
+    def set_topic_permissions(self) -> None:
+        self.known_user()
+        self.check_expressions()
+        exchange = self.edit.exchange or ""
+        for vhost in self.vhosts():
+            if (
+                exchange
+                and version_of(self.access.rabbitmq) >= (4, 3, 2)
+                and self.access.exchange(vhost, exchange) is None
+            ):
+                raise self.refuse(f"Vhost {quoted(vhost)} has no exchange {quoted(exchange)}.", "exchange")
+            # Without topic permissions every routing key is allowed.
+            self.set_row(Key(RecordKind.TOPIC_PERMISSIONS, self.user, vhost, exchange), missing=".*")
 
-
-def _set_topic_permissions(work: _Edits) -> None:
-    work.known_user()
-    work.check_expressions()
-    exchange = work.edit.exchange or ""
-    for vhost in work.vhosts():
-        if exchange and version_of(work.access.rabbitmq) >= (4, 3, 2) and work.access.exchange(vhost, exchange) is None:
-            raise work.refuse(f"Vhost {quoted(vhost)} has no exchange {quoted(exchange)}.", "exchange")
-        # Without topic permissions every routing key is allowed.
-        work.set_row(Key(RecordKind.TOPIC_PERMISSIONS, work.user, vhost, exchange), missing=".*")
-
-
-def _clear_topic_permissions(work: _Edits) -> None:
-    work.known_user()
-    vhosts, exchange = set(work.vhosts()), work.edit.exchange
-    work.drop(
-        lambda key: (
-            key.kind is RecordKind.TOPIC_PERMISSIONS
-            and key.user == work.user
-            and key.vhost in vhosts
-            and exchange in {None, key.exchange}
+    def clear_topic_permissions(self) -> None:
+        self.known_user()
+        vhosts, exchange = set(self.vhosts()), self.edit.exchange
+        self.drop(
+            lambda key: (
+                key.kind is RecordKind.TOPIC_PERMISSIONS
+                and key.user == self.user
+                and key.vhost in vhosts
+                and exchange in {None, key.exchange}
+            )
         )
-    )
 
+    def add_user(self) -> None:
+        key = Key(RecordKind.USER, self.user)
+        if key in self.goal.records:
+            raise self.refuse(f"The broker has a user {quoted(self.user)} already.", "user")
+        self.goal.records[key] = {"tags": _tags(self.edit)}
+        if not self.edit.without_password:
+            self.goal.passwords.add(self.user)
 
-def _add_user(work: _Edits) -> None:
-    key = Key(RecordKind.USER, work.user)
-    if key in work.made.records:
-        raise work.refuse(f"The broker has a user {quoted(work.user)} already.", "user")
-    work.made.records[key] = {"tags": _tags(work.edit)}
-    if not work.edit.without_password:
-        work.made.passwords.add(work.user)
+    def set_user_tags(self) -> None:
+        self.goal.records[self.changeable_user()] = {"tags": _tags(self.edit)}
 
+    def change_password(self) -> None:
+        self.changeable_user()
+        self.goal.passwords.add(self.user)
 
-def _set_user_tags(work: _Edits) -> None:
-    work.made.records[work.changeable_user()] = {"tags": _tags(work.edit)}
+    def delete_user(self) -> None:
+        self.changeable_user()
+        self.drop(lambda key: key.user == self.user)
+        self.goal.passwords.discard(self.user)
 
+    def add_vhost(self) -> None:
+        described: dict[str, Any] = {
+            "description": self.edit.description,
+            "tags": list(self.edit.tags or ()),
+            "default_queue_type": self.edit.default_queue_type,
+        }
+        for vhost in self.edit.vhosts:
+            key = Key(RecordKind.VHOST, vhost=vhost)
+            if key in self.goal.records:
+                raise self.refuse(f"The broker has a vhost {quoted(vhost)} already.", "vhost")
+            if vhost in self.access.vhosts:
+                raise self.refuse(f"Delete vhost {quoted(vhost)} in one plan, and make it anew in another.", "vhost")
+            self.goal.records[key] = {name: value for name, value in described.items() if value}
+            # Who signs in by a token may be no user of the broker's own.
+            if Key(RecordKind.USER, self.acting) in self.goal.records:
+                self.goal.records[Key(RecordKind.PERMISSIONS, self.acting, vhost)] = EVERYTHING
 
-def _change_password(work: _Edits) -> None:
-    work.changeable_user()
-    work.made.passwords.add(work.user)
+    def delete_vhost(self) -> None:
+        vhosts = set(self.vhosts())
+        for vhost in sorted(vhosts):
+            if self.goal.records[Key(RecordKind.VHOST, vhost=vhost)].get("protected"):
+                raise self.refuse(f"Vhost {quoted(vhost)} is protected from deletion. Take that away first.", "vhost")
+        self.drop(lambda key: key.vhost in vhosts)
 
+    def set_user_limits(self) -> None:
+        self.known_user()
+        self.set_limits(Key(RecordKind.USER_LIMITS, self.user))
 
-def _delete_user(work: _Edits) -> None:
-    work.changeable_user()
-    work.drop(lambda key: key.user == work.user)
-    work.made.passwords.discard(work.user)
+    def set_vhost_limits(self) -> None:
+        for vhost in self.vhosts():
+            self.set_limits(Key(RecordKind.VHOST_LIMITS, vhost=vhost))
 
-
-def _add_vhost(work: _Edits) -> None:
-    described: dict[str, Any] = {
-        "description": work.edit.description,
-        "tags": list(work.edit.tags or ()),
-        "default_queue_type": work.edit.default_queue_type,
-    }
-    for vhost in work.edit.vhosts:
-        key = Key(RecordKind.VHOST, vhost=vhost)
-        if key in work.made.records:
-            raise work.refuse(f"The broker has a vhost {quoted(vhost)} already.", "vhost")
-        if vhost in work.access.vhosts:
-            raise work.refuse(f"Delete vhost {quoted(vhost)} in one plan, and make it anew in another.", "vhost")
-        work.made.records[key] = {name: value for name, value in described.items() if value}
-        # Who signs in by a token may be no user of the broker's own.
-        if Key(RecordKind.USER, work.acting) in work.made.records:
-            work.made.records[Key(RecordKind.PERMISSIONS, work.acting, vhost)] = EVERYTHING
-
-
-def _delete_vhost(work: _Edits) -> None:
-    vhosts = set(work.vhosts())
-    for vhost in sorted(vhosts):
-        if work.made.records[Key(RecordKind.VHOST, vhost=vhost)].get("protected"):
-            raise work.refuse(f"Vhost {quoted(vhost)} is protected from deletion. Take that away first.", "vhost")
-    work.drop(lambda key: key.vhost in vhosts)
-
-
-def _set_user_limits(work: _Edits) -> None:
-    work.known_user()
-    _limit(work, Key(RecordKind.USER_LIMITS, work.user))
-
-
-def _set_vhost_limits(work: _Edits) -> None:
-    for vhost in work.vhosts():
-        _limit(work, Key(RecordKind.VHOST_LIMITS, vhost=vhost))
-
-
-def _limit(work: _Edits, key: Key) -> None:
-    limits = {**work.made.records.get(key, {}), **(work.edit.limits or {})}
-    limits = {name: value for name, value in limits.items() if value is not None}
-    if limits:
-        work.made.records[key] = limits
-    else:
-        work.made.records.pop(key, None)
+    def set_limits(self, key: Key) -> None:
+        limits = {**self.goal.records.get(key, {}), **(self.edit.limits or {})}
+        limits = {name: value for name, value in limits.items() if value is not None}
+        if limits:
+            self.goal.records[key] = limits
+        else:
+            self.goal.records.pop(key, None)
 
 
 def _tags(edit: Edit) -> list[str]:
     return sorted({tag.strip() for tag in edit.tags or ()})
-
-
-_DO: Final[Mapping[str, Callable[[_Edits], None]]] = {
-    "set_permissions": _set_permissions,
-    "clear_permissions": _clear_permissions,
-    "set_topic_permissions": _set_topic_permissions,
-    "clear_topic_permissions": _clear_topic_permissions,
-    "add_user": _add_user,
-    "set_user_tags": _set_user_tags,
-    "change_password": _change_password,
-    "delete_user": _delete_user,
-    "add_vhost": _add_vhost,
-    "delete_vhost": _delete_vhost,
-    "set_user_limits": _set_user_limits,
-    "set_vhost_limits": _set_vhost_limits,
-}

@@ -10,7 +10,7 @@ import msgspec
 
 from brokers.access.plans.effects import Objects
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.records import Key, RecordKind, Records
+from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.rabbitmq.permissions.findings import FindingSeverity, listed
 from brokers.rabbitmq.permissions.model import Access
 
@@ -41,20 +41,20 @@ def warnings(
 ) -> list[Warned]:
     """Return the warnings of a plan, worst first."""
     unsorted = [
-        *_own(steps, after, own),
-        *_administrators(steps, after),
-        *_made_administrators(steps),
+        *_own_users(steps, after, own),
+        *_last_administrator(steps, after),
+        *_promotions(steps),
         *_destroyed(steps, deleted),
         *_limits(steps),
         *_tags(steps),
         *_exchanges(steps, access),
-        *_made(steps, own),
+        *_creator_permissions(steps, own),
     ]
     order = list(FindingSeverity)
     return sorted(unsorted, key=lambda warning: -order.index(warning.severity))
 
 
-def _own(steps: Sequence[PlannedChange], after: Records, own: Own) -> Iterator[Warned]:
+def _own_users(steps: Sequence[PlannedChange], after: Records, own: Own) -> Iterator[Warned]:
     for step in steps:
         user, change = step.key.user, step.change
         if step.key.kind is not RecordKind.USER or user not in {own.watching, own.acting} or change.before is None:
@@ -98,21 +98,16 @@ def _closed(steps: Sequence[PlannedChange], user: str) -> list[str]:
     )
 
 
-def _administrators(steps: Iterable[PlannedChange], after: Records) -> Iterator[Warned]:
-    took = [
-        step.key.user
-        for step in steps
-        if step.key.kind is RecordKind.USER
-        and _ADMINISTRATOR in (step.change.before or {}).get("tags", ())
-        and _ADMINISTRATOR not in (step.change.after or {}).get("tags", ())
-    ]
-    left = any(key.kind is RecordKind.USER and _ADMINISTRATOR in value["tags"] for key, value in after.items())
+def _last_administrator(steps: Iterable[PlannedChange], after: Records) -> Iterator[Warned]:
+    changes = (step.change for step in steps)
+    took = [key.user for key, old, new in changes if _is_admin(key, old) and not _is_admin(key, new)]
+    left = any(_is_admin(key, value) for key, value in after.items())
     if took and not left:
         says = f"{listed(took)} is the last administrator. Afterwards only rabbitmqctl can manage users."
         yield Warned("last_administrator", FindingSeverity.CRITICAL, says)
 
 
-def _made_administrators(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
+def _promotions(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
     for name in new_administrators(steps):
         says = f"{name} becomes an administrator: it can change everything on this broker, its own permissions too."
         yield Warned("new_administrator", FindingSeverity.CRITICAL, says)
@@ -120,13 +115,12 @@ def _made_administrators(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
 
 def new_administrators(steps: Iterable[PlannedChange]) -> list[str]:
     """Return the users that a plan makes administrators."""
-    return [
-        step.key.user
-        for step in steps
-        if step.key.kind is RecordKind.USER
-        and _ADMINISTRATOR in (step.change.after or {}).get("tags", ())
-        and _ADMINISTRATOR not in (step.change.before or {}).get("tags", ())
-    ]
+    changes = (step.change for step in steps)
+    return [key.user for key, before, after in changes if _is_admin(key, after) and not _is_admin(key, before)]
+
+
+def _is_admin(key: Key, value: Value | None) -> bool:
+    return key.kind is RecordKind.USER and _ADMINISTRATOR in (value or {}).get("tags", ())
 
 
 def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -> Iterator[Warned]:
@@ -181,7 +175,7 @@ def _exchanges(steps: Iterable[PlannedChange], access: Access) -> Iterator[Warne
                 yield Warned("no_topic_exchange", FindingSeverity.NOTICE, says)
 
 
-def _made(steps: Iterable[PlannedChange], own: Own) -> Iterator[Warned]:
+def _creator_permissions(steps: Iterable[PlannedChange], own: Own) -> Iterator[Warned]:
     vhosts = [step.key.vhost for step in steps if step.follows and step.change.before is None and step.change.after]
     if vhosts:
         says = f"RabbitMQ gives {own.acting}, which makes {listed(vhosts)}, all permissions there."

@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 from brokers.rabbitmq import tls
 from brokers.rabbitmq.connection import CALL, connect, resolve
-from brokers.rabbitmq.endpoint import AMQP_PORTS, Endpoint
+from brokers.rabbitmq.endpoint import AMQP_PORTS, Endpoint, bracketed
 from brokers.rabbitmq.errors import AnswerError, ErrorKind, UnauthorisedError, UnreachableError
-from brokers.rabbitmq.node_addresses import bracketed, is_loopback, own_hosts
+from brokers.rabbitmq.node_addresses import is_loopback, own_hosts
 from brokers.rabbitmq.structs import Listener, Overview
 
 # The broker's names for its listeners.

@@ -13,6 +13,7 @@ from __future__ import annotations
 import socket
 import struct
 import time
+from contextlib import suppress
 from types import TracebackType
 
 from brokers.rabbitmq.amqp import frames as f
@@ -21,7 +22,7 @@ from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import no_vhost, not_signed_in
 from brokers.rabbitmq.amqp.fields import Field, Table, encode_table
 from brokers.rabbitmq.amqp.wire import FRAME_MAX, Wire
-from brokers.rabbitmq.errors import AnswerError, BrokerError, ErrorKind, UnreachableError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
 from brokers.rabbitmq.failures import explain
 
 _HEARTBEAT_S = 60
@@ -76,12 +77,12 @@ class Connection(Wire):
     def open(self, name: str) -> None:
         """Shake hands. Raises BrokerError."""
         self.write(f.PROTOCOL)
-        self._expect(f.CONNECTION_START, "did not answer as AMQP 0-9-1 does")
+        self._expect(f.CONNECTION_START)
         user, password = self._address.username.encode(), self._address.password.encode()
         sign_in = f.short(b"PLAIN") + f.long(b"\x00" + user + b"\x00" + password) + f.short(b"en_US")
         self.write(f.method(0, f.CONNECTION_START_OK, f.long(encode_table(_client(name))) + sign_in))
         try:
-            limits = self._expect(f.CONNECTION_TUNE, "refused the sign-in")
+            limits = self._expect(f.CONNECTION_TUNE)
         except BrokerError as error:
             if error.status == 403 or (isinstance(error, UnreachableError) and error.kind is ErrorKind.RESET):
                 raise not_signed_in(self.where, self._address.username, error.sentence) from error
@@ -93,7 +94,7 @@ class Connection(Wire):
         self.heartbeat = float(beats)
         self.write(f.method(0, f.CONNECTION_OPEN, f.short(self._address.vhost.encode()) + b"\x00\x00"))
         try:
-            self._expect(f.CONNECTION_OPEN_OK, "did not open the vhost")
+            self._expect(f.CONNECTION_OPEN_OK)
         except BrokerError as error:
             if error.status in {530, 403, 404}:
                 vhost, user_name = self._address.vhost, self._address.username
@@ -103,19 +104,15 @@ class Connection(Wire):
     def close(self) -> None:
         """Close in order: what was sent before is taken by the broker. A connection that is gone already is dropped."""
         if self.error is None:
-            try:
-                self.timeout = min(self.timeout, 5.0)
+            self.timeout = min(self.timeout, 5.0)
+            # The broker's answer changes nothing: all that counts was answered before.
+            with suppress(BrokerError):
                 self.call(f.method(0, f.CONNECTION_CLOSE, b"\x00\xc8\x00\x00\x00\x00\x00"), (f.CONNECTION_CLOSE_OK,))
-            except BrokerError:
-                # Whether the broker answered our farewell changes nothing: all that counts was answered before.
-                self.drop()
         self.drop()
 
-    def _expect(self, number: int, failure: str) -> bytes:
-        answered, arguments = self.call(b"", (number,))
-        if answered != number:
-            raise AnswerError(ErrorKind.NOT_RABBITMQ, f"{self.where} {failure}.", "Check the port: 5672 is AMQP's.")
-        return arguments
+    def _expect(self, number: int) -> bytes:
+        """Wait for a method, and return its arguments."""
+        return self.call(b"", (number,))[1]
 
 
 def _client(name: str) -> Table:
@@ -131,9 +128,7 @@ def _client(name: str) -> Table:
 
 def open_socket(address: Address, timeout: float) -> socket.socket:
     """Return a non-blocking socket, with TLS where the address has it. Raises BrokerError."""
-    scheme = "https" if address.tls else "http"
-    host = f"[{address.host}]" if ":" in address.host else address.host
-    url = f"{scheme}://{host}:{address.port}"
+    url = f"{'https' if address.tls else 'http'}://{address.where}"
     started = time.monotonic()
     try:
         sock = socket.create_connection((address.host, address.port), timeout)

@@ -40,10 +40,9 @@ def closed(code: int, text: str, where: str, *, connection: bool) -> BrokerError
         return NotFoundError(ErrorKind.NOT_FOUND, f"{where}: {reason}", "Check that it still exists.", status=code)
     if code == 320 or (connection and code in {541, 504}):
         return ClosedError(ErrorKind.RESET, f"{where} closed the connection: {reason}", "Try again.", status=code)
+    remedy = "The broker's log has more at this minute."
     if code == 405:
         remedy = "Another consumer has the queue for itself. Stop it first."
-        return ChannelClosedError(ErrorKind.REFUSED_REQUEST, f"{where}: {reason}", remedy, status=code)
-    remedy = "The broker's log has more at this minute."
     return ChannelClosedError(ErrorKind.REFUSED_REQUEST, f"{where}: {reason}", remedy, status=code)
 
 

@@ -1,4 +1,4 @@
-"""Frames of AMQP 0-9-1: what is sent is built here, what comes in is taken apart by `connection`.
+"""Frames of AMQP 0-9-1: what is sent is built here, what comes in is taken apart by `wire` and `channel`.
 
 Bodies and properties go through as bytes: no client in Python keeps the types of headers (see `fields`).
 """

@@ -13,7 +13,7 @@ import msgspec
 from brokers.rabbitmq import refusals
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError
 from brokers.rabbitmq.http import Client
-from brokers.rabbitmq.management import UNNAMEABLE, Management, segment
+from brokers.rabbitmq.management import Management, api_url, check_nameable
 from brokers.rabbitmq.operations.operation import Operation, Record, Step, Values, subject_of
 from brokers.rabbitmq.operations.table import OPERATIONS
 
@@ -41,10 +41,8 @@ class Calls:
             return None
         if answer.status != HTTPStatus.OK:
             raise refusals.refusal(answer, self.client.endpoint, missing_tag="administrator")
-        try:
+        with refusals.decoding(answer, self.client.endpoint):
             return msgspec.json.decode(answer.body)
-        except msgspec.DecodeError as error:
-            raise refusals.malformed(answer, error, self.client.endpoint) from error
 
     def before(self, operation: Operation, values: Values) -> Before:
         """Return what there is now, and what would undo the operation.
@@ -72,10 +70,8 @@ class Calls:
     def do(self, operation: Operation, values: Values, record: Record | None) -> None:
         """Make the call. `record` is what `before` found."""
         segments = operation.segments({**(record or {}), **values})
-        dots = next((name for name in segments if name in UNNAMEABLE), None)
-        if dots is not None:
-            raise refusals.unnameable(dots, self.client.endpoint)
-        url = f"{self.client.endpoint.management_url}/api/" + "/".join(map(segment, segments))
+        check_nameable(segments, self.client.endpoint)
+        url = api_url(self.client.endpoint, segments)
         fields = operation.body(values)
         body = json.dumps(fields).encode() if not operation.deletes or "node" in fields else None
         answer = self.client.request(

@@ -9,6 +9,8 @@ from string import Formatter
 from typing import Any, Final
 from urllib.parse import quote
 
+from brokers.rabbitmq.policy import version_numbers
+
 # Values of an operation by the names of its fields, and what the broker tells of one thing.
 Values = Mapping[str, Any]
 Record = Mapping[str, Any]
@@ -168,21 +170,22 @@ class Operation:
 
     def is_in(self, version: str) -> bool:
         """Tell whether a version of RabbitMQ has it. An unknown one may."""
-        release = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
-        return self.since <= (release or self.since)
+        return self.since <= (version_numbers(version) or self.since)
 
     def read(self, entered: Values) -> dict[str, Any]:
         """Return the values of all fields, with defaults. Raises InvalidValuesError."""
         values, errors = {}, dict.fromkeys(entered.keys() - {f.name for f in self.fields}, "There is no such field.")
         for field in self.fields:
             value = entered.get(field.name)
-            if value is None and not field.required:
+            if value is not None:
+                try:
+                    values[field.name] = field.read(value)
+                except ValueError as error:
+                    errors[field.name] = str(error)
+            elif field.required:
+                errors[field.name] = "Required."
+            else:
                 values[field.name] = field.default
-                continue
-            try:
-                values[field.name] = field.read(value) if value is not None else _missing()
-            except ValueError as error:
-                errors[field.name] = str(error)
         if errors:
             raise InvalidValuesError(errors)
         for field in self.fields:
@@ -242,7 +245,3 @@ def subject_of(values: Values) -> str:
     if values.get("source"):
         return f"{values['source']} → {values.get('destination')}"
     return str(values.get("name") or values.get("user") or values.get("vhost") or values.get("node") or "")
-
-
-def _missing() -> Any:
-    raise ValueError("Required.")

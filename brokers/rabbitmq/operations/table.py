@@ -4,7 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from brokers.rabbitmq.operations.bindings import binding_there, bindings_of_exchange, bindings_of_queue
+from brokers.rabbitmq.operations.bindings import (
+    bindings_of_exchange,
+    bindings_of_queue,
+    find_binding,
+    find_link,
+    find_node,
+    find_protected_vhost,
+    find_replica,
+    find_shovel,
+    find_topic_permission,
+)
 from brokers.rabbitmq.operations.fields import (
     BINDING,
     EXCHANGE,
@@ -24,13 +34,10 @@ from brokers.rabbitmq.operations.fields import (
     USER,
     VHOST,
 )
-from brokers.rabbitmq.operations.links import link_there, shovel_there
 from brokers.rabbitmq.operations.operation import Field, Operation, Right
-from brokers.rabbitmq.operations.replicas import node_there, replica_there
-from brokers.rabbitmq.operations.vhosts import protected_vhost, topic_permission_there
 
 
-def _kept(
+def _set_and_delete(
     kind: str,
     thing: str,
     address: str,
@@ -150,7 +157,7 @@ _ALL = (
         call="POST bindings/{vhost}/e/{source}/{destination_type:.1}/{destination}",
         fields=BINDING,
         done="{destination} was bound to {source}.",
-        find=binding_there,
+        find=find_binding,
         undo="binding.delete",
     ),
     Operation(
@@ -160,10 +167,10 @@ _ALL = (
         call="DELETE bindings/{vhost}/e/{source}/{destination_type:.1}/{destination}/{properties_key}",
         fields=BINDING,
         done="{destination} was unbound from {source}.",
-        find=binding_there,
+        find=find_binding,
         undo="binding.add",
     ),
-    *_kept(
+    *_set_and_delete(
         "policy",
         "a policy",
         "policies/{vhost}/{name}",
@@ -171,7 +178,7 @@ _ALL = (
         "Add a policy, or change it. It acts at once on all that it matches.",
         "Delete a policy. What it matched gets the next policy that matches.",
     ),
-    *_kept(
+    *_set_and_delete(
         "operator_policy",
         "an operator policy",
         "operator-policies/{vhost}/{name}",
@@ -179,7 +186,7 @@ _ALL = (
         "Add an operator policy, or change it. It limits what policies and arguments may set.",
         "Delete an operator policy.",
     ),
-    *_kept(
+    *_set_and_delete(
         "shovel",
         "a shovel",
         "parameters/shovel/{vhost}/{name}",
@@ -198,11 +205,11 @@ _ALL = (
         call="DELETE shovels/vhost/{vhost}/{name}/restart",
         fields=(VHOST, NAME),
         done="Shovel {name} was restarted.",
-        find=shovel_there,
+        find=find_shovel,
         lasting="Nothing was changed.",
         plugin="rabbitmq_shovel_management",
     ),
-    *_kept(
+    *_set_and_delete(
         "federation_upstream",
         "a federation upstream",
         "parameters/federation-upstream/{vhost}/{name}",
@@ -220,11 +227,11 @@ _ALL = (
         call="DELETE federation-links/vhost/{vhost}/{name}/{node}/restart",
         fields=(VHOST, Field(name="name", label="Link", says="Its `id`."), NODE),
         done="Federation link {name} was restarted.",
-        find=link_there,
+        find=find_link,
         lasting="Nothing was changed.",
         plugin="rabbitmq_federation_management",
     ),
-    *_kept(
+    *_set_and_delete(
         "parameter",
         "a parameter",
         "parameters/{component}/{vhost}/{name}",
@@ -252,7 +259,7 @@ _ALL = (
         fields=(VHOST,),
         done="Vhost {vhost} is protected from deletion.",
         right=Right.MANAGE_BROKER,
-        find=protected_vhost,
+        find=find_protected_vhost,
         undo="vhost.unprotect",
         since=(4, 1),
     ),
@@ -264,7 +271,7 @@ _ALL = (
         fields=(VHOST,),
         done="Vhost {vhost} can be deleted.",
         right=Right.MANAGE_BROKER,
-        find=protected_vhost,
+        find=find_protected_vhost,
         undo="vhost.protect",
         since=(4, 1),
     ),
@@ -299,7 +306,7 @@ _ALL = (
         right=Right.MANAGE_BROKER,
         lasting="Warren keeps no password.",
     ),
-    *_kept(
+    *_set_and_delete(
         "permission",
         "a permission",
         "permissions/{vhost}/{user}",
@@ -316,7 +323,7 @@ _ALL = (
         fields=TOPIC_PERMISSION,
         done="Topic permission of {user} on {exchange} was saved.",
         right=Right.MANAGE_BROKER,
-        find=topic_permission_there,
+        find=find_topic_permission,
         undo="topic_permission.delete",
     ),
     Operation(
@@ -327,7 +334,7 @@ _ALL = (
         fields=TOPIC_PERMISSION[:3],
         done="Topic permission of {user} on {exchange} was deleted.",
         right=Right.MANAGE_BROKER,
-        find=topic_permission_there,
+        find=find_topic_permission,
         undo="topic_permission.set",
     ),
     Operation(
@@ -349,7 +356,7 @@ _ALL = (
         fields=REPLICA,
         done="Queue {name} has a replica on {node}.",
         right=Right.MANAGE_BROKER,
-        find=replica_there,
+        find=find_replica,
         undo="replica.delete",
         since=(3, 13),
     ),
@@ -361,7 +368,7 @@ _ALL = (
         fields=REPLICA,
         done="Queue {name} no longer has a replica on {node}.",
         right=Right.MANAGE_BROKER,
-        find=replica_there,
+        find=find_replica,
         undo="replica.add",
         since=(3, 13),
     ),
@@ -384,7 +391,7 @@ _ALL = (
         fields=(NODE,),
         done="RabbitMQ deleted the replicas that it could from {node}.",
         right=Right.MANAGE_BROKER,
-        find=node_there,
+        find=find_node,
         lasting="Add replicas to the node again instead.",
         since=(3, 13),
     ),

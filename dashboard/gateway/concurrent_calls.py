@@ -1,12 +1,19 @@
-"""What several tools ask for at the same moment is asked of the broker once, and each gets that answer."""
+"""Bounds the calls to a broker: equal calls at the same moment share one answer, and only so many may wait."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
 from threading import Lock
 
 from brokers.rabbitmq.http import Answer
+
+# Calls for one broker: a slow one takes no more of Warren's threads than that.
+MOST_WAITING = 64
+_waiting: Counter[int] = Counter()
+_lock = Lock()
 
 
 class SharedCalls:
@@ -39,3 +46,21 @@ class SharedCalls:
         """Something was changed: who asks from now on gets no answer of a call that began before."""
         with self._lock:
             self._running.clear()
+
+
+class BusyError(Exception):
+    """So many calls wait for a broker that no other is taken. The message is a sentence for the tool's person."""
+
+
+@contextmanager
+def waiting(broker_id: int) -> Iterator[None]:
+    """Make a call to a broker in the body. Raises BusyError where too many are under way."""
+    with _lock:
+        if _waiting[broker_id] >= MOST_WAITING:
+            raise BusyError(f"{MOST_WAITING} calls already wait for this broker. Try again in some seconds.")
+        _waiting[broker_id] += 1
+    try:
+        yield
+    finally:
+        with _lock:
+            _waiting[broker_id] -= 1
