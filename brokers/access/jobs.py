@@ -34,7 +34,7 @@ def register() -> None:
 
 
 def _follow(broker_id: int, **_: Any) -> None:
-    from brokers.access.watching import follow  # noqa: PLC0415 - only workers that poll need it
+    from brokers.access.change_detection import follow  # noqa: PLC0415 - only workers that poll need it
 
     follow(broker_id)
 

@@ -55,7 +55,7 @@ class StepOutcome(models.TextChoices):
     FAILED = "failed"
 
 
-class OfRecord(models.Model):
+class RecordChange(models.Model):
     """Which record a row is about, before and after; null: there is none."""
 
     kind = models.CharField(max_length=20, choices=[(str(kind), str(kind)) for kind in RecordKind])
@@ -71,7 +71,7 @@ class OfRecord(models.Model):
         abstract = True
 
 
-class PlanStep(OfRecord):
+class PlanStep(RecordChange):
     """One change of a plan, and what became of it."""
 
     plan = models.ForeignKey(Plan, on_delete=models.CASCADE, related_name="steps")
@@ -91,7 +91,7 @@ class PlanStep(OfRecord):
         ]
 
 
-class AccessChange(OfRecord):
+class AccessChange(RecordChange):
     """A record that changed on a broker, as Warren saw it: after `since_ms`, and by `at_ms`."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="access_changes")

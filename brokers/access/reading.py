@@ -33,10 +33,9 @@ def of_broker(broker: Broker) -> Access:
         sentence = f"{broker.name} answered with definitions that can't be read."
         raise AnswerError(ErrorKind.NOT_RABBITMQ, sentence, "Look at GET /api/definitions yourself.") from error
     if not definitions.vhosts:
-        raise _unread(broker, management)
-    definitions = msgspec.structs.replace(
-        definitions, exchanges=(*definitions.exchanges, *_internal(broker, definitions))
-    )
+        raise _no_definitions(broker, management)
+    exchanges = (*definitions.exchanges, *_internal(broker, definitions))
+    definitions = msgspec.structs.replace(definitions, exchanges=exchanges)
     return access_of(definitions, overview.rabbitmq_version or "", overview.erlang_version or "")
 
 
@@ -53,7 +52,7 @@ def _internal(broker: Broker, definitions: Definitions) -> list[Exchange]:
     return internal
 
 
-def _unread(broker: Broker, management: Management) -> BrokerError:
+def _no_definitions(broker: Broker, management: Management) -> BrokerError:
     """Say why there are no definitions: a user without the tag gets an answer that has none."""
     user = management.whoami()
     if "administrator" in user.tag_set:

@@ -4,7 +4,7 @@ What a caller wants, and where it is:
 
 =====================  ============================================================================================
 `endpoint`             where a broker is and how to sign in: `Endpoint`, parsed from what a person typed
-`errors`               every failure, with a kind, a sentence and a remedy: `BrokerError` and its heirs
+`errors`               every failure, with a kind, a sentence and a remedy: `BrokerError` and its subclasses
 `http`                 bounded HTTP calls on pooled sessions: `Client`, `Answer` (bytes and what they cost)
 `connection`, `tls`    the sockets and TLS contexts below `http`; `failures` makes sentences of what goes wrong there
 `structs`, `decoding`  answers of the management API, and how they are read from JSON that is not always right

@@ -11,7 +11,7 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.identity import NOBODY, Identity, may_be_one_cluster
 from brokers.rabbitmq.node_addresses import management_addresses, prometheus_addresses
-from brokers.rabbitmq.prometheus import stranger
+from brokers.rabbitmq.prometheus import other_broker_error
 from brokers.rabbitmq.structs import Node, Overview
 
 OLDEST, NEWEST = (3, 10), (4, 3)
@@ -113,12 +113,11 @@ def of_one_broker(answers: Answers, home: Identity, members: Collection[str]) ->
 
     Two brokers on one machine may both be set to the same port: the first one has it.
     """
-    return {
-        address: stranger(address, answer)
-        if isinstance(answer, Identity) and _is_stranger(answer, home, members)
-        else answer
-        for address, answer in answers.items()
-    }
+    checked = dict(answers)
+    for address, answer in answers.items():
+        if isinstance(answer, Identity) and _is_stranger(answer, home, members):
+            checked[address] = other_broker_error(address, answer)
+    return checked
 
 
 def _is_stranger(identity: Identity, home: Identity, members: Collection[str]) -> bool:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from brokers.rabbitmq.structs import Answered, Count, Exchange, MaybeDict
+from brokers.rabbitmq.structs import ApiStruct, Count, Exchange, MaybeDict
 
 
-class ConnectionRef(Answered, frozen=True, kw_only=True):
+class ConnectionRef(ApiStruct, frozen=True, kw_only=True):
     """Name of a connection inside another object: addresses and ports of both ends."""
 
     name: str | None = None
 
 
-class Rate(Answered, frozen=True, kw_only=True):
+class Rate(ApiStruct, frozen=True, kw_only=True):
     """How fast a counter grows, a second: over the last samples, and over the span that was asked for."""
 
     rate: float | None = None
@@ -25,7 +25,7 @@ def rate_of(details: Rate | list[Any] | None) -> float | None:
     return details.rate if isinstance(details, Rate) else None
 
 
-class ChannelStats(Answered, frozen=True, kw_only=True):
+class ChannelStats(ApiStruct, frozen=True, kw_only=True):
     """What was published and delivered on a channel, in messages."""
 
     publish: Count | None = None
@@ -52,14 +52,14 @@ class ChannelStats(Answered, frozen=True, kw_only=True):
         return self.deliver_get_details.rate if isinstance(self.deliver_get_details, Rate) else None
 
 
-class ExchangePublishes(Answered, frozen=True, kw_only=True):
+class ExchangePublishes(ApiStruct, frozen=True, kw_only=True):
     """What a channel published to one exchange. Only the rates mode `detailed` has it."""
 
     exchange: Exchange = Exchange()
     stats: ChannelStats = ChannelStats()
 
 
-class ChannelInfo(Answered, frozen=True, kw_only=True):
+class ChannelInfo(ApiStruct, frozen=True, kw_only=True):
     """One channel. `prefetch_count` 0 means no limit; statistics are missing until the channel's first tick."""
 
     name: str = ""
@@ -89,7 +89,7 @@ class ChannelInfo(Answered, frozen=True, kw_only=True):
         return self.message_stats if isinstance(self.message_stats, ChannelStats) else ChannelStats()
 
 
-class ConnectionInfo(Answered, frozen=True, kw_only=True):
+class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
     """One client's connection."""
 
     name: str = ""

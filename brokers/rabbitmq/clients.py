@@ -77,11 +77,11 @@ def _client(connection: ConnectionInfo, channels: Sequence[ChannelInfo]) -> Clie
             "unacked": _sum(channel.messages_unacknowledged for channel in channels),
             "room": float(sum(map(_room, channels))),
         }
+    # RabbitMQ's own, such as a shovel's, have no user.
+    user = "(internal)" if connection.user in {None, "none"} else connection.user
     return ClientConnection(
         name=connection.name,
-        # RabbitMQ's own, such as a shovel's, have no user.
-        client=connection.given_name
-        or ("(internal)" if connection.user in {None, "none"} else connection.user or connection.name),
+        client=connection.given_name or user or connection.name,
         vhost=connection.vhost,
         user=connection.user or "",
         node=connection.node or "",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from brokers.rabbitmq.structs import Answered
+from brokers.rabbitmq.structs import ApiStruct
 
 # RabbitMQ's health checks: address, and what is checked.
 HEALTH_CHECKS: Final = {
@@ -33,14 +33,14 @@ _MEMORY_KINDS: Final = {
 }
 
 
-class DeprecatedFeature(Answered, frozen=True, kw_only=True):
+class DeprecatedFeature(ApiStruct, frozen=True, kw_only=True):
     """A feature that a later version will deny or remove."""
 
     name: str = ""
     desc: str = ""
 
 
-class AuthAttempts(Answered, frozen=True, kw_only=True):
+class AuthAttempts(ApiStruct, frozen=True, kw_only=True):
     """How often clients of a protocol tried to sign in at a node since it started."""
 
     protocol: str = ""
@@ -48,7 +48,7 @@ class AuthAttempts(Answered, frozen=True, kw_only=True):
     auth_attempts_failed: int | None = None
 
 
-class NodeDetail(Answered, frozen=True, kw_only=True):
+class NodeDetail(ApiStruct, frozen=True, kw_only=True):
     """One node. Sizes are bytes, `uptime` is milliseconds; `memory` is a word where the node could not count it."""
 
     running: bool | None = None
@@ -83,7 +83,7 @@ class NodeDetail(Answered, frozen=True, kw_only=True):
         return sorted(sums.items(), key=lambda item: -item[1])
 
 
-class HealthCheck(Answered, frozen=True, kw_only=True):
+class HealthCheck(ApiStruct, frozen=True, kw_only=True):
     """The result of a health check: `status` is `ok` where it passed."""
 
     status: str = ""

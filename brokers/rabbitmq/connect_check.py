@@ -18,7 +18,7 @@ from urllib3.exceptions import ConnectTimeoutError
 
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.capabilities import Capabilities, capabilities
-from brokers.rabbitmq.connect_acting import acting_steps
+from brokers.rabbitmq.connect_amqp_steps import acting_steps
 from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict
 from brokers.rabbitmq.connection import CALL, Address, connect, resolve
 from brokers.rabbitmq.endpoint import Endpoint

@@ -42,7 +42,7 @@ class CheckStep:
 
 
 @dataclass(frozen=True, slots=True)
-class Allowed:
+class VhostRights:
     """What a user may do with every queue, or exchange, of a vhost."""
 
     reads: bool
@@ -131,9 +131,8 @@ def vhosts_step(user: Whoami, vhosts: int, readable: Mapping[str, bool]) -> Chec
     if not vhosts:
         return CheckStep("Rights", Verdict.OK, f"{tagged}. The broker has no vhost.")
     if not closed:
-        many = (
-            f"all {vhosts} vhosts" if len(readable) == vhosts else f"{len(readable)} of {vhosts} vhosts that were tried"
-        )
+        count = len(readable)
+        many = f"all {vhosts} vhosts" if count == vhosts else f"{count} of {vhosts} vhosts that were tried"
         return CheckStep("Rights", Verdict.OK, f"{tagged} and looks into {'its one vhost' if vhosts == 1 else many}.")
     names = ", ".join(quoted(vhost, 60) for vhost in closed[:5]) + (" and more" if len(closed) > 5 else "")
     where = f"{len(closed)} of {len(readable)} vhosts" if len(readable) > 1 else "its one vhost"
@@ -177,9 +176,8 @@ def no_listener_step(user: Whoami, overview: Overview) -> CheckStep:
         return CheckStep("Prometheus", Verdict.WARNING, *unlisted(overview))
     if not user.tag_set & {"monitoring", "administrator"}:
         sentence = "The broker tells its listeners to users with the tag monitoring only."
-        return CheckStep(
-            "Prometheus", Verdict.IDLE, sentence, "Give the user the tag, or enter the Prometheus addresses."
-        )
+        remedy = "Give the user the tag, or enter the Prometheus addresses."
+        return CheckStep("Prometheus", Verdict.IDLE, sentence, remedy)
     return CheckStep(
         "Prometheus",
         Verdict.WARNING,
@@ -245,7 +243,7 @@ def acting_user_step(username: str, tags: frozenset[str]) -> CheckStep:
     )
 
 
-def acting_rights_step(username: str, vhosts: int, rights: Mapping[str, Allowed], *, acting: bool) -> CheckStep:
+def acting_rights_step(username: str, vhosts: int, rights: Mapping[str, VhostRights], *, acting: bool) -> CheckStep:
     """Judge where a user may read and publish; `rights` has the vhosts that were tried.
 
     `acting`: it was entered for that. Of a watching user nothing of it is expected.

@@ -85,7 +85,7 @@ def find(queues: Iterable[Dying], router: Router, budget: StepBudget | None = No
     A queue is one when letters of another queue reach it directly, or through delay queues. It is none where a delay
     queue gives letters back: to the queue that they came from, or to one whose own letters go on.
     """
-    return _Search(Ways(queues, router, budget or StepBudget()), version).found()
+    return _Search(Ways(queues, router, budget or StepBudget()), version).run()
 
 
 def named_like_one(name: str) -> bool:
@@ -153,7 +153,7 @@ class _Search:
     version: str = ""
     certain: set[str] = field(default_factory=set)
 
-    def found(self) -> LetterRoutes:
+    def run(self) -> LetterRoutes:
         queues = self.ways.queues
         sources: dict[str, set[str]] = {}
         complete = True
@@ -179,9 +179,8 @@ class _Search:
 
     def _sources(self, names: set[str]) -> Sources:
         possible = {reason for name in names for reason in self.ways.queues[name].reasons}
-        return Sources(
-            tuple(sorted(names)[:NAMED]), len(names), tuple(reason for reason in Reason if reason in possible)
-        )
+        ordered = tuple(reason for reason in Reason if reason in possible)
+        return Sources(tuple(sorted(names)[:NAMED]), len(names), ordered)
 
     def _sort_out(self) -> None:
         """Find the delay queues.

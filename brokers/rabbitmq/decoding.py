@@ -13,9 +13,9 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from brokers.rabbitmq.structs import Answered
+from brokers.rabbitmq.structs import ApiStruct
 
-S = TypeVar("S", bound=Answered)
+S = TypeVar("S", bound=ApiStruct)
 
 # RecursionError: JSON that is nested thousands of times.
 _FAULTS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
@@ -96,15 +96,15 @@ def _field(raw: msgspec.Raw, kind: Any) -> Any:
 
 
 @cache
-def _nested(kind: Any) -> tuple[type[Answered] | None, type[Answered] | None]:
+def _nested(kind: Any) -> tuple[type[ApiStruct] | None, type[ApiStruct] | None]:
     """Return the struct that a field holds, and the one that it holds a list of."""
     kinds = getattr(kind, "__args__", ())
     lists = [inside for member in kinds if getattr(member, "__origin__", None) is list for inside in member.__args__]
     return _struct(kinds), _struct(lists)
 
 
-def _struct(kinds: Iterable[Any]) -> type[Answered] | None:
-    return next((member for member in kinds if isinstance(member, type) and issubclass(member, Answered)), None)
+def _struct(kinds: Iterable[Any]) -> type[ApiStruct] | None:
+    return next((member for member in kinds if isinstance(member, type) and issubclass(member, ApiStruct)), None)
 
 
 def _storable(body: bytes | msgspec.Raw) -> bytes | msgspec.Raw:
@@ -129,10 +129,10 @@ def _parse(body: bytes, kind: Any) -> Any:
 
 
 @cache
-def _decoder(shape: type[Answered]) -> msgspec.json.Decoder[Any]:
+def _decoder(shape: type[ApiStruct]) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(shape)
 
 
 @cache
-def _list_decoder(shape: type[Answered]) -> msgspec.json.Decoder[Any]:
+def _list_decoder(shape: type[ApiStruct]) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(list[shape])  # type: ignore[valid-type]

@@ -48,12 +48,12 @@ def samples(body: bytes, names: Collection[str]) -> dict[str, Samples]:
     with quotes as they are) keep their label text, see `labels`; without a number at their end they are left out.
     Timestamps are ignored.
     """
-    check_whole(body)
+    check_complete(body)
     return {name: taken.samples for name, taken in read(body, names).items()}
 
 
 @dataclass(frozen=True, slots=True)
-class TakenSamples:
+class ParsedMetric:
     """A metric's samples. `runs`: where its lines stand, of which each is a sample in the plain form; None: not known.
 
     A run begins at the first byte of its first line and ends behind the last line's end.
@@ -63,20 +63,20 @@ class TakenSamples:
     runs: list[tuple[int, int]] | None
 
 
-def read(body: bytes, names: Collection[str]) -> dict[str, TakenSamples]:
+def read(body: bytes, names: Collection[str]) -> dict[str, ParsedMetric]:
     """Return what `samples` does of a body that is whole, and where it stands."""
     text = b"\n" + body
     runs_by_name = exposition_runs.runs(text)
     if runs_by_name is None and any(odd in text for odd in _ODD_STARTS):
         text = _straightened(text)
-    metrics: dict[str, TakenSamples] = {}
+    metrics: dict[str, ParsedMetric] = {}
     for name in names:
         runs = None if runs_by_name is None else runs_by_name.get(name.encode(), [])
         block = _block(text, name.encode()) if runs is None else exposition_runs.block(text, runs)
         if len(block) > 1:
             taken, plain = _take(block, name.encode())
             if taken[0]:
-                metrics[name] = TakenSamples(taken, runs if plain else None)
+                metrics[name] = ParsedMetric(taken, runs if plain else None)
     return metrics
 
 
@@ -97,7 +97,7 @@ def _text(value: bytes) -> str:
     return value.decode("utf-8", "replace").replace("\0", "\ufffd")
 
 
-def check_whole(body: bytes) -> None:
+def check_complete(body: bytes) -> None:
     """Raise TruncatedExpositionError where a body is cut off."""
     if not body.endswith(b"\n"):
         raise TruncatedExpositionError("The exposition ends in the middle of a line.")

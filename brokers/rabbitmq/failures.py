@@ -38,8 +38,8 @@ def explain(error: BaseException, url: str, seconds: float) -> BrokerError:
     secure = next((cause for cause in causes if isinstance(cause, ssl.SSLError) and not _is_timeout(cause)), None)
     if secure is not None and not isinstance(secure, ssl.SSLEOFError | ssl.SSLZeroReturnError):
         return tls_error(secure, address)
-    unreachable = _connecting(causes, address, urlsplit(url).hostname or "")
-    return unreachable or _talking(causes, address, url, seconds)
+    unreachable = _connect_error(causes, address, urlsplit(url).hostname or "")
+    return unreachable or _exchange_error(causes, address, url, seconds)
 
 
 def is_reset(error: BaseException) -> bool:
@@ -50,7 +50,7 @@ def is_reset(error: BaseException) -> bool:
     return any(isinstance(cause, (*_RESET, ssl.SSLEOFError)) for cause in causes)
 
 
-def _connecting(causes: list[BaseException], address: str, host: str) -> UnreachableError | None:
+def _connect_error(causes: list[BaseException], address: str, host: str) -> UnreachableError | None:
     for cause in causes:
         if isinstance(cause, socket.gaierror) and cause.errno == socket.EAI_AGAIN:
             return UnreachableError(
@@ -87,7 +87,7 @@ def _connecting(causes: list[BaseException], address: str, host: str) -> Unreach
     return None
 
 
-def _talking(causes: list[BaseException], address: str, url: str, seconds: float) -> BrokerError:
+def _exchange_error(causes: list[BaseException], address: str, url: str, seconds: float) -> BrokerError:
     if any(_is_timeout(cause) for cause in causes):
         return UnreachableError(
             ErrorKind.TOO_SLOW,

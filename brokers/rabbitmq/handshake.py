@@ -76,15 +76,11 @@ def explained(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> 
     """Return the error with what the certificate says in its sentence and remedy. Pure."""
     address, now = endpoint.address, datetime.now(UTC)
     if error.kind is ErrorKind.TLS_EXPIRED and certificate.ends < now:
-        return TLSError(
-            error.kind, f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}.", error.remedy
-        )
+        sentence = f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}."
+        return TLSError(error.kind, sentence, error.remedy)
     if error.kind is ErrorKind.TLS_EXPIRED and certificate.starts > now:
-        return TLSError(
-            error.kind,
-            f"The certificate of {address} is valid from {certificate.starts:%Y-%m-%d %H:%M} UTC on.",
-            error.remedy,
-        )
+        sentence = f"The certificate of {address} is valid from {certificate.starts:%Y-%m-%d %H:%M} UTC on."
+        return TLSError(error.kind, sentence, error.remedy)
     if error.kind is ErrorKind.TLS_WRONG_HOST:
         named = next((name for name in certificate.names if "*" not in name), "")
         way = f"Enter {named} as the host" if named else "Enter the host by a name that it has"

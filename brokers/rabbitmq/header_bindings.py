@@ -22,7 +22,7 @@ _ANY: Final = frozenset({"any", "any-with-x"})
 def told(headers: Table, *, old: bool) -> dict[str, Any]:
     """Return headers as the management API would tell them. `old`: up to 3.12, where the first of a name counts."""
     entries = reversed(headers) if old else headers
-    return {name.decode(errors="replace"): _told(field, scale=1 if old else 1000) for name, field in entries}
+    return {name.decode(errors="replace"): _as_api_json(field, scale=1 if old else 1000) for name, field in entries}
 
 
 def lets_in(arguments: Mapping[str, Any], headers: Mapping[str, Any] | None, *, old: bool) -> bool:
@@ -53,7 +53,7 @@ def same(bound: Any, sent: Any, *, old: bool) -> bool:
     return bound is None or bound == _VOID or _equal(bound, sent, old=old)
 
 
-def _told(field: Field, scale: int) -> Any:
+def _as_api_json(field: Field, scale: int) -> Any:
     value = field.value
     if field.tag == "T":
         return value * scale  # since 3.13 a header's timestamp counts in milliseconds, a binding's in seconds
@@ -61,9 +61,9 @@ def _told(field: Field, scale: int) -> Any:
         text = text_to_json(value)
         return text if isinstance(text, str) else f"Not UTF-8, base64 is: {text['base64']}"
     if field.tag == "A":
-        return [_told(member, 1) for member in value]
+        return [_as_api_json(member, 1) for member in value]
     if field.tag == "F":
-        return {name.decode(errors="replace"): _told(member, 1) for name, member in value}
+        return {name.decode(errors="replace"): _as_api_json(member, 1) for name, member in value}
     if isinstance(value, Decimal):
         return float(f"{value.scale}.{value.digits}")
     return _VOID if value is None else value

@@ -1,4 +1,4 @@
-"""Reading an exposition that is the one before it but for some values: only the lines that differ are taken apart.
+"""Parses an exposition that differs from the last one only in some values: only those lines are parsed again.
 
 From one scrape to the next an exporter mostly writes the same lines in the same order, and few of the values change. Of
 the last body it is known where its lines and their values begin. The next one is compared with it as it stands, no
@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.rabbitmq import exposition
-from brokers.rabbitmq.exposition import Samples, TakenSamples
+from brokers.rabbitmq.exposition import ParsedMetric, Samples
 
 # Depth of a large broker is read every half a minute, what is dearer every few minutes.
 KEPT_S = 90.0
@@ -68,19 +68,19 @@ class IncrementalParser:
     def __init__(self) -> None:
         self._names: frozenset[str] = frozenset()
         self._layout: _Layout | None = None
-        self._found: dict[str, Samples] = {}
+        self._metrics: dict[str, Samples] = {}
         self._lock = threading.Lock()
 
     def samples(self, body: bytes, names: Collection[str]) -> dict[str, Samples]:
         """Return the samples of the wanted metrics; see exposition.samples, which gives the same."""
-        exposition.check_whole(body)
+        exposition.check_complete(body)
         metric_names = frozenset(names)
         with self._lock:
             if self._layout is None or metric_names != self._names or not self._reread(body, self._layout):
                 read = exposition.read(body, names)
                 self._names, self._layout = metric_names, _layout_of(body, read)
-                self._found = _shared(read)
-            return dict(self._found)
+                self._metrics = _shared(read)
+            return dict(self._metrics)
 
     def _reread(self, body: bytes, last: _Layout) -> bool:
         """Take the values that differ; False: anything else differs too, and nothing was taken."""
@@ -97,11 +97,11 @@ class IncrementalParser:
             numbers = np.fromiter(map(float, texts), dtype=np.float64, count=len(texts))
         except ValueError:
             return False
-        self._layout, self._found = now, _with(self._found, now.place[changed], numbers)
+        self._layout, self._metrics = now, _with(self._metrics, now.place[changed], numbers)
         return True
 
 
-class Bodies:
+class ParsersByUrl:
     """The last bodies by address; what was not asked for in KEPT_S seconds is let go, for bodies are long."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -119,7 +119,7 @@ class Bodies:
         return parser
 
 
-def _layout_of(body: bytes, read: Mapping[str, TakenSamples]) -> _Layout | None:
+def _layout_of(body: bytes, read: Mapping[str, ParsedMetric]) -> _Layout | None:
     """Return where everything stands in a body that was read as a whole; None where it is not in the plain form."""
     text = np.frombuffer(body, dtype=np.uint8)
     ends = np.flatnonzero(text == _NEWLINE)
@@ -146,7 +146,7 @@ def _layout_of(body: bytes, read: Mapping[str, TakenSamples]) -> _Layout | None:
     return _Layout(text, starts.astype(np.int32), values_at.astype(np.int32), ends.astype(np.int32), place)
 
 
-def _shared(read: Mapping[str, TakenSamples]) -> dict[str, Samples]:
+def _shared(read: Mapping[str, ParsedMetric]) -> dict[str, Samples]:
     """Return the samples; labels that are the same become one list."""
     metrics: dict[str, Samples] = {}
     for name, metric in read.items():

@@ -9,7 +9,7 @@ from enum import StrEnum
 from typing import Any
 from urllib.parse import unquote
 
-from brokers.rabbitmq.structs import Answered
+from brokers.rabbitmq.structs import ApiStruct
 
 _QUOTED = re.compile(r'\\?"')
 
@@ -59,7 +59,7 @@ class Link:
         return self.begins or self.ends
 
 
-class ShovelInfo(Answered, frozen=True, kw_only=True):
+class ShovelInfo(ApiStruct, frozen=True, kw_only=True):
     """`GET /api/shovels`: those that run or failed. One that is declared and not there is about to start."""
 
     name: str = ""
@@ -79,7 +79,7 @@ class ShovelInfo(Answered, frozen=True, kw_only=True):
     remaining: int | str | None = None
 
 
-class ShovelParameter(Answered, frozen=True, kw_only=True):
+class ShovelParameter(ApiStruct, frozen=True, kw_only=True):
     """`GET /api/parameters/shovel`: those that were declared."""
 
     name: str = ""
@@ -87,7 +87,7 @@ class ShovelParameter(Answered, frozen=True, kw_only=True):
     value: dict[str, Any] | None = None
 
 
-class FederationLinkInfo(Answered, frozen=True, kw_only=True):
+class FederationLinkInfo(ApiStruct, frozen=True, kw_only=True):
     """`GET /api/federation-links`."""
 
     id: str = ""
@@ -107,15 +107,12 @@ def shovels(statuses: Iterable[ShovelInfo], declared: Iterable[ShovelParameter])
     """Return the shovels that run or failed, and those that were declared and are in neither state."""
     links = {(shovel.vhost, shovel.name): _shovel(shovel, {}) for shovel in statuses}
     for parameter in declared:
-        link = links.get((parameter.vhost, parameter.name))
-        # RabbitMQ tells no ends of one that failed.
-        if link is None or not link.source:
-            info = ShovelInfo(name=parameter.name, vhost=parameter.vhost, state="starting")
-            state = next(
-                (shovel for shovel in statuses if (shovel.vhost, shovel.name) == (parameter.vhost, parameter.name)),
-                info,
-            )
-            links[parameter.vhost, parameter.name] = _shovel(state, parameter.value or {})
+        key = parameter.vhost, parameter.name
+        # RabbitMQ doesn't tell the ends of one that failed.
+        if key not in links or not links[key].source:
+            starting = ShovelInfo(name=parameter.name, vhost=parameter.vhost, state="starting")
+            status = next((shovel for shovel in statuses if (shovel.vhost, shovel.name) == key), starting)
+            links[key] = _shovel(status, parameter.value or {})
     return list(links.values())
 
 

@@ -9,7 +9,7 @@ from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.prometheus import Prometheus
-from brokers.rabbitmq.wrong_port import from_first_bytes, speaks_tls, tells_metrics
+from brokers.rabbitmq.wrong_port import from_first_bytes, serves_metrics, speaks_tls
 
 # How AMQP 0-9-1 begins, ended like a request: AMQP, HTTP and TLS each answer it in their own way.
 _HEADER = b"AMQP\x00\x00\x09\x01\r\n\r\n"
@@ -67,4 +67,4 @@ def _metrics(endpoint: Endpoint, timeout: float, *, secure: bool) -> BrokerError
         return None
     finally:
         client.close()
-    return tells_metrics(endpoint.address, identity.node) if identity.node else None
+    return serves_metrics(endpoint.address, identity.node) if identity.node else None

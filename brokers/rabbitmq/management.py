@@ -18,7 +18,7 @@ from brokers.rabbitmq.http import Answer, Client, Limits, Measure
 from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
 from brokers.rabbitmq.streams import StreamConsumer, StreamPublisher
 from brokers.rabbitmq.structs import (
-    Answered,
+    ApiStruct,
     Binding,
     Consumer,
     Exchange,
@@ -31,9 +31,9 @@ from brokers.rabbitmq.structs import (
     Vhost,
     Whoami,
 )
-from brokers.rabbitmq.unique_objects import once
+from brokers.rabbitmq.unique_objects import unique
 
-S = TypeVar("S", bound=Answered)
+S = TypeVar("S", bound=ApiStruct)
 
 # The most that the broker gives on a page (RabbitMQ's source, rabbit_mgmt_util).
 PAGE_SIZE = 500
@@ -103,15 +103,15 @@ class Management:
 
     def whoami(self) -> Whoami:
         """Return the signed-in user. Needs the tag management."""
-        return self._one(["whoami"], Whoami, root=True)
+        return self._object(["whoami"], Whoami, root=True)
 
     def overview(self) -> Overview:
         """Return version, listeners and totals. Listeners need the tag monitoring."""
-        return self._one(["overview"], Overview, root=True)
+        return self._object(["overview"], Overview, root=True)
 
     def nodes(self) -> list[Node]:
         """Return the cluster's nodes, stopped ones too. Needs the tag monitoring."""
-        return once(self._list(["nodes"], Node, tag="monitoring"))
+        return unique(self._list(["nodes"], Node, tag="monitoring"))
 
     def feature_flags(self) -> list[FeatureFlag]:
         """Return the feature flags. Needs the tag monitoring [3.10: administrator]."""
@@ -128,7 +128,7 @@ class Management:
 
     def node(self, name: str) -> NodeDetail:
         """Return a node with its memory by kind, for which it walks through all of its processes."""
-        return self._one(["nodes", name], NodeDetail, {"memory": "true"})
+        return self._object(["nodes", name], NodeDetail, {"memory": "true"})
 
     def auth_attempts(self, node: str) -> list[AuthAttempts]:
         """Return a node's sign-ins by protocol."""
@@ -146,13 +146,13 @@ class Management:
 
     def vhosts(self) -> list[Vhost]:
         """Return the vhosts: all with the tag monitoring, those with a permission row without it."""
-        return once(self._list(["vhosts"], Vhost))
+        return unique(self._list(["vhosts"], Vhost))
 
     # --- definitions
 
     def exchanges(self, vhost: str | None = None) -> list[Exchange]:
         """Return exchanges with their statistics, of one vhost or of all that the user has a row in."""
-        return once(self._list(["exchanges", *_one_or_all(vhost)], Exchange, vhost=vhost))
+        return unique(self._list(["exchanges", *_one_or_all(vhost)], Exchange, vhost=vhost))
 
     def bindings(self, vhost: str | None = None) -> list[Binding]:
         """Return bindings, default ones (source "") included."""
@@ -190,7 +190,7 @@ class Management:
 
     def queue(self, vhost: str, name: str) -> Queue:
         """Return one queue with everything, its consumers included. Raises NotFoundError."""
-        return self._one(["queues", vhost, name], Queue, vhost=vhost, what=f"queue {name!r}")
+        return self._object(["queues", vhost, name], Queue, vhost=vhost, what=f"queue {name!r}")
 
     def queue_bindings(self, vhost: str, name: str) -> list[Binding]:
         """Return the bindings that lead to a queue."""
@@ -210,7 +210,7 @@ class Management:
         Raises NotFoundError.
         """
         over = {"msg_rates_age": "60", "msg_rates_incr": "5"}
-        return self._one(["channels", name], ChannelInfo, over, what=f"channel {name!r}")
+        return self._object(["channels", name], ChannelInfo, over, what=f"channel {name!r}")
 
     def connections(self) -> list[ConnectionInfo]:
         """Return who is connected. Needs the tag monitoring for connections of other users."""
@@ -222,7 +222,7 @@ class Management:
 
     def connection(self, name: str) -> ConnectionInfo:
         """Return one connection by its name (`ADDRESS -> ADDRESS`). Raises NotFoundError."""
-        return self._one(["connections", name], ConnectionInfo, what=f"connection {name!r}")
+        return self._object(["connections", name], ConnectionInfo, what=f"connection {name!r}")
 
     def stream_consumers(self) -> list[StreamConsumer]:
         """Return the consumers of all streams that read by the stream protocol.
@@ -250,7 +250,8 @@ class Management:
     def exchange(self, vhost: str, name: str) -> Exchange:
         """Return one exchange with its statistics; the default exchange is "". Raises NotFoundError."""
         # The API knows the default exchange by the name under which permissions know it.
-        return self._one(["exchanges", vhost, name or "amq.default"], Exchange, vhost=vhost, what=f"exchange {name!r}")
+        segments = ["exchanges", vhost, name or "amq.default"]
+        return self._object(segments, Exchange, vhost=vhost, what=f"exchange {name!r}")
 
     # --- rights
 
@@ -344,7 +345,7 @@ class Management:
             return refusals.malformed(whoami, error, self.endpoint)
         return NoPermissionRowError(vhost, user, self.endpoint.address, status=answer.status)
 
-    def _one(
+    def _object(
         self,
         segments: list[str],
         shape: type[S],
@@ -375,11 +376,11 @@ class Management:
         """Return queues from one answer, or from pages where that answer is larger than the client accepts."""
         segments = ["queues", *_one_or_all(vhost)]
         try:
-            return once(self._list(segments, Queue, query, vhost=vhost))
+            return unique(self._list(segments, Queue, query, vhost=vhost))
         except AnswerError as error:
             if error.kind is not ErrorKind.TOO_LARGE:
                 raise
-        return once(list(self._paged(segments, query, vhost)))
+        return unique(list(self._paged(segments, query, vhost)))
 
     def _paged(self, segments: list[str], query: dict[str, str], vhost: str | None) -> Iterator[Queue]:
         """Yield the queues of all pages. Pages move while they are read, so that a queue can come twice."""

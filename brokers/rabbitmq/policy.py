@@ -72,8 +72,8 @@ _APPLIES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Hidden:
-    """A value that is set and does not hold, and where it is set."""
+class Candidate:
+    """A value of a setting, and where it is set. Another one may go before it."""
 
     value: Any
     source: str
@@ -90,7 +90,7 @@ class Effective:
     name: str
     value: Any
     source: str
-    hides: tuple[Hidden, ...] = ()
+    hides: tuple[Candidate, ...] = ()
     remark: str = ""
 
 
@@ -227,15 +227,15 @@ def _policies(
     values = dict(reported) if reported is not None else merged(first, second)
     settings = {}
     for name, value in values.items():
-        by_policy = Hidden(first[name], f"policy {policy.name}") if policy and name in first else None
-        by_operator = Hidden(second[name], f"operator policy {operator.name}") if operator and name in second else None
-        hides: tuple[Hidden, ...] = ()
-        if by_policy and by_operator:
+        by_policy = Candidate(first[name], f"policy {policy.name}") if policy and name in first else None
+        limit = Candidate(second[name], f"operator policy {operator.name}") if operator and name in second else None
+        hides: tuple[Candidate, ...] = ()
+        if by_policy and limit:
             # The same value twice: the policy's own holds, the operator's limit changes nothing.
-            holds, hidden = (by_policy, by_operator) if by_policy.value == value else (by_operator, by_policy)
+            holds, hidden = (by_policy, limit) if by_policy.value == value else (limit, by_policy)
             hides = (hidden,)
         else:
-            holds = by_policy or by_operator or Hidden(value, _named(policy, operator))
+            holds = by_policy or limit or Candidate(value, _named(policy, operator))
         settings[name] = Effective(name, value, holds.source, hides)
     return settings
 
@@ -261,8 +261,10 @@ def _settled(own: Effective, by_policy: Effective | None, kind: str, version: st
     if by_policy is None:
         return own
     if _policy_holds(own.name, own.value, by_policy.value, kind, version):
-        return Effective(own.name, by_policy.value, by_policy.source, (Hidden(own.value, own.source), *by_policy.hides))
-    return Effective(own.name, own.value, own.source, (Hidden(by_policy.value, by_policy.source), *by_policy.hides))
+        return Effective(
+            own.name, by_policy.value, by_policy.source, (Candidate(own.value, own.source), *by_policy.hides)
+        )
+    return Effective(own.name, own.value, own.source, (Candidate(by_policy.value, by_policy.source), *by_policy.hides))
 
 
 def _policy_holds(name: str, own: Any, by_policy: Any, kind: str, version: str) -> bool:

@@ -50,15 +50,10 @@ class InForce:
 
 
 def takeovers(
-    things: Iterable[Governed],
-    policies: Sequence[Policy],
-    name: str,
-    new_policy: Policy | None,
-    vhost: str,
-    version: str,
+    things: Iterable[Governed], policies: Sequence[Policy], name: str, new: Policy | None, vhost: str, version: str
 ) -> tuple[Takeover, ...]:
-    """Return what changes if the policy `name` becomes `new_policy` (None: is deleted), most things first."""
-    later = [policy for policy in policies if policy.name != name] + ([new_policy] if new_policy is not None else [])
+    """Return what changes if the policy `name` becomes `new` (None: is deleted), most things first."""
+    later = [policy for policy in policies if policy.name != name] + ([new] if new is not None else [])
     groups: dict[tuple[str, str], list[Governed]] = defaultdict(list)
     keys: dict[tuple[str, str], tuple[KeyChange, ...]] = {}
     for thing in things:

@@ -18,7 +18,7 @@ from brokers.rabbitmq.errors import AnswerError, BrokerError, ErrorKind, clipped
 from brokers.rabbitmq.exposition import Samples
 from brokers.rabbitmq.http import Answer, Client, Limits, Measure
 from brokers.rabbitmq.identity import NOBODY, Identity, may_be_one_cluster
-from brokers.rabbitmq.incremental_parser import Bodies
+from brokers.rabbitmq.incremental_parser import ParsersByUrl
 from brokers.rabbitmq.refusals import described
 
 _IDENTITY = "rabbitmq_identity_info"
@@ -48,7 +48,7 @@ class Prometheus:
         limits: Limits | None = None,
         measured: Callable[[Measure], None] | None = None,
         packed: bool = True,
-        bodies: Bodies | None = None,
+        bodies: ParsersByUrl | None = None,
     ) -> None:
         self._packed = packed
         self._bodies = bodies
@@ -92,11 +92,11 @@ class Prometheus:
                 status=answer.status,
             )
         if not may_be_one_cluster(self._home, identity):
-            raise stranger(url, identity)
+            raise other_broker_error(url, identity)
         return identity, metrics
 
 
-def stranger(address: str, identity: Identity) -> AnswerError:
+def other_broker_error(address: str, identity: Identity) -> AnswerError:
     """Return the error of an address where the Prometheus endpoint of another broker answers."""
     who = f"node {quoted(identity.node)}" + (f", cluster {quoted(identity.cluster)}" if identity.cluster else "")
     return AnswerError(

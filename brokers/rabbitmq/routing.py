@@ -45,7 +45,7 @@ class Hop:
 
 
 @dataclass(slots=True)
-class _Bound:
+class _ExchangeBindings:
     """What is bound to one exchange, for the way in which its type looks it up."""
 
     type: str
@@ -73,11 +73,11 @@ class Router:
         self.queues = frozenset(queues)
         self.old = version_numbers(version) < (3, 13) if version else False
         self._alternates: dict[str, str] = {}
-        self._bound: dict[str, _Bound] = {}
+        self._bound: dict[str, _ExchangeBindings] = {}
         self._internal: set[str] = set()
         definitions = {policy.name: policy.keys for policy in policies}
         for exchange in exchanges:
-            self._bound[exchange.name] = _Bound(_type(exchange))
+            self._bound[exchange.name] = _ExchangeBindings(_type(exchange))
             if exchange.internal is True:
                 self._internal.add(exchange.name)
             by_policy = definitions.get(exchange.policy or "", {}).get("alternate-exchange")
@@ -97,7 +97,7 @@ class Router:
         for bound in self._bound.values():
             for key, places in bound.by_key.items():
                 budget.spend(len(places))
-                outline = _known(bound.type, key)
+                outline = _key_outline(bound.type, key)
                 for place in places:
                     if place.is_queue:
                         by_queue.setdefault(place.name, []).append(outline)
@@ -202,12 +202,12 @@ class Router:
             else:
                 is_topic = bound.type == "topic"
                 matches += [
-                    (place, key.narrowed(_known(bound.type, pattern)) if is_topic else exact(pattern))
+                    (place, key.narrowed(_key_outline(bound.type, pattern)) if is_topic else exact(pattern))
                     for pattern, place in self._topics(bound).matching(key, budget)
                 ]
         return matches
 
-    def _topics(self, bound: _Bound) -> TopicIndex[Place]:
+    def _topics(self, bound: _ExchangeBindings) -> TopicIndex[Place]:
         """Return the index by words, built when it is first needed (a direct exchange seldom needs it)."""
         if not bound.patterned:
             for key, places in bound.by_key.items():
@@ -246,7 +246,7 @@ def _type(exchange: Exchange) -> str:
     return exchange.type
 
 
-def _known(exchange_type: str, key: str) -> Key:
+def _key_outline(exchange_type: str, key: str) -> Key:
     """Return what is known of the key of a message that a binding let through."""
     if exchange_type == "direct":
         return exact(key)

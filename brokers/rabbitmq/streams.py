@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Any
 
 from brokers.rabbitmq.channels import ConnectionRef
-from brokers.rabbitmq.structs import Answered, MaybeDict, QueueRef
+from brokers.rabbitmq.structs import ApiStruct, MaybeDict, QueueRef
 
 
-class StreamConsumer(Answered, frozen=True, kw_only=True):
+class StreamConsumer(ApiStruct, frozen=True, kw_only=True):
     """One subscription. `offset` is that of the last message sent to it, a word like "first" before there is one.
 
     `offset_lag` is how many messages lie between that and the end of the stream. Consumers of one group give the same
@@ -42,7 +42,7 @@ class StreamConsumer(Answered, frozen=True, kw_only=True):
         return name if isinstance(name, str) else ""
 
 
-class StreamPublisher(Answered, frozen=True, kw_only=True):
+class StreamPublisher(ApiStruct, frozen=True, kw_only=True):
     """One publisher, with its messages so far. `reference` is the name by which RabbitMQ drops its duplicates."""
 
     reference: str | None = None

@@ -13,11 +13,11 @@ Count = Annotated[int, msgspec.Meta(ge=0)]
 Amount = Annotated[float, msgspec.Meta(ge=0)]
 
 
-class Answered(msgspec.Struct, frozen=True, kw_only=True):
+class ApiStruct(msgspec.Struct, frozen=True, kw_only=True):
     """Base: unknown fields are ignored, every field may be missing."""
 
 
-class Whoami(Answered, frozen=True, kw_only=True):
+class Whoami(ApiStruct, frozen=True, kw_only=True):
     """`GET /api/whoami`. Tags come as text ("a,b") or as a list."""
 
     name: str = ""
@@ -29,7 +29,7 @@ class Whoami(Answered, frozen=True, kw_only=True):
         return _tags(self.tags)
 
 
-class MessageStats(Answered, frozen=True, kw_only=True):
+class MessageStats(ApiStruct, frozen=True, kw_only=True):
     """Cumulative counters in messages, since the object's statistics began."""
 
     publish: Count | None = None
@@ -50,7 +50,7 @@ class MessageStats(Answered, frozen=True, kw_only=True):
 MaybeStats = MessageStats | list[Any] | None
 
 
-class Listener(Answered, frozen=True, kw_only=True):
+class Listener(ApiStruct, frozen=True, kw_only=True):
     """One listener of one node. `protocol` is amqp, http, https, http/prometheus, clustering, …"""
 
     node: str = ""
@@ -60,7 +60,7 @@ class Listener(Answered, frozen=True, kw_only=True):
     tls: bool | None = None
 
 
-class WebContext(Answered, frozen=True, kw_only=True):
+class WebContext(ApiStruct, frozen=True, kw_only=True):
     """One web application of one node, as the overview lists them; the path is its prefix."""
 
     node: str = ""
@@ -68,7 +68,7 @@ class WebContext(Answered, frozen=True, kw_only=True):
     path: str | None = None
 
 
-class ObjectTotals(Answered, frozen=True, kw_only=True):
+class ObjectTotals(ApiStruct, frozen=True, kw_only=True):
     """Counts in the whole cluster."""
 
     connections: Count | None = None
@@ -78,7 +78,7 @@ class ObjectTotals(Answered, frozen=True, kw_only=True):
     consumers: Count | None = None
 
 
-class QueueTotals(Answered, frozen=True, kw_only=True):
+class QueueTotals(ApiStruct, frozen=True, kw_only=True):
     """Messages in the whole cluster; all None until the first statistics tick, and where there is no queue."""
 
     messages: Count | None = None
@@ -86,7 +86,7 @@ class QueueTotals(Answered, frozen=True, kw_only=True):
     messages_unacknowledged: Count | None = None
 
 
-class ChurnRates(Answered, frozen=True, kw_only=True):
+class ChurnRates(ApiStruct, frozen=True, kw_only=True):
     """Cumulative counts of what came and went."""
 
     connection_created: Count | None = None
@@ -97,7 +97,7 @@ class ChurnRates(Answered, frozen=True, kw_only=True):
     queue_deleted: Count | None = None
 
 
-class Overview(Answered, frozen=True, kw_only=True):
+class Overview(ApiStruct, frozen=True, kw_only=True):
     """`GET /api/overview`."""
 
     rabbitmq_version: str | None = None
@@ -138,14 +138,14 @@ class Overview(Answered, frozen=True, kw_only=True):
         return _stats(self.message_stats)
 
 
-class Application(Answered, frozen=True, kw_only=True):
+class Application(ApiStruct, frozen=True, kw_only=True):
     """An Erlang application that a node runs; `rabbit` is RabbitMQ itself."""
 
     name: str = ""
     version: str | None = None
 
 
-class Node(Answered, frozen=True, kw_only=True):
+class Node(ApiStruct, frozen=True, kw_only=True):
     """One node; a node that is down has its name and `running` False only. Bytes, counts; `uptime` in ms."""
 
     name: str = ""
@@ -179,7 +179,7 @@ class Node(Answered, frozen=True, kw_only=True):
         return self.rabbitmq_version or next(versions, None) or ""
 
 
-class Vhost(Answered, frozen=True, kw_only=True):
+class Vhost(ApiStruct, frozen=True, kw_only=True):
     """One vhost. `cluster_state` says by node name whether it runs there ("running", "stopped", …)."""
 
     name: str = ""
@@ -210,7 +210,7 @@ class Vhost(Answered, frozen=True, kw_only=True):
         return _stats(self.message_stats)
 
 
-class ChannelDetails(Answered, frozen=True, kw_only=True):
+class ChannelDetails(ApiStruct, frozen=True, kw_only=True):
     """Which channel a consumer is on."""
 
     name: str | None = None
@@ -222,14 +222,14 @@ class ChannelDetails(Answered, frozen=True, kw_only=True):
     number: int | None = None
 
 
-class QueueRef(Answered, frozen=True, kw_only=True):
+class QueueRef(ApiStruct, frozen=True, kw_only=True):
     """Name of a queue inside another object."""
 
     name: str = ""
     vhost: str = ""
 
 
-class Consumer(Answered, frozen=True, kw_only=True):
+class Consumer(ApiStruct, frozen=True, kw_only=True):
     """One consumer. `prefetch_count` 0 means no limit."""
 
     consumer_tag: str = ""
@@ -248,7 +248,7 @@ class Consumer(Answered, frozen=True, kw_only=True):
         return self.channel_details if isinstance(self.channel_details, ChannelDetails) else ChannelDetails()
 
 
-class Queue(Answered, frozen=True, kw_only=True):
+class Queue(ApiStruct, frozen=True, kw_only=True):
     """One queue. Which fields are there depends on what was asked, the queue's type and the statistics' age."""
 
     name: str = ""
@@ -294,16 +294,12 @@ class Queue(Answered, frozen=True, kw_only=True):
     def effective(self) -> dict[str, Any] | None:
         """The effective policy's definition as the broker tells it; None where it does not."""
         definition = self.effective_policy_definition
-        return (
-            {}
-            if isinstance(definition, list) and not definition
-            else definition
-            if isinstance(definition, dict)
-            else None
-        )
+        if isinstance(definition, dict):
+            return definition
+        return {} if definition == [] else None
 
 
-class Exchange(Answered, frozen=True, kw_only=True):
+class Exchange(ApiStruct, frozen=True, kw_only=True):
     """One exchange; the default one is named "". `auto_delete` None also where an import left it undefined."""
 
     name: str = ""
@@ -327,7 +323,7 @@ class Exchange(Answered, frozen=True, kw_only=True):
         return self.arguments if isinstance(self.arguments, dict) else {}
 
 
-class Binding(Answered, frozen=True, kw_only=True):
+class Binding(ApiStruct, frozen=True, kw_only=True):
     """One binding; `destination_type` is "queue" or "exchange"."""
 
     source: str = ""
@@ -343,7 +339,7 @@ class Binding(Answered, frozen=True, kw_only=True):
         return self.arguments if isinstance(self.arguments, dict) else {}
 
 
-class Policy(Answered, frozen=True, kw_only=True):
+class Policy(ApiStruct, frozen=True, kw_only=True):
     """A policy or an operator policy. `apply_to` is all, queues, exchanges, classic_queues, quorum_queues, streams."""
 
     vhost: str = ""
@@ -359,7 +355,7 @@ class Policy(Answered, frozen=True, kw_only=True):
         return self.definition if isinstance(self.definition, dict) else {}
 
 
-class FeatureFlag(Answered, frozen=True, kw_only=True):
+class FeatureFlag(ApiStruct, frozen=True, kw_only=True):
     """One feature flag; `state` is enabled, disabled or unavailable."""
 
     name: str = ""
@@ -368,14 +364,14 @@ class FeatureFlag(Answered, frozen=True, kw_only=True):
     desc: str = ""
 
 
-class Page(Answered, frozen=True, kw_only=True):
+class Page(ApiStruct, frozen=True, kw_only=True):
     """The head of a paged answer; the items are decoded apart."""
 
     items: msgspec.Raw = msgspec.Raw(b"[]")
     page_count: int = 1
 
 
-class Refusal(Answered, frozen=True, kw_only=True):
+class Refusal(ApiStruct, frozen=True, kw_only=True):
     """The body of an error."""
 
     error: str | None = None

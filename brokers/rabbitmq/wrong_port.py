@@ -26,7 +26,7 @@ def speaks_amqp(address: str) -> AnswerError:
     return AnswerError(ErrorKind.NOT_RABBITMQ, f"{address} is an AMQP port, not the management API.", _ENTER)
 
 
-def tells_metrics(address: str, node: str) -> AnswerError:
+def serves_metrics(address: str, node: str) -> AnswerError:
     """Return the error for a node's Prometheus port."""
     sentence = f"{address} is the Prometheus port of {clipped(node, 80)}, not the management API."
     return AnswerError(ErrorKind.NOT_RABBITMQ, sentence, _ENTER)

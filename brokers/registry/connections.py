@@ -12,7 +12,7 @@ from brokers.rabbitmq.connection import resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnauthorisedError
 from brokers.rabbitmq.http import Client, Limits
-from brokers.rabbitmq.incremental_parser import Bodies
+from brokers.rabbitmq.incremental_parser import ParsersByUrl
 from brokers.rabbitmq.management import Management
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
@@ -48,7 +48,7 @@ class Clients:
     # The broker is on this machine.
     local: bool = False
     # What Prometheus answered last.
-    bodies: Bodies = field(default_factory=Bodies)
+    bodies: ParsersByUrl = field(default_factory=ParsersByUrl)
 
     def close(self) -> None:
         """Close every pooled connection."""

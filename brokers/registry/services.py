@@ -60,7 +60,7 @@ class AddressOutcome(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Registered:
+class Registration:
     """One address of WARREN_BROKERS, without its credentials; `sentence` says why it was refused."""
 
     name: str
@@ -69,7 +69,7 @@ class Registered:
 
 
 @dataclass(frozen=True, slots=True)
-class Registering:
+class PendingRegistration:
     """What an address of WARREN_BROKERS is about to change: a new broker, or a known one's address or sign-in."""
 
     name: str
@@ -152,8 +152,8 @@ def remove(broker_id: int) -> None:
 
 
 def register_from_environment(
-    addresses: Iterable[str], around: Callable[[Registering], AbstractContextManager[object]] = nullcontext
-) -> list[Registered]:
+    addresses: Iterable[str], around: Callable[[PendingRegistration], AbstractContextManager[object]] = nullcontext
+) -> list[Registration]:
     """Register the management addresses of WARREN_BROKERS; what is registered already stays.
 
     The name is the `#fragment`, else host:port. Credentials in the address win over stored ones, so that a password
@@ -175,30 +175,32 @@ def name_in(address: str, url: str) -> str:
     return fragment if fragment and not fragment.startswith("/") else address_of(url)
 
 
-def _register(number: int, address: str, around: Callable[[Registering], AbstractContextManager[object]]) -> Registered:
+def _register(
+    number: int, address: str, around: Callable[[PendingRegistration], AbstractContextManager[object]]
+) -> Registration:
     try:
         url, username, password = split_url(address)
     except BrokerError as error:
         sentence = f"Address {number} of WARREN_BROKERS can't be used. {error.sentence} {error.remedy}"
-        return Registered("", AddressOutcome.REFUSED, sentence)
+        return Registration("", AddressOutcome.REFUSED, sentence)
     name = name_in(address, url)
     settings = BrokerInput(name=name, management_url=url, username=username, password=password)
     broker = Broker.objects.filter(name=name).first() or Broker.objects.filter(management_url=url).first()
-    changed = _renewed(broker, settings) if broker else settings
+    changed = _updated_settings(broker, settings) if broker else settings
     if broker and changed is None:
-        return Registered(broker.name, AddressOutcome.UNCHANGED)
+        return Registration(broker.name, AddressOutcome.UNCHANGED)
     try:
-        with around(Registering(broker.name if broker else name, url, username, broker)):
+        with around(PendingRegistration(broker.name if broker else name, url, username, broker)):
             if broker is None:
                 add(settings)
-                return Registered(name, AddressOutcome.ADDED)
+                return Registration(name, AddressOutcome.ADDED)
             edit(broker.pk, changed or settings, broker.revision)
-            return Registered(broker.name, AddressOutcome.CHANGED)
+            return Registration(broker.name, AddressOutcome.CHANGED)
     except InvalidBrokerError as error:
-        return Registered(name, AddressOutcome.REFUSED, f"{name} of WARREN_BROKERS is not registered. {error}")
+        return Registration(name, AddressOutcome.REFUSED, f"{name} of WARREN_BROKERS is not registered. {error}")
 
 
-def _renewed(broker: Broker, settings: BrokerInput) -> BrokerInput | None:
+def _updated_settings(broker: Broker, settings: BrokerInput) -> BrokerInput | None:
     """Return a known broker as its address has it now, None where that is as it is stored."""
     try:
         stored = input_of(broker)

@@ -15,7 +15,7 @@ from django.db import DEFAULT_DB_ALIAS, connections, transaction
 
 from dashboard.backup import contents, rows
 from dashboard.backup.contents import BackupError
-from dashboard.backup.databases import connected, frozen, named, new_file, unknown_migrations
+from dashboard.backup.databases import connected, database_name, frozen, new_file, unknown_migrations
 
 _ALIAS = "backup"
 
@@ -64,7 +64,7 @@ def beside(path: Path) -> Iterator[Path]:
 
 def _fill(part: Path) -> dict[str, int]:
     source = connections[DEFAULT_DB_ALIAS]
-    where = named(source)
+    where = database_name(source)
     if unknown_migrations(source):
         raise BackupError(f"A newer version of Warren made the tables in {where}. Back it up with that version.")
     if not rows.has_rows(source):

@@ -74,7 +74,7 @@ def _identity(connection: BaseDatabaseWrapper) -> tuple[Any, ...]:
         return tuple(cursor.fetchone())
 
 
-def refuse_company(connection: BaseDatabaseWrapper) -> None:
+def require_sole_user(connection: BaseDatabaseWrapper) -> None:
     """Raise BackupError where another process has the database open: Warren runs there, on whichever machine."""
     if connection.vendor == "sqlite":
         try:
@@ -118,7 +118,7 @@ def own_labels() -> frozenset[str]:
     return frozenset(app.label for app in apps.get_app_configs() if app.name.startswith(("brokers.", "dashboard.")))
 
 
-def named(connection: BaseDatabaseWrapper) -> str:
+def database_name(connection: BaseDatabaseWrapper) -> str:
     """Return which database that is, without its password."""
     settings = connection.settings_dict
     if connection.vendor == "sqlite":
@@ -128,6 +128,6 @@ def named(connection: BaseDatabaseWrapper) -> str:
 
 def _in_use(connection: BaseDatabaseWrapper, who: str) -> str:
     return (
-        f"{who[0].upper()}{who[1:]} has {named(connection)} open. Stop Warren first, on every "
+        f"{who[0].upper()}{who[1:]} has {database_name(connection)} open. Stop Warren first, on every "
         "machine, so that nothing is written meanwhile."
     )

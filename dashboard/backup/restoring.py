@@ -31,12 +31,12 @@ from dashboard.backup.backup_writer import in_data_folder
 from dashboard.backup.contents import BackupError
 from dashboard.backup.databases import (
     connected,
+    database_name,
     frozen,
     is_same,
-    named,
     new_file,
     read_only,
-    refuse_company,
+    require_sole_user,
     unknown_migrations,
 )
 from dashboard.install.preparation import missing_migrations
@@ -51,7 +51,7 @@ _PAUSED = (
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoreOutcome:
     """What came back: rows by table, jobs that are paused now, and whose credentials no key of this place opens."""
 
     counts: dict[str, int]
@@ -59,7 +59,7 @@ class Restored:
     locked: list[str]
 
 
-def restore_stream(stream: BinaryIO, *, replace: bool) -> Restored:
+def restore_stream(stream: BinaryIO, *, replace: bool) -> RestoreOutcome:
     """Restore a backup from a stream, by way of a file in the data folder. Raises BackupError."""
     with in_data_folder() as part:
         with part.open("wb") as file:
@@ -67,7 +67,7 @@ def restore_stream(stream: BinaryIO, *, replace: bool) -> Restored:
         return restore_file(part, replace=replace)
 
 
-def restore_file(path: Path, *, replace: bool) -> Restored:
+def restore_file(path: Path, *, replace: bool) -> RestoreOutcome:
     """Put what a backup holds into the database that Warren runs on.
 
     `replace`: also where something is stored there, which is deleted. Raises BackupError, having changed nothing.
@@ -84,7 +84,7 @@ def restore_file(path: Path, *, replace: bool) -> Restored:
             _give_up_old_notifications()
     with act(by_command(), "backup.restore", needs=None, intent={"taken_ms": taken_ms, "replace": replace}) as done:
         done.sentence = f"Restored {sum(counts.values())} rows."
-    return Restored(counts, paused, _locked())
+    return RestoreOutcome(counts, paused, _locked())
 
 
 def _give_up_old_notifications() -> None:
@@ -115,7 +115,7 @@ def move_to(url: str, *, replace: bool) -> dict[str, int]:
             raise BackupError("Warren runs on that database already.")
         _make_ready(target, replace=replace)
         # Both places have the entry then.
-        with act(by_command(), "backup.move", needs=None, intent={"to": named(target)}) as done:
+        with act(by_command(), "backup.move", needs=None, intent={"to": database_name(target)}) as done:
             done.sentence = "Copying began."
         with transaction.atomic(using=_ALIAS):
             return _put(DEFAULT_DB_ALIAS, _ALIAS)
@@ -127,7 +127,7 @@ def _stopped() -> Iterator[None]:
     here = connections[DEFAULT_DB_ALIAS]
     lock = lock_folder(settings.WARREN_DATA_DIR)
     try:
-        refuse_company(here)
+        require_sole_user(here)
         yield
     finally:
         here.close()  # the next connection has its usual settings again
@@ -139,15 +139,15 @@ def _put(source: str, target: str) -> dict[str, int]:
     models = rows.own(apps.get_models())
     rows.clear(models, connections[target])
     # Who came since this was asked last waits for the tables; who came before would go on with what it has read.
-    refuse_company(connections[target])
+    require_sole_user(connections[target])
     with frozen(connections[source]):
         return rows.copy(models, source, target)
 
 
 def _make_ready(target: BaseDatabaseWrapper, *, replace: bool) -> None:
     """Make the tables, or bring them up to date. Raises BackupError where that is no place for other rows."""
-    refuse_company(target)
-    name = named(target)
+    require_sole_user(target)
+    name = database_name(target)
     if unknown_migrations(target):
         raise BackupError(f"A newer version of Warren made the tables in {name}. Update Warren here first.")
     if rows.has_rows(target) and not replace:

@@ -14,7 +14,7 @@ from brokers.rabbitmq.http import Answer, Limits
 LIMITS: Final = Limits(read=110.0, total=120.0)
 
 
-def passed(answer: Answer) -> HttpResponse:
+def from_broker(answer: Answer) -> HttpResponse:
     """Return a broker's answer as it came."""
     response = HttpResponse(answer.body, status=answer.status, content_type=answer.content_type or "application/json")
     response.headers["Cache-Control"] = "no-store"

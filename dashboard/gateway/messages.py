@@ -10,7 +10,7 @@ from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode
 
 
-def as_told(looked: Looked, encoding: str, truncate: int | None) -> list[dict[str, Any]]:
+def as_api_json(looked: Looked, encoding: str, truncate: int | None) -> list[dict[str, Any]]:
     """Return the messages of a look, cut to `truncate` bytes. `encoding`: `auto` (text if UTF-8) or `base64`."""
     ready = looked.facts.ready or len(looked.letters)
     return [_message(letter, max(0, ready - letter.position), encoding, truncate) for letter in looked.letters]

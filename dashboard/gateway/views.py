@@ -28,10 +28,10 @@ from dashboard.accounts.rights import rights_for
 from dashboard.acting import gateway as acting
 from dashboard.acting.failures import told
 from dashboard.api.undecoded import as_sent, decoded
-from dashboard.gateway.answers import LIMITS, as_json, passed, refused
+from dashboard.gateway.answers import LIMITS, as_json, from_broker, refused
 from dashboard.gateway.concurrent_calls import BusyError, waiting
-from dashboard.gateway.messages import as_told
-from dashboard.gateway.reading import SHARED, Reader
+from dashboard.gateway.messages import as_api_json
+from dashboard.gateway.reader import SHARED, Reader
 from dashboard.gateway.routes import Needs, Route, route_of
 
 ROOT = "/rabbitmq/"
@@ -124,7 +124,7 @@ def _change(
     fields = _fields(body)
     if route.action == "messages.get" and str(fields.get("ackmode")) in _RETURNS:
         looked = acting.look(actor, broker, vhost, names["name"], _number(fields.get("count")) or 1)
-        return as_json(as_told(looked, str(fields.get("encoding", "auto")), _number(fields.get("truncate"))))
+        return as_json(as_api_json(looked, str(fields.get("encoding", "auto")), _number(fields.get("truncate"))))
     headers = {"X-Reason": request.headers["X-Reason"]} if "X-Reason" in request.headers else None
 
     def call() -> Answer:
@@ -138,7 +138,7 @@ def _change(
         )
 
     try:
-        return passed(acting.change(actor, broker, route, vhost, names, fields, call))
+        return from_broker(acting.change(actor, broker, route, vhost, names, fields, call))
     finally:
         SHARED.changed()
 

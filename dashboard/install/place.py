@@ -18,7 +18,7 @@ from dashboard.data_folder import DATABASE
 from dashboard.install.finding import Finding
 
 # tests/install holds this against the code.
-KNOWN = frozenset(
+VARIABLES = frozenset(
     {
         "WARREN_ADMIN_PASSWORD",
         "WARREN_ALLOWED_HOSTS",
@@ -49,14 +49,14 @@ KNOWN = frozenset(
 def settings_findings(environment: Mapping[str, str] = os.environ) -> Iterator[Finding]:
     """Yield what is wrong with the settings, else that nothing is."""
     wrong = list(_wrong_settings(environment))
-    count = sum(name in KNOWN for name in environment)
-    yield from wrong or [Finding("Settings", f"{count} of {len(KNOWN)} are set; the others have their defaults.")]
+    count = sum(name in VARIABLES for name in environment)
+    yield from wrong or [Finding("Settings", f"{count} of {len(VARIABLES)} are set; the others have their defaults.")]
 
 
 def _wrong_settings(environment: Mapping[str, str]) -> Iterator[Finding]:
     for name in sorted(environment):
-        if name.startswith("WARREN_") and name not in KNOWN and not name.startswith("WARREN_TEST_"):
-            meant = get_close_matches(name, KNOWN, 1)
+        if name.startswith("WARREN_") and name not in VARIABLES and not name.startswith("WARREN_TEST_"):
+            meant = get_close_matches(name, VARIABLES, 1)
             remedy = f"Did you mean {meant[0]}?" if meant else "The README lists the settings."
             yield Finding("Settings", f"{name} is not a setting of Warren and has no effect.", remedy)
     if settings.DEBUG:

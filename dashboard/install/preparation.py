@@ -16,7 +16,7 @@ from django.core.management import call_command
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.migrations.executor import MigrationExecutor
 
-from brokers.registry.services import AddressOutcome, Registering, register_from_environment
+from brokers.registry.services import AddressOutcome, PendingRegistration, register_from_environment
 from dashboard.accounts import first_admin
 from dashboard.accounts.audit import act, by_start
 from dashboard.accounts.rights import Role
@@ -28,7 +28,7 @@ _PACKAGES = ("django-htmx", "plotly", "django-ninja", "whitenoise")
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PrepareOutcome:
     """What there was to do. `brokers` and `sign_in` are sentences for the terminal; the latter may hold a password."""
 
     migrated: bool
@@ -36,7 +36,7 @@ class Prepared:
     sign_in: list[str]
 
 
-def prepare(addresses: Iterable[str], say: Callable[[str], object]) -> Prepared:
+def prepare(addresses: Iterable[str], say: Callable[[str], object]) -> PrepareOutcome:
     """Bring everything up to date that is not, and register the brokers of `addresses`.
 
     Any number of processes may do so at the same time, on one machine or on several: see `one_at_a_time`. Raises
@@ -47,7 +47,7 @@ def prepare(addresses: Iterable[str], say: Callable[[str], object]) -> Prepared:
         collect_static()
         brokers = register_brokers(addresses)
         # Last: a password that was made up is lost where anything fails after it.
-        return Prepared(migrated, brokers, sign_in=make_first_admin())
+        return PrepareOutcome(migrated, brokers, sign_in=make_first_admin())
 
 
 def missing_migrations(alias: str = DEFAULT_DB_ALIAS) -> list[str]:
@@ -106,7 +106,7 @@ def register_brokers(addresses: Iterable[str]) -> list[str]:
 
 
 @contextmanager
-def _audited(change: Registering) -> Iterator[None]:
+def _audited(change: PendingRegistration) -> Iterator[None]:
     """Write what the environment changes of a broker into the audit trail, as if a person had done it."""
     with act(
         by_start(),

@@ -27,7 +27,7 @@ def wait_before_restart(restarts: int) -> float:
     return FIRST_WAIT_S if restarts == 0 else float(min(LONGEST_WAIT_S, 2.0 ** (restarts - 1)))
 
 
-class Running:
+class ChildProcess:
     """A child and its process."""
 
     def __init__(self, child: Child) -> None:

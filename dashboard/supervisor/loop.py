@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from dashboard.supervisor.children import Running, reason
+from dashboard.supervisor.children import ChildProcess, reason
 from dashboard.supervisor.output import Log
 from dashboard.supervisor.plan import ProcessPlan
 
@@ -32,7 +32,7 @@ class Supervisor:
     def __init__(self, plan: ProcessPlan) -> None:
         self.plan = plan
         self.log = Log([child.name for child in plan.children])
-        self.running = [Running(child) for child in plan.children]
+        self.running = [ChildProcess(child) for child in plan.children]
         self._selector = selectors.DefaultSelector()
         self._environment = {name: value for name, value in os.environ.items() if name not in _NOT_FOR_CHILDREN}
         self._environment["PYTHONUNBUFFERED"] = "1"
@@ -100,7 +100,7 @@ class Supervisor:
                 continue
             self._take(key.fd, key.data)
 
-    def _take(self, descriptor: int, running: Running) -> None:
+    def _take(self, descriptor: int, running: ChildProcess) -> None:
         """Read what there is from a child's output; at its end stop listening to it."""
         while True:
             try:
@@ -126,7 +126,7 @@ class Supervisor:
             wait = running.plan_restart()
             self.log.say(f"{running.child.name} {reason(code)}; it starts again in {wait:g} s.")
 
-    def _drain(self, running: Running) -> None:
+    def _drain(self, running: ChildProcess) -> None:
         if running.process is None or running.process.stdout is None:
             return
         descriptor = running.process.stdout.fileno()

@@ -14,9 +14,9 @@ from brokers.access.plans import applying
 from brokers.access.plans.applying import PlanError, StaleError
 from brokers.access.plans.calls import carry_out
 from brokers.access.plans.edits import edits_of
+from brokers.access.plans.goal import goal_of
 from brokers.access.plans.steps import steps
 from brokers.access.plans.undoing import undo
-from brokers.access.plans.wanted import wanted
 from brokers.access.records import Key, RecordKind, Records
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.permissions.model import Definitions, access_of
@@ -170,7 +170,7 @@ def test_a_plan_at_work_is_not_undone() -> None:
 def test_a_vhost_made_with_a_token_expects_no_permissions_for_it() -> None:
     found: Records = {Key(RecordKind.USER, "billing"): {"tags": []}}
     edits = edits_of([{"operation": "add_vhost", "vhost": "shop"}])
-    goal = wanted(found, edits, access_of(Definitions(), "4.3.6", "29"), "somebody of OAuth")
+    goal = goal_of(found, edits, access_of(Definitions(), "4.3.6", "29"), "somebody of OAuth")
     assert [step.key.kind for step in steps(found, goal, "somebody of OAuth")] == [RecordKind.VHOST]
 
 

@@ -10,10 +10,10 @@ import pytest
 from pytest_django import DjangoAssertNumQueries
 
 from brokers.access.plans import making
-from brokers.access.plans.connections import Open, at_risk, needs_connections
-from brokers.access.plans.drawing import Drawn, draw, fingerprint
+from brokers.access.plans.connections import OpenConnection, at_risk, needs_connections
+from brokers.access.plans.drawing import Draft, draft_of, fingerprint
 from brokers.access.plans.edits import EditError, edits_of
-from brokers.access.plans.wanted import wanted
+from brokers.access.plans.goal import goal_of
 from brokers.access.records import DescribedVhost, Key, LimitedUser, RecordKind, records_of
 from brokers.access.state import AccessState
 from brokers.rabbitmq.permissions.model import Definitions, access_of
@@ -38,8 +38,8 @@ def state() -> AccessState:
     return AccessState(access_of(found, "4.3.6", "29"), records, "acting")
 
 
-def drawn(*edits: dict[str, Any]) -> Drawn:
-    found = draw(state(), edits_of(list(edits)), "watch", lambda _: {})
+def drawn(*edits: dict[str, Any]) -> Draft:
+    found = draft_of(state(), edits_of(list(edits)), "watch", lambda _: {})
     assert fingerprint(state(), edits_of(list(edits)), "watch") == found.fingerprint
     return found
 
@@ -58,7 +58,7 @@ def test_it_says_when_warren_s_acting_user_loses_a_vhost() -> None:
 
 
 def test_an_administrator_sees_queues_without_permissions() -> None:
-    found = draw(
+    found = draft_of(
         state(), edits_of([{"operation": "clear_permissions", "user": "acting", "vhost": "a"}]), "acting", lambda _: {}
     )
     assert [(one.code, one.severity) for one in found.preview.warnings] == [("own_user", "warning")]
@@ -83,7 +83,7 @@ def test_connections_may_lose_routing_keys() -> None:
     edit = {"operation": "set_topic_permissions", "user": "app", "vhost": "a", "exchange": "amq.topic"}
     steps = drawn({**edit, "write": "^eu", "read": ""}).steps
     assert needs_connections(steps, ())
-    (found,) = at_risk([Open("one", "app", "a"), Open("two", "app", "b")], steps, ())
+    (found,) = at_risk([OpenConnection("one", "app", "a"), OpenConnection("two", "app", "b")], steps, ())
     assert (found.vhost, found.count, "routing keys" in found.why) == ("a", 1, True)
 
 
@@ -129,7 +129,7 @@ def test_a_vhost_is_not_deleted_and_made_anew_in_one_plan() -> None:
 def test_only_an_asterisk_is_special_in_a_vhost_pattern(pattern: str, deleted: set[str]) -> None:
     found = replace(state(), records={Key(RecordKind.VHOST, vhost=name): {} for name in ("shop1", "shop[1]", "shop?")})
     edits = edits_of([{"operation": "delete_vhost", "vhost_pattern": pattern}])
-    left = wanted(found.records, edits, found.access, "acting").records
+    left = goal_of(found.records, edits, found.access, "acting").records
     assert {key.vhost for key in found.records.keys() - left.keys()} == deleted
 
 
@@ -138,4 +138,4 @@ def test_a_protected_vhost_is_refused_before_anything_changes() -> None:
     records = records_of((), vhosts, (), (), ())
     edits = edits_of([{"operation": "delete_vhost", "vhost": ["a", "b"]}])
     with pytest.raises(EditError, match="protected from deletion"):
-        wanted(records, edits, state().access, "acting")
+        goal_of(records, edits, state().access, "acting")

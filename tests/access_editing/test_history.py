@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from brokers.access import history, watching
+from brokers.access import change_detection, history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change, Key, RecordKind
 from brokers.registry.services import BrokerInput, add
@@ -111,7 +111,7 @@ def test_it_reads_seldom_and_asks_nothing_that_is_refused(any_place: Place) -> N
         limited = add(
             BrokerInput(name="limited", management_url=place.real.management, username=name, password=password)
         )
-        watching.follow(limited.pk)
+        change_detection.follow(limited.pk)
         assert "takes the tag administrator" in AccessSeen.objects.get(broker=limited).problem
     finally:
         place.real.delete_user(name)

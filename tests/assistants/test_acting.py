@@ -7,7 +7,7 @@ import pytest
 from dashboard.accounts.audit import Via
 from dashboard.accounts.models import AuditEntry, Power, Role
 from dashboard.accounts.rights import Rights, Scope
-from dashboard.assistants.acting import purge_queue, replay_messages
+from dashboard.assistants.acting_tools import purge_queue, replay_messages
 from dashboard.assistants.asker import ASKER, Asker, NoAnswerError
 from tests.support.collected import wait_until
 from tests.support.letters import Shop, watched

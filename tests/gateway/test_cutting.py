@@ -2,15 +2,15 @@
 
 import pytest
 
-from dashboard.gateway import cutting
+from dashboard.gateway import vhost_filter
 from dashboard.gateway.routes import Needs, route_of
 
 QUEUES = [{"name": f"q{number}", "vhost": "mine" if number % 3 else "theirs"} for number in range(9)]
 
 
 def test_pages_and_totals_count_what_is_left():
-    left = cutting.items(QUEUES, "queues", lambda vhost: vhost == "mine")
-    page = cutting.page(left, {"page": "2", "page_size": "4"})
+    left = vhost_filter.items(QUEUES, "queues", lambda vhost: vhost == "mine")
+    page = vhost_filter.page(left, {"page": "2", "page_size": "4"})
     assert [one["name"] for one in page["items"]] == ["q7", "q8"]
     assert (page["total_count"], page["filtered_count"], page["page_count"], page["item_count"]) == (6, 6, 2, 2)
 
@@ -18,13 +18,13 @@ def test_pages_and_totals_count_what_is_left():
 @pytest.mark.parametrize("asked", [{"page": "3"}, {"page": "0"}, {"page": "x"}, {"page_size": "501"}])
 def test_a_page_that_is_not_there_is_refused(asked):
     with pytest.raises(ValueError, match="page"):
-        cutting.page(QUEUES, asked)
+        vhost_filter.page(QUEUES, asked)
 
 
 def test_an_overview_has_the_totals_of_the_vhosts_that_are_seen():
     whole = {"rabbitmq_version": "4.0.5", "queue_totals": {"messages": 70}, "node": "rabbit@secret"}
     busy = {"name": "a", "messages": 3, "message_stats": {"publish": 5, "publish_details": {"rate": 0.5}}}
-    assert cutting.overview(whole, [busy, busy, {"name": "new"}], {"queues": 2}) == {
+    assert vhost_filter.overview(whole, [busy, busy, {"name": "new"}], {"queues": 2}) == {
         "rabbitmq_version": "4.0.5",
         "queue_totals": {"messages": 6},
         "message_stats": {"publish": 10, "publish_details": {"rate": 1.0}},

@@ -77,7 +77,7 @@ def test_it_knows_every_setting_that_the_code_reads() -> None:
     read = re.compile(r"""(?:environ\[|environ(?:ment)?\.get\(|_(?:text|flag|number)\()["'](WARREN_[A-Z_]+)""")
     sources = [path for folder in ("dashboard", "brokers") for path in (ROOT / folder).rglob("*.py")]
     found = {name for path in sources for name in read.findall(path.read_text())}
-    assert found == place.KNOWN
+    assert found == place.VARIABLES
 
 
 @pytest.mark.django_db

@@ -9,9 +9,9 @@ import pytest
 
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import locate
-from brokers.rabbitmq.connect_acting import acting_steps
+from brokers.rabbitmq.connect_amqp_steps import acting_steps
 from brokers.rabbitmq.connect_check import CheckStep, Verdict, check
-from brokers.rabbitmq.connect_verdicts import Allowed
+from brokers.rabbitmq.connect_verdicts import VhostRights
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
@@ -119,6 +119,6 @@ def test_it_warns_of_amqp_in_the_clear() -> None:
 
 
 def test_it_says_how_many_vhosts_were_tried() -> None:
-    found = {f"v{number}": Allowed(reads=True, publishes=True) for number in range(20)}
+    found = {f"v{number}": VhostRights(reads=True, publishes=True) for number in range(20)}
     said = verdicts.acting_rights_step("mover", 45, found, acting=True).sentence
     assert "in 20 of 45 vhosts that were tried" in said

@@ -78,7 +78,7 @@ def strict(body: bytes) -> Iterator[tuple[str, dict[str, str], float]]:
 
     Comments are taken out first, since prometheus_client renames counters by them; ours has no NUL in a name.
     """
-    exposition.check_whole(body)
+    exposition.check_complete(body)
     text = body.decode("utf-8", "replace")
     lines = (line for line in text.split("\n") if line.strip() and not line.strip().startswith("#"))
     try:

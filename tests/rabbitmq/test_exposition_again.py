@@ -11,7 +11,7 @@ import pytest
 
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.exposition import Samples, TruncatedExpositionError
-from brokers.rabbitmq.incremental_parser import Bodies, IncrementalParser
+from brokers.rabbitmq.incremental_parser import IncrementalParser, ParsersByUrl
 from tests.support.cases import all_cases
 
 NAMES = frozenset({"ready", "unacked", "up", "absent"})
@@ -135,7 +135,7 @@ def test_another_question_is_answered_anew() -> None:
 
 def test_bodies_are_kept_by_address_as_long_as_they_are_asked_for() -> None:
     now = 0.0
-    bodies = Bodies(lambda: now)
+    bodies = ParsersByUrl(lambda: now)
     often, seldom = bodies.of("http://a/metrics"), bodies.of("http://b/metrics")
     assert often is not seldom
     for now in (60.0, 120.0):  # noqa: B007 - the clock above

@@ -6,7 +6,7 @@ import json
 
 from brokers.rabbitmq.decoding import decode_list, decode_one
 from brokers.rabbitmq.structs import Exchange, Node, Overview, Queue
-from brokers.rabbitmq.unique_objects import once
+from brokers.rabbitmq.unique_objects import unique
 from tests.support.cases import all_cases
 
 RUNS = Queue(name="parcels", vhost="/", state="running", policy="", messages=9, messages_ready=6)
@@ -26,18 +26,18 @@ def test_a_figure_below_zero_costs_itself_alone() -> None:
 @all_cases("told", [[DOWN, RUNS], [RUNS, DOWN]])
 def test_of_a_queue_that_is_listed_twice_the_entry_with_figures_holds(told: list[Queue]) -> None:
     other = Queue(name="parcels", vhost="other")
-    assert once([*told, other]) == [RUNS, other]
+    assert unique([*told, other]) == [RUNS, other]
 
 
 def test_of_two_entries_that_tell_as_much_the_one_that_runs_holds() -> None:
     bare = [Queue(name="q", state="running", node="a"), Queue(name="q", state="down", node="a")]
-    assert [one.state for one in once(bare)] == ["running"]
-    assert [one.state for one in once(bare[::-1])] == ["running"]
+    assert [one.state for one in unique(bare)] == ["running"]
+    assert [one.state for one in unique(bare[::-1])] == ["running"]
 
 
 def test_exchanges_and_nodes_are_listed_once_too() -> None:
-    assert once([Exchange(name="e", type="topic"), Exchange(name="e", type="topic")]) == [
+    assert unique([Exchange(name="e", type="topic"), Exchange(name="e", type="topic")]) == [
         Exchange(name="e", type="topic")
     ]
     up = Node(name="n", running=True, uptime=5)
-    assert once([up, Node(name="n", running=False)]) == [up]
+    assert unique([up, Node(name="n", running=False)]) == [up]

@@ -14,7 +14,7 @@ def listener(node: str, port: int = 15672, ip: str = "::", protocol: str = "http
 
 
 def addresses(entered: str, *listeners: Listener, prefix: str = "/") -> dict[str, tuple[str, ...]]:
-    contexts = [WebContext(node="r@a", description="RabbitMQ Management", path=prefix, port="15672")]
+    contexts = [WebContext(node="r@a", description="RabbitMQ Management", path=prefix)]
     return management_addresses(Overview(listeners=list(listeners), contexts=contexts), Endpoint(entered))
 
 

@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.rabbitmq.policy import Effective, Hidden, effective, matching, merged, pattern_matches
+from brokers.rabbitmq.policy import Candidate, Effective, effective, matching, merged, pattern_matches
 from brokers.rabbitmq.structs import Policy
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
@@ -27,7 +27,7 @@ def test_it_lets_the_argument_go_before_the_policy_for_exchange_and_key_each_by_
     rules = policy(dead_letter_exchange="theirs", dead_letter_routing_key="their-key")
     own = {"x-dead-letter-exchange": "mine"}
     assert one("dead-letter-exchange", own, rules, None, "classic", "4.0.5") == Effective(
-        "dead-letter-exchange", "mine", "argument", (Hidden("theirs", "policy p"),)
+        "dead-letter-exchange", "mine", "argument", (Candidate("theirs", "policy p"),)
     )
     assert one("dead-letter-routing-key", own, rules, None, "classic", "4.0.5") == Effective(
         "dead-letter-routing-key", "their-key", "policy p"
@@ -76,9 +76,9 @@ def test_it_knows_the_delivery_limit(
 
 def test_it_tells_an_operator_policy_that_limits_a_policy() -> None:
     found = one("max-length", {}, policy(max_length=100), policy("house", max_length=10), "classic", "4.0.5")
-    assert found == Effective("max-length", 10, "operator policy house", (Hidden(100, "policy p"),))
+    assert found == Effective("max-length", 10, "operator policy house", (Candidate(100, "policy p"),))
     found = one("max-length", {}, policy(max_length=5), policy("house", max_length=10), "classic", "4.0.5")
-    assert found == Effective("max-length", 5, "policy p", (Hidden(10, "operator policy house"),))
+    assert found == Effective("max-length", 5, "policy p", (Candidate(10, "operator policy house"),))
 
 
 def test_it_believes_what_the_broker_tells_before_its_own_merging() -> None:

@@ -14,7 +14,7 @@ from brokers import leases
 from brokers.access import history
 from brokers.access.models import AccessChange, Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.calls import carry_out, make_password
-from brokers.access.plans.drawing import held
+from brokers.access.plans.drawing import deleted_digests
 from brokers.access.plans.making import edits_in, fingerprint_now, preview_in, step_in
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import Key, RecordKind, Records, same
@@ -56,7 +56,7 @@ class StaleError(PlanError):
 
 
 @dataclass
-class Result:
+class RunResult:
     """What came of a run. Passwords by user, to be shown once; `problem` says why it stopped before its end."""
 
     passwords: dict[str, str] = field(default_factory=dict, repr=False)
@@ -120,7 +120,7 @@ def _check_deleted(plan: Plan) -> None:
     if not (steps := [step_in(row) for row in rows]):
         return
     state = state_of(plan.broker)
-    agreed, now = preview_in(plan).deleted, held(steps, state.access)
+    agreed, now = preview_in(plan).deleted, deleted_digests(steps, state.access)
     for vhost, digest in now.items():
         if vhost in state.access.vhosts and agreed.get(vhost) != digest:
             raise StaleError(
@@ -147,7 +147,7 @@ def run(
     password: str = "",
     patience_s: float = 0,
     check: Callable[[int], None] = lambda _done: None,
-) -> Result:
+) -> RunResult:
     """Carry out the steps that are not done yet.
 
     Where the broker is away for longer than `patience_s`, the run ends and says so. `check` is called with the number
@@ -204,9 +204,9 @@ class _Run:
         self.client = acting_client(plan.broker)
         self.begun = False
         self.was_away = False
-        self.result = Result()
+        self.result = RunResult()
 
-    def go(self, rows: Iterable[PlanStep]) -> Result:
+    def go(self, rows: Iterable[PlanStep]) -> RunResult:
         waiting = list(rows)
         try:
             while waiting:

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.access.plans.drawing import AtRisk
+from brokers.access.plans.drawing import ConnectionsAtRisk
 from brokers.access.plans.effects import Effect, who_loses
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import RecordKind
@@ -24,7 +24,7 @@ _KEYS = "Topic permissions change, so they may lose routing keys."
 _PASSWORD = "They stay open, but can't sign in again with the old password."  # noqa: S105
 
 
-class Open(msgspec.Struct, frozen=True):
+class OpenConnection(msgspec.Struct, frozen=True):
     """An open connection, as much of it as counts here."""
 
     name: str = ""
@@ -33,13 +33,13 @@ class Open(msgspec.Struct, frozen=True):
     user_provided_name: Any = None
 
 
-def open_connections(client: Client) -> list[Open]:
+def open_connections(client: Client) -> list[OpenConnection]:
     """Return all open connections. Raises BrokerError."""
     answer = Management(client.endpoint, client=client).get(["connections"], {"columns": _COLUMNS})
     if answer.status != 200:
         raise refusals.refusal(answer, client.endpoint, missing_tag="monitoring", root=True)
     with refusals.decoding(answer, client.endpoint):
-        return msgspec.json.decode(answer.body, type=list[Open])
+        return msgspec.json.decode(answer.body, type=list[OpenConnection])
 
 
 def needs_connections(steps: Sequence[PlannedChange], effects: Iterable[Effect]) -> bool:
@@ -59,8 +59,8 @@ def _limited(steps: Iterable[PlannedChange]) -> set[tuple[str, str]]:
 
 
 def at_risk(
-    connections: Iterable[Open], steps: Sequence[PlannedChange], effects: Iterable[Effect]
-) -> tuple[AtRisk, ...]:
+    connections: Iterable[OpenConnection], steps: Sequence[PlannedChange], effects: Iterable[Effect]
+) -> tuple[ConnectionsAtRisk, ...]:
     """Return the connections that the steps may break, by user and vhost. Pure."""
     gone = {(step.key.kind, step.key.user or step.key.vhost) for step in steps if step.change.after is None}
     passwords = {step.key.user for step in steps if step.password}
@@ -79,13 +79,10 @@ def at_risk(
             why = _PASSWORD
         else:
             continue
-        label = (
-            f"{connection.user_provided_name} ({connection.name})"
-            if isinstance(connection.user_provided_name, str)
-            else connection.name
-        )
+        given_name = connection.user_provided_name
+        label = f"{given_name} ({connection.name})" if isinstance(given_name, str) else connection.name
         by_reason.setdefault((connection.user, connection.vhost, why), []).append(label)
     return tuple(
-        AtRisk(user, vhost, len(names), why, tuple(sorted(names)[:_NAMED]))
+        ConnectionsAtRisk(user, vhost, len(names), why, tuple(sorted(names)[:_NAMED]))
         for (user, vhost, why), names in sorted(by_reason.items())
     )

@@ -12,9 +12,9 @@ import msgspec
 
 from brokers.access.plans.edits import Edit, EditError
 from brokers.access.plans.effects import Effect, Objects, deleted_in, effects
+from brokers.access.plans.goal import goal_of
 from brokers.access.plans.steps import PlannedChange, clears_others, losing_others, steps
-from brokers.access.plans.wanted import wanted
-from brokers.access.plans.warnings import Own, Warned, warnings
+from brokers.access.plans.warnings import OwnUsers, PlanWarning, warnings
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.access.state import AccessState
 from brokers.rabbitmq.errors import quoted
@@ -28,7 +28,7 @@ Temporary = Mapping[str, Objects]
 _NOTHING = dict.fromkeys(PERMISSIONS, "")
 
 
-class AtRisk(msgspec.Struct, frozen=True, omit_defaults=True):
+class ConnectionsAtRisk(msgspec.Struct, frozen=True, omit_defaults=True):
     """Open connections of a user to a vhost that a plan may break, and why."""
 
     user: str
@@ -45,8 +45,8 @@ class Preview(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     effects: tuple[Effect, ...] = ()
-    warnings: tuple[Warned, ...] = ()
-    connections: tuple[AtRisk, ...] = ()
+    warnings: tuple[PlanWarning, ...] = ()
+    connections: tuple[ConnectionsAtRisk, ...] = ()
     unseen: str = ""
     solved: tuple[str, ...] = ()
     effects_total: int = 0
@@ -54,7 +54,7 @@ class Preview(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Drawn:
+class Draft:
     """A plan that is not stored yet."""
 
     steps: tuple[PlannedChange, ...]
@@ -62,34 +62,33 @@ class Drawn:
     fingerprint: str
 
 
-def draw(
+def draft_of(
     state: AccessState, edits: tuple[Edit, ...], watching: str, temporary: Callable[[Collection[str]], Temporary]
-) -> Drawn:
+) -> Draft:
     """Return what edits would do. Raises EditError where one can't be done, and where nothing would change.
 
     `temporary(vhosts)` returns what definitions leave out, by vhost.
     """
     after, planned = _steps(state, edits)
-    more = temporary(
-        {step.key.vhost for step in planned if step.key.kind in {RecordKind.PERMISSIONS, RecordKind.VHOST}}
-    )
+    kinds = {RecordKind.PERMISSIONS, RecordKind.VHOST}
+    more = temporary({step.key.vhost for step in planned if step.key.kind in kinds})
     deleted = deleted_in(planned, state.access, more)
-    warned = warnings(planned, after, state.access, Own(watching, state.acting), deleted)
+    warned = warnings(planned, after, state.access, OwnUsers(watching, state.acting), deleted)
     solved, new = _findings(state.access, state.records, after, planned)
-    preview = Preview(
-        tuple(effects(planned, state.access, more)), (*warned, *new), solved=solved, deleted=held(planned, state.access)
-    )
-    return Drawn(tuple(planned), preview, _fingerprint(state, planned, warned))
+    digests = deleted_digests(planned, state.access)
+    preview = Preview(tuple(effects(planned, state.access, more)), (*warned, *new), solved=solved, deleted=digests)
+    return Draft(tuple(planned), preview, _fingerprint(state, planned, warned))
 
 
 def fingerprint(state: AccessState, edits: tuple[Edit, ...], watching: str) -> str:
-    """Return the fingerprint of the plan that `draw` makes, without working out the rest of it. Raises EditError."""
+    """Return the fingerprint of the plan that `draft_of` makes, without working out the rest. Raises EditError."""
     after, planned = _steps(state, edits)
     deleted = deleted_in(planned, state.access, {})
-    return _fingerprint(state, planned, warnings(planned, after, state.access, Own(watching, state.acting), deleted))
+    warned = warnings(planned, after, state.access, OwnUsers(watching, state.acting), deleted)
+    return _fingerprint(state, planned, warned)
 
 
-def held(steps: Iterable[PlannedChange], access: Access) -> dict[str, str]:
+def deleted_digests(steps: Iterable[PlannedChange], access: Access) -> dict[str, str]:
     """Return a digest of what each vhost holds that the steps delete, without temporary queues, which come and go."""
     deleted = deleted_in(steps, access, {})
     return {vhost: hashlib.sha256(msgspec.json.encode(objects)).hexdigest() for vhost, objects in deleted.items()}
@@ -97,7 +96,7 @@ def held(steps: Iterable[PlannedChange], access: Access) -> dict[str, str]:
 
 def _steps(state: AccessState, edits: tuple[Edit, ...]) -> tuple[Records, Sequence[PlannedChange]]:
     """Return the records as the edits want them, and the steps to there."""
-    goal = wanted(state.records, edits, state.access, state.acting)
+    goal = goal_of(state.records, edits, state.access, state.acting)
     planned = steps(state.records, goal, state.acting)
     if not planned:
         raise EditError("Nothing would change: the broker has all of this already.")
@@ -109,20 +108,19 @@ def _steps(state: AccessState, edits: tuple[Edit, ...]) -> tuple[Records, Sequen
     return goal.records, planned
 
 
-def _fingerprint(state: AccessState, planned: Sequence[PlannedChange], warned: Iterable[Warned]) -> str:
+def _fingerprint(state: AccessState, planned: Sequence[PlannedChange], warned: Iterable[PlanWarning]) -> str:
     """Return a digest of what a person agrees to: values before and after, kinds of warnings, what is deleted."""
     # Temporary queues come and go: they make no plan stale.
     deleted = deleted_in(planned, state.access, {})
     agreed: list[Any] = [[step.change, step.password, step.follows] for step in planned]
-    text = msgspec.json.encode(
-        [agreed, [warning.code for warning in warned], sorted(deleted.items())], order="deterministic"
-    )
+    codes = [warning.code for warning in warned]
+    text = msgspec.json.encode([agreed, codes, sorted(deleted.items())], order="deterministic")
     return hashlib.sha256(text).hexdigest()
 
 
 def _findings(
     access: Access, before: Records, after: Records, planned: Sequence[PlannedChange]
-) -> tuple[tuple[str, ...], tuple[Warned, ...]]:
+) -> tuple[tuple[str, ...], tuple[PlanWarning, ...]]:
     """Return the sentences of findings that a plan solves, and warnings of those that it brings."""
     rows = {(step.key.user, step.key.vhost) for step in planned if step.key.kind is RecordKind.PERMISSIONS}
     names = Counter(vhost for vhost, _ in access.exchanges)
@@ -135,7 +133,7 @@ def _findings(
     solved = tuple(finding.says for about, finding in old.items() if about not in new)
     # One that was there before and says something else now has grown, or is solved in part.
     brought = (finding for about, finding in new.items() if finding != old.get(about))
-    return solved, tuple(Warned(finding.code, finding.severity, finding.says) for finding in brought)
+    return solved, tuple(PlanWarning(finding.code, finding.severity, finding.says) for finding in brought)
 
 
 def _about(finding: AccessFinding) -> tuple[str, ...]:

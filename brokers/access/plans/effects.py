@@ -23,7 +23,7 @@ _PATIENCE_S: Final = 8.0
 Objects = Sequence[tuple[str, str]]
 
 
-class Touched(msgspec.Struct, frozen=True, omit_defaults=True):
+class AffectedObjects(msgspec.Struct, frozen=True, omit_defaults=True):
     """Objects that one permission opens or closes: how many, and the first of them as `queue orders`."""
 
     permission: str
@@ -41,8 +41,8 @@ class Effect(msgspec.Struct, frozen=True, omit_defaults=True):
     user: str
     vhost: str
     enters: bool | None = None
-    gains: tuple[Touched, ...] = ()
-    losses: tuple[Touched, ...] = ()
+    gains: tuple[AffectedObjects, ...] = ()
+    losses: tuple[AffectedObjects, ...] = ()
     undecided: int = 0
 
 
@@ -59,12 +59,10 @@ def effects(steps: Iterable[PlannedChange], access: Access, more: Mapping[str, O
             vhost = step.key.vhost
             if vhost not in objects:
                 objects[vhost] = objects_of(access, vhost, more.get(vhost, ()))
-            all_effects.append(_effect(step, objects[vhost], access.engine, ends))
-    return [
-        effect
-        for effect in all_effects
-        if effect.gains or effect.losses or effect.enters is not None or effect.undecided
-    ]
+            effect = _effect(step, objects[vhost], access.engine, ends)
+            if effect.gains or effect.losses or effect.enters is not None or effect.undecided:
+                all_effects.append(effect)
+    return all_effects
 
 
 def objects_of(access: Access, vhost: str, more: Objects = ()) -> Objects:
@@ -103,8 +101,8 @@ def _expression(row: Value | None, permission: str) -> str:
     return str(row[permission]) if row else ""
 
 
-def _touched(permission: str, names: Sequence[str]) -> list[Touched]:
-    return [Touched(permission, len(names), tuple(names[:_NAMED]))] if names else []
+def _touched(permission: str, names: Sequence[str]) -> list[AffectedObjects]:
+    return [AffectedObjects(permission, len(names), tuple(names[:_NAMED]))] if names else []
 
 
 def who_loses(all_effects: Iterable[Effect]) -> Mapping[tuple[str, str], Effect]:

@@ -13,11 +13,11 @@ from brokers import leases
 from brokers.access.history import key_of
 from brokers.access.models import Plan, PlanStep
 from brokers.access.plans.connections import at_risk, needs_connections, open_connections
-from brokers.access.plans.drawing import Drawn, Preview, draw, fingerprint
+from brokers.access.plans.drawing import Draft, Preview, draft_of, fingerprint
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.effects import Objects
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.plans.warnings import Warned
+from brokers.access.plans.warnings import PlanWarning
 from brokers.access.records import Change
 from brokers.access.state import state_of
 from brokers.rabbitmq.errors import BrokerError
@@ -44,14 +44,18 @@ def fingerprint_now(broker: Broker, edits: tuple[Edit, ...]) -> str:
 
 
 def make(
-    broker: Broker, edits: tuple[Edit, ...], by_whom: str, undo_of: Plan | None = None, notes: Iterable[Warned] = ()
+    broker: Broker,
+    edits: tuple[Edit, ...],
+    by_whom: str,
+    undo_of: Plan | None = None,
+    notes: Iterable[PlanWarning] = (),
 ) -> Plan:
     """Plan edits, and store the plan. Nothing is changed on the broker. Raises BrokerError and EditError.
 
     `notes` are further warnings.
     """
     state = state_of(broker)
-    drawn = draw(state, edits, broker.username or state.acting, partial(_temporary, broker))
+    drawn = draft_of(state, edits, broker.username or state.acting, partial(_temporary, broker))
     preview = _with_connections(broker, drawn)
     preview = msgspec.structs.replace(
         preview,
@@ -116,7 +120,7 @@ def _rows(plan: Plan, steps: Iterable[PlannedChange]) -> list[PlanStep]:
     ]
 
 
-def _with_connections(broker: Broker, drawn: Drawn) -> Preview:
+def _with_connections(broker: Broker, drawn: Draft) -> Preview:
     preview = drawn.preview
     if not needs_connections(drawn.steps, preview.effects):
         return preview

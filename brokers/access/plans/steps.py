@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from brokers.access.plans.wanted import EVERYTHING, Wanted
+from brokers.access.plans.goal import EVERYTHING, Goal
 from brokers.access.records import Change, Key, RecordKind, Value, changes
 from brokers.rabbitmq.errors import quoted
 
@@ -24,8 +24,8 @@ class PlannedChange:
         return self.change.key
 
 
-def steps(records: Mapping[Key, Value], goal: Wanted, acting: str) -> list[PlannedChange]:
-    """Return the steps from what is found to what is wanted, the ones on Warren's own user last."""
+def steps(records: Mapping[Key, Value], goal: Goal, acting: str) -> list[PlannedChange]:
+    """Return the steps from the current records to the goal, the ones on Warren's own user last."""
     changed = {change.key: change for change in changes(records, goal.records)}
     for user in goal.passwords:
         key = Key(RecordKind.USER, user)
@@ -62,7 +62,7 @@ def _clears_all(step: PlannedChange) -> bool:
     return gone and key.kind is RecordKind.TOPIC_PERMISSIONS and not key.exchange
 
 
-def _step(change: Change, changed: Mapping[Key, Change], goal: Wanted, acting: str) -> PlannedChange:
+def _step(change: Change, changed: Mapping[Key, Change], goal: Goal, acting: str) -> PlannedChange:
     key = change.key
     if key.kind is RecordKind.USER:
         return PlannedChange(change, password=key.user in goal.passwords)
@@ -79,7 +79,7 @@ def _step(change: Change, changed: Mapping[Key, Change], goal: Wanted, acting: s
 
 
 def _phase(step: PlannedChange, acting: str) -> int:
-    """Make what others need first, delete last; after what takes Warren's own user its rights, nothing would go."""
+    """Create first and delete last. Warren's own user comes at the very end: without its rights, no call works."""
     key, gone = step.key, step.change.after is None
     if key == Key(RecordKind.USER, acting):
         return 9

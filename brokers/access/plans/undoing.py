@@ -9,10 +9,10 @@ from typing import Final
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.applying import PlanError, standing
 from brokers.access.plans.edits import Edit, EditError
+from brokers.access.plans.goal import possible_edits
 from brokers.access.plans.making import make, step_in
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.plans.wanted import possible
-from brokers.access.plans.warnings import Warned
+from brokers.access.plans.warnings import PlanWarning
 from brokers.access.records import Change, Key, RecordKind, Records, Value, same
 from brokers.access.state import state_of
 from brokers.rabbitmq.permissions.findings import FindingSeverity
@@ -36,10 +36,10 @@ def undo(plan: Plan, by_whom: str) -> Plan:
     done = [step for row in rows if _was_done(row, step := step_in(row), records, cut_off)]
     if state is None or not done:
         raise PlanError("This plan changed nothing, so there is nothing to undo.")
-    left = [without_theirs(step, records.get(step.key)) for step in done]
+    left = [without_later_changes(step, records.get(step.key)) for step in done]
     kept = [step for step in left if step is not None]
     edits = edits_back(kept, state.acting if Key(RecordKind.USER, state.acting) in records else "")
-    edits, left_out = possible(records, edits, state.access, state.acting)
+    edits, left_out = possible_edits(records, edits, state.access, state.acting)
     if not edits:
         if left_out:
             raise PlanError(f"Nothing of this can come back. {left_out[0]}")
@@ -49,10 +49,10 @@ def undo(plan: Plan, by_whom: str) -> Plan:
     changed = sum(rest is not step for rest, step in zip(left, done, strict=True))
     what = "1 change was" if changed == 1 else f"{changed:,} changes were"
     says = f"{what} changed again since by somebody else. What they changed is left alone."
-    notes = [Warned("changed_since", FindingSeverity.WARNING, says)] if changed else []
+    notes = [PlanWarning("changed_since", FindingSeverity.WARNING, says)] if changed else []
     if left_out:
         says = f"Not everything can come back: {' '.join(left_out[:_NAMED])}"
-        notes.append(Warned("left_out", FindingSeverity.WARNING, says))
+        notes.append(PlanWarning("left_out", FindingSeverity.WARNING, says))
     try:
         return make(plan.broker, edits, by_whom, undo_of=plan, notes=notes)
     except EditError as error:
@@ -72,7 +72,7 @@ def _was_done(row: PlanStep, step: PlannedChange, records: Records, cut_off: Pla
     return open_yet and change.before != change.after and same(step.key, records.get(step.key), change.after)
 
 
-def without_theirs(step: PlannedChange, now: Value | None) -> PlannedChange | None:
+def without_later_changes(step: PlannedChange, now: Value | None) -> PlannedChange | None:
     """Return a step without the expressions and limits that others changed since; None where that leaves nothing.
 
     `now` is what the broker has. Pure.

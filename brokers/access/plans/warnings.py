@@ -20,7 +20,7 @@ _WATCHING: Final = frozenset({"monitoring", _ADMINISTRATOR})
 _TAGS: Final = frozenset({"management", "policymaker", "impersonator", "protected", *_WATCHING})
 
 
-class Warned(msgspec.Struct, frozen=True):
+class PlanWarning(msgspec.Struct, frozen=True):
     """One warning: a stable code, how bad it is, and a sentence."""
 
     code: str
@@ -29,7 +29,7 @@ class Warned(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Own:
+class OwnUsers:
     """The users that Warren signs in as."""
 
     watching: str
@@ -37,8 +37,8 @@ class Own:
 
 
 def warnings(
-    steps: Sequence[PlannedChange], after: Records, access: Access, own: Own, deleted: Mapping[str, Objects]
-) -> list[Warned]:
+    steps: Sequence[PlannedChange], after: Records, access: Access, own: OwnUsers, deleted: Mapping[str, Objects]
+) -> list[PlanWarning]:
     """Return the warnings of a plan, worst first."""
     unsorted = [
         *_own_users(steps, after, own),
@@ -54,7 +54,7 @@ def warnings(
     return sorted(unsorted, key=lambda warning: -order.index(warning.severity))
 
 
-def _own_users(steps: Sequence[PlannedChange], after: Records, own: Own) -> Iterator[Warned]:
+def _own_users(steps: Sequence[PlannedChange], after: Records, own: OwnUsers) -> Iterator[PlanWarning]:
     for step in steps:
         user, change = step.key.user, step.change
         if step.key.kind is not RecordKind.USER or user not in {own.watching, own.acting} or change.before is None:
@@ -62,27 +62,27 @@ def _own_users(steps: Sequence[PlannedChange], after: Records, own: Own) -> Iter
         does = "watch" if user == own.watching else "change"
         if change.after is None:
             says = f"Warren signs in as {user}: once it is deleted, Warren can't {does} this broker."
-            yield Warned("own_user", FindingSeverity.CRITICAL, says)
+            yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
             continue
         if step.password:
             says = f"Warren signs in as {user}: enter the new password in the broker's settings right after."
-            yield Warned("own_user", FindingSeverity.CRITICAL, says)
+            yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
         tags = set(change.after["tags"])
         if user == own.acting and _ADMINISTRATOR in change.before["tags"] and _ADMINISTRATOR not in tags:
             says = f"Warren signs in as {user}: without the tag administrator it can't read or edit access any more."
-            yield Warned("own_user", FindingSeverity.CRITICAL, says)
+            yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
         if user == own.watching and _WATCHING & set(change.before["tags"]) and not _WATCHING & tags:
             says = f"Warren signs in as {user}: without the tag monitoring it can't watch this broker any more."
-            yield Warned("own_user", FindingSeverity.CRITICAL, says)
+            yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
     # An administrator sees queues without permissions.
     sees = _ADMINISTRATOR in after.get(Key(RecordKind.USER, own.watching), {}).get("tags", ())
     closed = _closed(steps, own.watching)
     if closed and not sees:
         says = f"Warren signs in as {own.watching}: without permissions it sees no queues of {listed(closed)}."
-        yield Warned("own_user", FindingSeverity.CRITICAL, says)
+        yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
     if (own.acting != own.watching or sees) and (closed := _closed(steps, own.acting)):
         says = f"Warren signs in as {own.acting}: without permissions it can't move messages in {listed(closed)}."
-        yield Warned("own_user", FindingSeverity.WARNING, says)
+        yield PlanWarning("own_user", FindingSeverity.WARNING, says)
 
 
 def _closed(steps: Sequence[PlannedChange], user: str) -> list[str]:
@@ -98,19 +98,19 @@ def _closed(steps: Sequence[PlannedChange], user: str) -> list[str]:
     )
 
 
-def _last_administrator(steps: Iterable[PlannedChange], after: Records) -> Iterator[Warned]:
+def _last_administrator(steps: Iterable[PlannedChange], after: Records) -> Iterator[PlanWarning]:
     changes = (step.change for step in steps)
     took = [key.user for key, old, new in changes if _is_admin(key, old) and not _is_admin(key, new)]
     left = any(_is_admin(key, value) for key, value in after.items())
     if took and not left:
         says = f"{listed(took)} is the last administrator. Afterwards only rabbitmqctl can manage users."
-        yield Warned("last_administrator", FindingSeverity.CRITICAL, says)
+        yield PlanWarning("last_administrator", FindingSeverity.CRITICAL, says)
 
 
-def _promotions(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
+def _promotions(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
     for name in new_administrators(steps):
         says = f"{name} becomes an administrator: it can change everything on this broker, its own permissions too."
-        yield Warned("new_administrator", FindingSeverity.CRITICAL, says)
+        yield PlanWarning("new_administrator", FindingSeverity.CRITICAL, says)
 
 
 def new_administrators(steps: Iterable[PlannedChange]) -> list[str]:
@@ -123,7 +123,7 @@ def _is_admin(key: Key, value: Value | None) -> bool:
     return key.kind is RecordKind.USER and _ADMINISTRATOR in (value or {}).get("tags", ())
 
 
-def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -> Iterator[Warned]:
+def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -> Iterator[PlanWarning]:
     for vhost, objects in deleted.items():
         queues = sum(kind == "queue" for kind, _ in objects)
         rest = len(objects) - queues
@@ -131,18 +131,18 @@ def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -
         parts += [_counted(rest, "exchange")] if rest else []
         what = " and ".join(parts) or "no queue"
         says = f"Deleting vhost {vhost} deletes {what}. Undo makes the vhost again, but not what was in it."
-        yield Warned("vhost_deleted", FindingSeverity.CRITICAL, says)
+        yield PlanWarning("vhost_deleted", FindingSeverity.CRITICAL, says)
     users = [step.key.user for step in steps if step.key.kind is RecordKind.USER and step.change.after is None]
     if users:
         says = f"Deleting {listed(users)} closes the connections. Undo gives a new password, not the old one."
-        yield Warned("user_deleted", FindingSeverity.WARNING, says)
+        yield PlanWarning("user_deleted", FindingSeverity.WARNING, says)
     changed = [step.key.user for step in steps if step.password and step.change.before is not None]
     if changed:
         says = f"The old password of {listed(changed)} stops working, and undo can't bring it back."
-        yield Warned("password_changed", FindingSeverity.WARNING, says)
+        yield PlanWarning("password_changed", FindingSeverity.WARNING, says)
 
 
-def _limits(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
+def _limits(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
     for step in steps:
         zero = [name for name, value in (step.change.after or {}).items() if value == 0]
         if (
@@ -152,19 +152,19 @@ def _limits(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
         ):
             who = step.key.user or f"vhost {step.key.vhost}"
             what = " and ".join(name.removeprefix("max-") for name in zero)
-            yield Warned("limit_zero", FindingSeverity.WARNING, f"A limit of 0 refuses all new {what} of {who}.")
+            yield PlanWarning("limit_zero", FindingSeverity.WARNING, f"A limit of 0 refuses all new {what} of {who}.")
 
 
-def _tags(steps: Iterable[PlannedChange]) -> Iterator[Warned]:
+def _tags(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
     for step in steps:
         if step.key.kind is RecordKind.USER and step.change.after is not None:
             strange = sorted({*step.change.after["tags"]} - {*(step.change.before or {}).get("tags", ())} - _TAGS)
             if strange:
                 says = f"RabbitMQ has no tag {listed(strange)}, so it gives {step.key.user} no right. Its tags are "
-                yield Warned("unknown_tag", FindingSeverity.WARNING, f"{says}{', '.join(sorted(_TAGS))}.")
+                yield PlanWarning("unknown_tag", FindingSeverity.WARNING, f"{says}{', '.join(sorted(_TAGS))}.")
 
 
-def _exchanges(steps: Iterable[PlannedChange], access: Access) -> Iterator[Warned]:
+def _exchanges(steps: Iterable[PlannedChange], access: Access) -> Iterator[PlanWarning]:
     for step in steps:
         key = step.key
         if key.kind is RecordKind.TOPIC_PERMISSIONS and step.change.after is not None and key.exchange:
@@ -172,14 +172,14 @@ def _exchanges(steps: Iterable[PlannedChange], access: Access) -> Iterator[Warne
             if exchange is None or exchange.type != "topic":
                 what = "there is no such exchange" if exchange is None else f"it is a {exchange.type} exchange"
                 says = f"Topic permissions on {key.exchange} in {key.vhost} have no effect: {what}."
-                yield Warned("no_topic_exchange", FindingSeverity.NOTICE, says)
+                yield PlanWarning("no_topic_exchange", FindingSeverity.NOTICE, says)
 
 
-def _creator_permissions(steps: Iterable[PlannedChange], own: Own) -> Iterator[Warned]:
+def _creator_permissions(steps: Iterable[PlannedChange], own: OwnUsers) -> Iterator[PlanWarning]:
     vhosts = [step.key.vhost for step in steps if step.follows and step.change.before is None and step.change.after]
     if vhosts:
         says = f"RabbitMQ gives {own.acting}, which makes {listed(vhosts)}, all permissions there."
-        yield Warned("creator", FindingSeverity.NOTICE, says)
+        yield PlanWarning("creator", FindingSeverity.NOTICE, says)
 
 
 def _counted(number: int, noun: str) -> str:

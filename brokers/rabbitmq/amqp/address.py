@@ -60,7 +60,7 @@ def locate(endpoint: Endpoint, overview: Callable[[], Overview], vhost: str, nod
             f"No user is entered for {endpoint.address}, so nobody can sign in by AMQP.",
             "Enter an acting user on the broker's settings page.",
         )
-    urls = list(endpoint.amqp_urls) or _found(endpoint, overview(), node)
+    urls = list(endpoint.amqp_urls) or _listener_urls(endpoint, overview(), node)
     url = urls[0] if len(urls) == 1 else next((candidate for candidate in urls if _accepts(candidate)), urls[0])
     return address_at(endpoint, url, vhost)
 
@@ -107,7 +107,7 @@ def host_and_port(url: str) -> tuple[str, int]:
     return parts.hostname or "", parts.port or AMQP_PORTS[parts.scheme]
 
 
-def _found(endpoint: Endpoint, overview: Overview, node: str | None) -> list[str]:
+def _listener_urls(endpoint: Endpoint, overview: Overview, node: str | None) -> list[str]:
     urls = listening(overview, endpoint, node)
     if not urls and overview.listeners is not None and not overview.disable_stats:
         raise UnreachableError(

@@ -84,7 +84,7 @@ class Channel:
         self._missing = 0
         self._parts: list[bytes] = []
 
-    # Asking
+    # Calls that wait for an answer
 
     def call(self, number: int, arguments: bytes, *expected: int) -> tuple[int, bytes]:
         """Call a method and wait for its answer. Raises BrokerError."""
@@ -156,7 +156,7 @@ class Channel:
         """Have every publish confirmed from now on."""
         self.call(f.CONFIRM_SELECT, b"\x00", f.CONFIRM_SELECT_OK)
 
-    # Telling
+    # Sending without an answer
 
     def fits(self, properties: bytes) -> bool:
         """Tell whether a message with these properties can be published: headers and properties go in one frame.
@@ -215,7 +215,7 @@ class Channel:
         if self._transacted:
             self.connection.write(f.method(self.number, f.TX_COMMIT))
 
-    # Hearing
+    # Receiving
 
     def take(self, kind: int, payload: bytes) -> None:
         """Take in a frame."""
@@ -228,19 +228,19 @@ class Channel:
                 self._parts.append(payload)
                 payload = b"".join(self._parts)
                 self._parts = []
-            self._whole(payload)
+            self._complete(payload)
         elif kind == f.HEADER:
             self._missing = int.from_bytes(payload[4:12], "big")
             if self._content is not None:
                 self._content.properties = payload[12:]
             if not self._missing:
-                self._whole(b"")
+                self._complete(b"")
         elif payload[:4] == b"\x00\x3c\x00\x3c":
             self._content = _delivery(payload, 5 + payload[4])
         else:
             self._method(int.from_bytes(payload[:4], "big"), payload)
 
-    def _whole(self, body: bytes) -> None:
+    def _complete(self, body: bytes) -> None:
         content = self._content
         self._content = None
         if content is None:

@@ -105,7 +105,7 @@ def encode_value(field: Field) -> bytes:
 def encode_name(name: bytes) -> bytes:
     """Return a header's name as it stands in a table. Raises `CodecError` for more than 255 bytes."""
     if len(name) > 255:
-        raise CodecError(f"The header name {_shown(name)} has {len(name)} bytes; AMQP allows 255.")
+        raise CodecError(f"The header name {_quoted(name)} has {len(name)} bytes; AMQP allows 255.")
     return b"%c%b" % (len(name), name)
 
 
@@ -246,5 +246,5 @@ def _float_bytes(value: float) -> bytes:
     return _LENGTH.pack((bits >> 63) << 31 | 0x7F800000 | mantissa)
 
 
-def _shown(name: bytes) -> str:
+def _quoted(name: bytes) -> str:
     return repr(name[:40].decode(errors="replace"))

@@ -23,7 +23,7 @@ _KINDS = frozenset({f.METHOD, f.HEADER, f.BODY, f.HEARTBEAT})
 _READ = 1 << 18
 
 
-class Taker(Protocol):
+class FrameReceiver(Protocol):
     """What takes the frames of one number: a channel. `error` is set once the broker has closed it."""
 
     error: BrokerError | None
@@ -43,7 +43,7 @@ class Wire:
         self.heartbeat = 0.0
         self.blocked = ""
         self.error: BrokerError | None = None
-        self.takers: dict[int, Taker] = {}
+        self.takers: dict[int, FrameReceiver] = {}
         self._socket = sock
         self._in = b""
         self._out: list[bytes] = []
@@ -95,7 +95,7 @@ class Wire:
             raise self.error
         return self._heard_at != heard_at
 
-    def call(self, data: bytes, expected: Iterable[int], channel: Taker | None = None) -> tuple[int, bytes]:
+    def call(self, data: bytes, expected: Iterable[int], channel: FrameReceiver | None = None) -> tuple[int, bytes]:
         """Send a method and return the answer: its number and arguments. Raises BrokerError."""
         self._answer = None
         if data:

@@ -12,9 +12,7 @@ def find_binding(read: Read, values: Values) -> Record | None:
     kind = values["destination_type"][:1]
     bindings = read("bindings", values["vhost"], "e", values["source"], kind, values["destination"]) or ()
     identity = values["routing_key"], values["arguments"]
-    return next(
-        (binding for binding in bindings if (binding["routing_key"], binding["arguments"] or {}) == identity), None
-    )
+    return next((row for row in bindings if (row["routing_key"], row["arguments"] or {}) == identity), None)
 
 
 def bindings_of_queue(read: Read, values: Values) -> list[Step]:

@@ -19,7 +19,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 
 
 @dataclass(frozen=True, slots=True)
-class Before:
+class PriorState:
     """What there was before an operation (None: nothing), and the steps that bring it back."""
 
     record: Record | None
@@ -44,7 +44,7 @@ class Calls:
         with refusals.decoding(answer, self.client.endpoint):
             return msgspec.json.decode(answer.body)
 
-    def before(self, operation: Operation, values: Values) -> Before:
+    def before(self, operation: Operation, values: Values) -> PriorState:
         """Return what there is now, and what would undo the operation.
 
         Raises NotFoundError where there is nothing to delete, or where it is in another vhost.
@@ -56,16 +56,16 @@ class Calls:
             # What is undone by itself gets its old values back, and had none.
             back = OPERATIONS[operation.undo] if operation.undo not in {"", operation.name} else None
             names = {field.name: values[field.name] for field in back.fields} if back is not None else {}
-            return Before(None, (Step(back.name, names),) if back is not None else ())
+            return PriorState(None, (Step(back.name, names),) if back is not None else ())
         if not operation.undo:
-            return Before(record, ())
+            return PriorState(record, ())
         # What is deleted is declared again; what is changed gets its old values.
         back = OPERATIONS[operation.undo] if operation.deletes else operation
         old_values = back.values_of(record, values)
         if not operation.deletes and old_values == {name: values[name] for name in old_values}:
-            return Before(record, ())
+            return PriorState(record, ())
         follows = operation.follows(self.read, values) if operation.follows else []
-        return Before(record, (Step(back.name, old_values), *follows))
+        return PriorState(record, (Step(back.name, old_values), *follows))
 
     def do(self, operation: Operation, values: Values, record: Record | None) -> None:
         """Make the call. `record` is what `before` found."""

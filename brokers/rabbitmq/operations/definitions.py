@@ -28,9 +28,9 @@ _OF_VHOST: Final = {
     "parameters": "parameter.set",
 }
 # These stay as they were declared: RabbitMQ skips another definition without a word.
-_LASTING: Final = frozenset({"exchange.declare", "queue.declare"})
+_IMMUTABLE: Final = frozenset({"exchange.declare", "queue.declare"})
 # What the name of a thing has already.
-_SHOWN: Final = frozenset(
+_IN_NAME: Final = frozenset(
     {"vhost", "name", "user", "exchange", "source", "destination", "destination_type", "routing_key", "component"}
 )
 _PASSWORD: Final = frozenset({"password_hash", "hashing_algorithm"})
@@ -46,7 +46,7 @@ class Difference(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Differing:
+class DifferingObject:
     """One thing that differs. `step` makes it as the file has it; for one that only the broker has, it deletes it.
 
     None: Warren leaves that alone.
@@ -71,18 +71,18 @@ class Differing:
 class Comparison:
     """What differs, how many things are the same, and sentences on what can't be used."""
 
-    differing: tuple[Differing, ...]
+    differing: tuple[DifferingObject, ...]
     same: int
     unusable: tuple[str, ...]
 
-    def of(self, difference: Difference) -> list[Differing]:
+    def of(self, difference: Difference) -> list[DifferingObject]:
         """Return what differs in one way."""
         return [entry for entry in self.differing if entry.difference is difference]
 
 
 def compare(file: Mapping[str, Any], current: Mapping[str, Any], vhost: str | None) -> Comparison:
     """Compare a definitions file with those of a vhost, or of a whole broker where `vhost` is None."""
-    differing: list[Differing] = []
+    differing: list[DifferingObject] = []
     unusable: list[str] = []
     same = 0
     for part, name in ((_OF_BROKER | _OF_VHOST) if vhost is None else _OF_VHOST).items():
@@ -94,7 +94,7 @@ def compare(file: Mapping[str, Any], current: Mapping[str, Any], vhost: str | No
             if now == values:
                 same += 1
                 continue
-            kind = Difference.NEW if now is None else Difference.CONFLICT if name in _LASTING else Difference.CHANGED
+            kind = Difference.NEW if now is None else Difference.CONFLICT if name in _IMMUTABLE else Difference.CHANGED
             differing.append(
                 _differing(kind, operation, values, Step(name, values), vhost, _changes(operation, now, values))
             )
@@ -115,13 +115,13 @@ def _differing(
     step: Step | None,
     vhost: str | None,
     changes: tuple[tuple[str, str, str], ...] = (),
-) -> Differing:
+) -> DifferingObject:
     name = subject_of(values)
     if values.get("routing_key") or values.get("exchange"):
         name += f" ({values.get('routing_key') or values['exchange']})"
     if vhost is None and values.get("vhost") not in {None, name}:
         name += f" in {values['vhost']}"
-    return Differing(kind, step, operation.kind.replace("_", " "), name, changes)
+    return DifferingObject(kind, step, operation.kind.replace("_", " "), name, changes)
 
 
 def _deletion(operation: Operation) -> Operation | None:
@@ -176,7 +176,7 @@ def _changes(
     if now is None:
         # What is left out is as usual.
         usual = {field.name: field.default for field in operation.fields}
-        unusual = {name: value for name, value in in_file.items() if name not in _SHOWN and value != usual.get(name)}
+        unusual = {name: value for name, value in in_file.items() if name not in _IN_NAME and value != usual.get(name)}
         return tuple((name, "", new) for name, _, new in _differences({}, _flat(unusual)))
     return tuple(dict.fromkeys(_differences(now, in_file)))
 

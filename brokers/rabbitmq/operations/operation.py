@@ -105,7 +105,7 @@ class Operation:
 
     `call` is its method and address. Fields in braces stand in the address, those of `headers` in a header, the others
     in the body. `done` says what was done. `undo` names the operation that undoes it, `destroys` says what that doesn't
-    bring back, `lasting` why it can't be undone at all. What there was before is told by the same address, or by
+    bring back, `lasting` why it can't be undone at all. The state before it is read from the same address, or by
     `find`; `follows` returns what else goes with a thing that is deleted, as steps that bring it back.
     """
 

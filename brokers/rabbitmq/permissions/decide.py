@@ -170,7 +170,7 @@ def _check(access: Access, row: PermissionRow, check: Check) -> Answer:
 
 def _topics(access: Access, question: Question) -> Sequence[Answer]:
     """Topic permissions: of topic exchanges alone, after the others. Without a row there is nothing to pass."""
-    permission, exchange, keys = _topic_asked(access, question)
+    permission, exchange, keys = _topic_check(access, question)
     target = access.exchange(question.vhost, exchange)
     if not permission or (target.type if target else question.type) != "topic":
         return ()
@@ -193,7 +193,7 @@ def _topics(access: Access, question: Question) -> Sequence[Answer]:
     return answers
 
 
-def _topic_asked(access: Access, question: Question) -> tuple[str, str, list[str]]:
+def _topic_check(access: Access, question: Question) -> tuple[str, str, list[str]]:
     match question.operation:
         case "basic.publish":
             more = []

@@ -9,7 +9,7 @@ from typing import Final
 
 import pcre2
 
-from brokers.rabbitmq.permissions.rewriting import BadExpressionError, UndecidableError, rewritten
+from brokers.rabbitmq.permissions.pcre_translation import BadExpressionError, UndecidableError, rewritten
 
 # Steps after which matching is given up: some 50 ms. Brokers give up at 50,000 (from 4.2.8 and 4.3.2 on) or 10,000,000.
 STEPS: Final = 500_000

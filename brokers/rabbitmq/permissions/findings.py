@@ -69,17 +69,11 @@ def findings(access: Access) -> list[AccessFinding]:
             names[vhost] = sorted({*access.queues.get(vhost, ()), *exchanges.get(vhost, ()), DEFAULT_EXCHANGE})
         for permission in PERMISSIONS:
             problems += _expression(access, row, permission, names[vhost])
-    order = list(FindingSeverity)
-    return sorted(
-        problems,
-        key=lambda finding: (
-            -order.index(finding.severity),
-            finding.code,
-            finding.user,
-            finding.vhost,
-            finding.permission,
-        ),
-    )
+    return sorted(problems, key=_worst_first)
+
+
+def _worst_first(finding: AccessFinding) -> tuple[int | str, ...]:
+    return -list(FindingSeverity).index(finding.severity), finding.code, finding.user, finding.vhost, finding.permission
 
 
 def opens_everything(row: Mapping[str, str]) -> bool:
@@ -189,10 +183,8 @@ def _upgrade(access: Access, template: AccessFinding, where: str, names: Sequenc
     differ = []
     ends = time.monotonic() + _PATIENCE_S
     for name in names:
-        now, then = (
-            find(template.expression, name, access.engine).matches,
-            find(template.expression, name, after).matches,
-        )
+        now = find(template.expression, name, access.engine).matches
+        then = find(template.expression, name, after).matches
         if now is not None and then is not None and now != then:
             differ.append(name)
         if time.monotonic() > ends:

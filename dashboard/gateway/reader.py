@@ -17,8 +17,8 @@ from brokers.registry.connections import acting_client, management_of
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
-from dashboard.gateway import cutting
-from dashboard.gateway.answers import LIMITS, as_json, passed, refused
+from dashboard.gateway import vhost_filter
+from dashboard.gateway.answers import LIMITS, as_json, from_broker, refused
 from dashboard.gateway.concurrent_calls import SharedCalls
 from dashboard.gateway.routes import Needs, Route
 
@@ -51,19 +51,19 @@ class Reader:
         if route.needs is Needs.ADMINISTER:
             if not self.rights.may(Role.ADMINISTRATOR, self.broker.pk):
                 raise RefusedError("This takes the role administrator on the broker.")
-            return passed(self._get_as(acting_client(self.broker), segments, query))
+            return from_broker(self._get_as(acting_client(self.broker), segments, query))
         if self.rights.sees_whole(self.broker.pk):
-            return passed(self._get(segments, query))
+            return from_broker(self._get(segments, query))
         try:
             if segments == ["overview"]:
-                return as_json(cutting.columns([self._overview()], query)[0])
+                return as_json(vhost_filter.columns([self._overview()], query)[0])
             if route.needs is Needs.SEE_ITEMS:
                 return self._list(segments, query)
             if route.needs is Needs.SEE:
                 self._check_vhost(segments, names)
-            return as_json(cutting.without_nodes(self._decoded(segments, query)))
+            return as_json(vhost_filter.without_nodes(self._decoded(segments, query)))
         except _BrokerRefusedError as error:
-            return passed(error.answer)
+            return from_broker(error.answer)
 
     def _tag(self) -> str:
         """Return the tag that a user of RabbitMQ would have who sees and may as much."""
@@ -82,29 +82,29 @@ class Reader:
         if not isinstance(vhost, str) or not self.rights.sees_vhost(self.broker.pk, vhost):
             raise Http404
 
-    def _overview(self) -> cutting.Item:
+    def _overview(self) -> vhost_filter.Item:
         # Without statistics a list of queues costs the broker much less. It lists no channels that way.
         cheap = {"queues": {"disable_stats": "true"}, "exchanges": {"disable_stats": "true"}}
         counts = {
-            kind: len(self._items([kind], {"columns": "name", **cheap.get(kind, {})})) for kind in cutting.COUNTED
+            kind: len(self._items([kind], {"columns": "name", **cheap.get(kind, {})})) for kind in vhost_filter.COUNTED
         }
-        return cutting.overview(self._decoded(["overview"], {}), self._items(["vhosts"], {}), counts)
+        return vhost_filter.overview(self._decoded(["overview"], {}), self._items(["vhosts"], {}), counts)
 
     def _list(self, segments: list[str], query: dict[str, str]) -> HttpResponse:
         """Return a list without the vhosts that the person does not see, and paged by what is left."""
         items = self._items(segments, {name: value for name, value in query.items() if name not in _PAGING})
         if "page" not in query:
-            return as_json(cutting.columns(items, query))
+            return as_json(vhost_filter.columns(items, query))
         try:
-            return as_json(cutting.page(items, query))
+            return as_json(vhost_filter.page(items, query))
         except ValueError as error:
             return refused(HTTPStatus.BAD_REQUEST, "bad_request", str(error))
 
-    def _items(self, segments: list[str], query: dict[str, str]) -> list[cutting.Item]:
+    def _items(self, segments: list[str], query: dict[str, str]) -> list[vhost_filter.Item]:
         kind = segments[-1]
         if "columns" in query:
-            query = {**query, "columns": f"{query['columns']},name,{cutting.vhost_column(kind)}"}
-        return cutting.items(self._decoded(segments, query), kind, self.rights.vhost_test(self.broker.pk))
+            query = {**query, "columns": f"{query['columns']},name,{vhost_filter.vhost_column(kind)}"}
+        return vhost_filter.items(self._decoded(segments, query), kind, self.rights.vhost_test(self.broker.pk))
 
     def _decoded(self, segments: list[str], query: dict[str, str]) -> Any:
         answer = self._get(segments, query)

@@ -19,29 +19,29 @@ _PROTECTED: Final = "protected"
 
 
 @dataclass
-class Wanted:
+class Goal:
     """Records as they are to be, and the users that get a new password."""
 
     records: Records
     passwords: set[str] = field(default_factory=set)
 
 
-def wanted(records: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str) -> Wanted:
+def goal_of(records: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str) -> Goal:
     """Return what the edits make of the records, one after the other. Raises EditError where one can't be done.
 
     `acting` is the user that Warren signs in as: the broker gives it all permissions in vhosts that it makes.
     """
-    goal = Wanted(dict(records))
+    goal = Goal(dict(records))
     for number, edit in enumerate(edits, 1):
         _Editor(goal, access, acting, edit, number).apply()
     return goal
 
 
-def possible(
+def possible_edits(
     records: Mapping[Key, Value], edits: tuple[Edit, ...], access: Access, acting: str
 ) -> tuple[tuple[Edit, ...], list[str]]:
     """Return the edits that can be done, and a sentence for each of the others."""
-    goal, kept, refused = Wanted(dict(records)), [], []
+    goal, kept, refused = Goal(dict(records)), [], []
     for number, edit in enumerate(edits, 1):
         try:
             _Editor(goal, access, acting, edit, number).apply()
@@ -56,7 +56,7 @@ def possible(
 class _Editor:
     """Applies one edit to the goal."""
 
-    goal: Wanted
+    goal: Goal
     access: Access
     acting: str
     edit: Edit

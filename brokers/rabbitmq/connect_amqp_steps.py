@@ -15,7 +15,7 @@ from dataclasses import replace
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import Address, locate
 from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.connect_verdicts import Allowed, CheckStep, Verdict
+from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict, VhostRights
 from brokers.rabbitmq.connection import resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, NotFoundError
@@ -59,7 +59,7 @@ def acting_steps(
         yield verdicts.acting_user_step(address.username, tags())
     ends_at = time.monotonic() + left(2 * _VHOST_S)
 
-    def try_vhost(vhost: str) -> Allowed | None:
+    def try_vhost(vhost: str) -> VhostRights | None:
         seconds = ends_at - time.monotonic()
         return _allowed(replace(address, vhost=vhost), seconds) if seconds > 0 else None
 
@@ -75,15 +75,15 @@ def _reached(listener: Address, seconds: float) -> CheckStep:
     return verdicts.amqp_step(listener.where, numbers, tls=listener.tls is not None)
 
 
-def _allowed(address: Address, seconds: float) -> Allowed:
+def _allowed(address: Address, seconds: float) -> VhostRights:
     """Try what the user may do in a vhost. Raises BrokerError where it can't sign in, or can't reach the broker."""
     try:
         with connect(address, _NAME, seconds) as connection:
             reads = _is_permitted(lambda: connection.channel().get(_absent()))
-            return Allowed(reads=reads, publishes=_publishes(connection))
+            return VhostRights(reads=reads, publishes=_publishes(connection))
     except BrokerError as error:
         if error.kind is ErrorKind.NO_PERMISSION_ROW:
-            return Allowed(reads=False, publishes=False)
+            return VhostRights(reads=False, publishes=False)
         raise
 
 
