@@ -69,26 +69,10 @@ def fill() -> dict[str, Any]:
                     )
                     for at in range(first, min(first + 500, len(times)))
                 )
-        if data_set.span_ms > 2 * 3_600_000:
-            keep_in_long_windows(broker.pk)
         while upkeep.keep(broker.pk, seconds=3600):
             pass
         took[data_set.name] = time.process_time() - began
     return {"cpu_s": took, **size()}
-
-
-def keep_in_long_windows(broker_id: int) -> None:
-    """Make at once the long spans that short ones are merged into in time: what is old is kept alike, made sooner."""
-    from brokers.series import upkeep
-    from brokers.series.levels import Level
-
-    short = Level.first_ms
-    Level.first_ms = property(lambda level: level.long_ms)  # type: ignore[assignment, method-assign]
-    try:
-        while upkeep.keep(broker_id, seconds=3600):
-            pass
-    finally:
-        Level.first_ms = short  # type: ignore[method-assign]
 
 
 def size() -> dict[str, Any]:
@@ -106,9 +90,9 @@ def size() -> dict[str, Any]:
         rows = Snapshot.objects.filter(broker=broker).aggregate(n=Count("id"), size=Sum(Length("payload")))
         before = {"snapshots": rows["n"], "snapshot_bytes": rows["size"] or 0}
         log = compact.log_of(broker.pk)
-        length = Level.RAW.first_ms
+        length = Level.RAW.window_ms
         for start_ms in sorted({window_of(row.at_ms, length) for row in log.rows}) if log else ():
-            compact.compact(broker.pk, log, start_ms)
+            compact.compact(broker.pk, log, start_ms, start_ms + length)
         spans = Span.objects.filter(broker=broker)
         levels = spans.values("level").annotate(size=Sum("stored_bytes"), known=Sum("known"), samples=Sum("samples"))
         sizes[broker.name] = {

@@ -22,7 +22,7 @@ from benchmarks.durability.ledger import Ear, Ledger, say
 from benchmarks.durability.life import Life
 from tests.support.postgres import Postgres
 
-PHASES = ("append", "poll", "compact", "merge", "roll up")
+PHASES = ("append", "poll", "compact", "roll up")
 # History that the first lot of lives finds to be compacted and rolled up, and each later one: more than an hour.
 FED_TICKS = (540, 400)
 # A killed life ends within this; one that is to kill itself at a statement it does not come to, is killed then.

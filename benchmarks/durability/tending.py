@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from brokers.series import upkeep
 from brokers.series.spans import ReplacedError
 
-_PHASES = {"compact": "compact", "merge": "merge", "roll_up": "roll up"}
+_PHASES = {"compact": "compact", "roll_up": "roll up"}
 
 
 def works(simulated: int, real: int | None) -> Iterator[tuple[str, Callable[[], None]]]:

@@ -10,7 +10,8 @@ import secrets
 from dataclasses import dataclass
 from enum import StrEnum
 
-from django.db.models import F, Q
+from django.db.models import Case, F, Q, When
+from django.db.models.functions import Coalesce
 
 from brokers.collect.models import PollState
 from brokers.collect.pacing.poll_schedule import LONGEST_MS, RETRY_LONGEST_MS
@@ -134,6 +135,22 @@ def release(broker_id: int, token: str, poll_type: PollType = PollType.TICK) -> 
         PollState.objects.filter(broker_id=broker_id, **{claim_field: token}).update(
             **{claim_field: "", until_field: 0}
         )
+    )
+
+
+def release_unstored(broker_id: int, token: str, now_ms: int, kind: str, sentence: str, remedy: str) -> None:
+    """End the claim of a poll that the broker answered and that Warren could not store, and note why."""
+    PollState.objects.filter(broker_id=broker_id, claim=token).update(
+        claim="",
+        claimed_until_ms=0,
+        last_tick_ms=now_ms,
+        # The broker is late by our fault, which does not make it unreachable. One that was unreachable stays so: its
+        # outage ends with the next answer that can be stored.
+        failures=Case(When(failures__gte=2, then=F("failures")), default=1),
+        failing_since_ms=Coalesce("failing_since_ms", now_ms),
+        error_kind=kind,
+        error_sentence=sentence,
+        error_remedy=remedy,
     )
 
 

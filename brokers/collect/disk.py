@@ -19,10 +19,8 @@ from pathlib import Path
 
 from django.conf import settings
 from django.db import DatabaseError, connection
-from django.db.models import Case, F, When
-from django.db.models.functions import Coalesce
 
-from brokers.collect.models import PollState
+from brokers.collect.claims import release_unstored
 
 logger = logging.getLogger(__name__)
 
@@ -94,18 +92,8 @@ def unstored(broker_id: int, token: str, error: DatabaseError, now_ms: int) -> N
         return
     forget()
     try:
-        PollState.objects.filter(broker_id=broker_id, claim=token).update(
-            claim="",
-            claimed_until_ms=0,
-            last_tick_ms=now_ms,
-            # The broker did answer: it is late by our fault, and not unreachable by that. One that was so stays so: its
-            # outage ends with the next answer that can be stored.
-            failures=Case(When(failures__gte=2, then=F("failures")), default=1),
-            failing_since_ms=Coalesce("failing_since_ms", now_ms),
-            error_kind="storage",
-            error_sentence=f"{ON_SERVER}: what the broker answered could not be stored.",
-            error_remedy=REMEDY,
-        )
+        sentence = f"{ON_SERVER}: what the broker answered could not be stored."
+        release_unstored(broker_id, token, now_ms, "storage", sentence, REMEDY)
     except DatabaseError as again:
         logger.error("Broker %s: nor can that be written down: %s", broker_id, again)
 

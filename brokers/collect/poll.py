@@ -8,8 +8,8 @@ import time
 from django.db import DatabaseError
 
 from brokers import by_broker
-from brokers.collect import previous_snapshots
-from brokers.collect.claims import TICK_SPAN_MS, extend
+from brokers.collect import clock, previous_snapshots
+from brokers.collect.claims import TICK_SPAN_MS, extend, release_unstored
 from brokers.collect.disk import unstored
 from brokers.collect.outcome import Failure, PollOutcome, store_failure, store_snapshot
 from brokers.collect.poll_context import LostError, PollContext
@@ -44,6 +44,9 @@ def poll(broker_id: int, token: str) -> PollOutcome:
     tick = PollContext(broker, token, began_ms, time.thread_time(), began_ms)
     try:
         responses = ask(tick)
+        if reason := clock.reason_to_wait(broker.poll_state, responses.answers.at_ms, tick.depth_every_ms):
+            release_unstored(broker_id, token, now_ms(), clock.ERROR_KIND, reason, clock.REMEDY)
+            return PollOutcome.FAILED
         learn(tick, responses)
         tick.go_on()
         built = snapshot(tick, responses)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from brokers.collect import clock
 from brokers.collect.disk import REMEDY, room
 from brokers.collect.models import PollState
 from brokers.collect.pacing.poll_schedule import retry_ms
@@ -106,7 +107,8 @@ def decide(facts: PollFacts, now_ms: int) -> BrokerState:
         return BrokerState(Condition.LATE, facts.last_tick_ms, stopped, remedy, True, full)
     if facts.failures:
         full = facts.error_kind == "storage"
-        return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_sentence, facts.error_remedy, full, full)
+        ours = full or facts.error_kind == clock.ERROR_KIND
+        return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_sentence, facts.error_remedy, ours, full)
     if facts.last_ok_ms is not None and figures_are_late(facts.last_ok_ms, facts.cadence_ms, now_ms):
         return BrokerState(
             Condition.LATE, facts.last_tick_ms, f"{facts.name} has not answered a poll for {_seconds(waited_ms)}."

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.by_broker import ByBroker
 from brokers.lag import consumer_state_tracker, protocol_gaps, time_lag_tracker
 from brokers.lag.statistics_interval import BEAT_MS
 from brokers.lag.uncounted import ByProtocol
@@ -19,6 +20,9 @@ from brokers.series.metrics import Kind
 logger = logging.getLogger(__name__)
 
 Column = NDArray[np.float64]
+
+# The moment of the last frame that this process computed, whether it was stored or not.
+_computed_ms = ByBroker(lambda _: 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +47,11 @@ def add(broker_id: int, frame: Frame, directory: Directory, facts: TickFacts | N
     `directory` is the broker's, with every queue of the frame in it. What can't be computed, by a fault of ours, is
     left unknown and told in the log: the figures themselves are stored all the same.
     """
+    if frame.at_ms <= _computed_ms[broker_id]:
+        # History was deleted from its end, or the clock was set back after a poll that was not stored.
+        time_lag_tracker.forget(broker_id)
+        protocol_gaps.forget(broker_id)
+    _computed_ms[broker_id] = frame.at_ms
     columns: dict[str, Column] = {}
     facts = facts or TickFacts()
     last_ms = facts.last.at_ms if facts.last is not None else None
@@ -54,7 +63,7 @@ def add(broker_id: int, frame: Frame, directory: Directory, facts: TickFacts | N
         )
         frame = protocol_gaps.after_lag(frame, directory)
     except Exception:
-        time_lag_tracker.begin_anew(broker_id)
+        time_lag_tracker.forget(broker_id)
         logger.exception("Broker %s: the time lag could not be computed by a fault in Warren", broker_id)
     try:
         columns[consumer_state_tracker.STATE] = consumer_state_tracker.states(broker_id, frame, directory, every_ms)

@@ -109,13 +109,6 @@ class Flow:
         if more > 0:
             self.seen = np.concatenate((self.seen, np.zeros(more, dtype=np.bool_)))
 
-    def set_back(self, by_ms: int) -> None:
-        """Take all moments for earlier ones: the clock was set back by so much."""
-        self.at_ms -= by_ms
-        self.recent = [(moment - by_ms, net, gross) for moment, net, gross in self.recent]
-        for name in ("in_ms", "out_ms", "since_ms", "empty_ms", "head_ms", "held_ms", "again_ms"):
-            self.columns[name] = self.columns[name] - by_ms
-
 
 # What is kept of a queue, and what a queue starts with that was not there before.
 _FRESH: Mapping[str, float] = {

@@ -73,10 +73,6 @@ class Arrivals:
         counts[:, ~stays] = before[~stays]
         self._counts, self.slots = counts, slots
 
-    def set_back(self, by_ms: int) -> None:
-        """Move all moments back: the clock was set back by so much, and ages stay what they were."""
-        self.times_ms = [moment - by_ms for moment in self.times_ms]
-
     def restate(
         self,
         where: NDArray[np.intp],

@@ -43,10 +43,8 @@ class Interval:
         before, changed_ms = self._aligned(slots)
         changed = ~np.isnan(before) & ~np.isnan(depth) & (depth != before)
         spans = (at_ms - changed_ms)[changed & np.isfinite(changed_ms)]
-        if 0 < at_ms - self.at_ms <= NEAR_MS and len(spans):
+        if at_ms - self.at_ms <= NEAR_MS and len(spans):
             self.spans.append((at_ms, float(spans.min()), len(spans)))
-        elif at_ms <= self.at_ms:
-            self.spans.clear()
         while self.spans and self.spans[0][0] < at_ms - _WINDOW_MS:
             self.spans.popleft()
         self.slots, self.at_ms = slots, at_ms

@@ -38,6 +38,11 @@ class _Kept:
 _kept = ByBroker(lambda _: _Kept())
 
 
+def forget(broker_id: int) -> None:
+    """Forget what a broker's protocols counted, and when its depths changed."""
+    _kept.forget(broker_id)
+
+
 def before_lag(frame: Frame, directory: Directory, by_protocol: ByProtocol, last: Frame | None) -> tuple[Frame, int]:
     """Return a frame in which counters of what leaves are unknown where they leave something out, and how often queues
     tell their depth, in milliseconds.

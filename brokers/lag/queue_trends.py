@@ -73,13 +73,6 @@ _START: dict[str, float] = {
 }
 
 
-# Of these, moments.
-_MOMENTS = (
-    *("told_ms", "moved_ms", "left_ms", "consumers_ms", "learned_ms", "fell_ms", "rose_ms", "begun_ms"),
-    *("alone_ms", "job_ms", "emptied_ms"),
-)
-
-
 @dataclass(frozen=True, slots=True)
 class QueueTick:
     """All queues of a broker at one moment: `slots` ascending, `figures` by the names in METRICS, NaN for *unknown*.
@@ -121,13 +114,6 @@ class QueueTrends:
     def forgets_ms(self) -> float:
         """Return how long after its last tick what is remembered says nothing about now."""
         return max(FORGET_MS, _GAP_TICKS * self.span_ms)
-
-    def set_back(self, at_ms: int) -> QueueTrends:
-        """Return the memory as of a clock that was set back and now says `at_ms`: one tick later than the last."""
-        span_ms = self.span_ms or _SHORTEST_BEAT_MS
-        by_ms = self.at_ms + span_ms - at_ms
-        moved = {name: self.columns[name] - by_ms for name in _MOMENTS if name in self.columns}
-        return QueueTrends(at_ms - span_ms, self.slots, {**self.columns, **moved}, self.span_ms)
 
     def over(self, slots: Slots) -> dict[str, Floats]:
         """Return the columns for other slots: what is new starts as unknown. The arrays are not to be changed."""
@@ -186,14 +172,10 @@ def begun(at_ms: int, slots: Slots, consumers: Floats, read_ms: int) -> QueueTre
 def follow(memory: QueueTrends, tick: QueueTick) -> tuple[dict[str, Floats], Now]:
     """Take a tick in: return the columns of what is remembered, to be replaced where they change, and what moved.
 
-    A tick that comes after a long gap begins anew; one that is not later than the last comes by a clock that was set
-    back, which moves what is remembered back with it. Call it under `np.errstate`: comparing with NaN is what it does
-    all day.
+    A tick that comes after a long gap begins anew. Call it under `np.errstate`, since it compares with NaN.
     """
-    if memory.at_ms and tick.at_ms <= memory.at_ms:
-        memory = memory.set_back(tick.at_ms)
     span_ms = tick.at_ms - memory.at_ms
-    if span_ms > memory.forgets_ms():
+    if not 0 < span_ms <= memory.forgets_ms():
         memory = QueueTrends()
     m = memory.over(tick.slots)
     if not m:

@@ -64,8 +64,7 @@ def step(memory: QueueTrends, tick: QueueTick) -> tuple[QueueTrends, Floats]:
         m, now = follow(memory, tick)
         named = _named(m, now)
         remember(m, now, named)
-    # By a clock that was set back: as long as the one before.
-    span_ms = tick.at_ms - memory.at_ms if 0 < memory.at_ms < tick.at_ms else memory.span_ms
+    span_ms = tick.at_ms - memory.at_ms if memory.at_ms else 0
     return QueueTrends(tick.at_ms, tick.slots, m, span_ms), np.where(now.known, named, np.nan)
 
 

@@ -48,8 +48,6 @@ class TimeLags:
 
 # Publishers' clocks and counters may differ by so much and still tell of the same message.
 _HEAD_SLACK_S, _HEAD_SLACK_SHARE = 30.0, 0.5
-# A clock that was set back goes on from here.
-_RESUME_MS = 1_000
 
 
 def advance(
@@ -71,7 +69,7 @@ def advance(
     still there, so the oldest is at least as old as the next one of those. `expires_s`: how long messages live in each
     queue, infinite where that is unknown.
     """
-    _take(ages, reading)
+    take(ages, reading)
     flow, arrivals = ages.flow, ages.arrivals
     columns = flow.columns
     entered = flow.entered
@@ -166,11 +164,6 @@ def _open(
     return uncertain
 
 
-def take(ages: TimeLags, reading: QueueReading) -> None:
-    """Take one reading of the past, of which nobody asks the lag."""
-    _take(ages, reading)
-
-
 def seed(ages: TimeLags, lag: Floats, source: Floats) -> None:
     """Say how old heads were at the one reading taken so far, as it was stored then; messages since the head are taken
     to have come in evenly.
@@ -204,14 +197,9 @@ def seed(ages: TimeLags, lag: Floats, source: Floats) -> None:
     flow.columns["since_ms"] = np.where(empty, -np.inf, flow.columns["since_ms"])
 
 
-def _take(ages: TimeLags, reading: QueueReading) -> None:
+def take(ages: TimeLags, reading: QueueReading) -> None:
+    """Take one reading, later than the last, without computing its lag."""
     flow, arrivals = ages.flow, ages.arrivals
-    if flow.at_ms and reading.at_ms <= flow.at_ms:
-        by_ms = flow.at_ms + _RESUME_MS - reading.at_ms
-        by_ms = max(by_ms, 1)
-        flow.set_back(by_ms)
-        arrivals.set_back(by_ms)
-        ages.heads.clear()
     done = step(flow, reading)
     entered = flow.entered
     if arrivals.slots is not flow.slots:

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
+from django.db.models import QuerySet
 from numpy.typing import NDArray
 
 from brokers.by_broker import ByBroker
@@ -64,7 +65,7 @@ class _Kept:
 _kept = ByBroker(lambda _: _Kept())
 
 
-def begin_anew(broker_id: int) -> None:
+def forget(broker_id: int) -> None:
     """Forget a broker's queues: the next tick goes by the log."""
     _kept.forget(broker_id)
 
@@ -179,8 +180,7 @@ def _remember(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
     newest_ms = before.order_by("-id").values_list("at_ms", flat=True).first()
     if newest_ms is None:
         return
-    rows = before.filter(at_ms__gte=newest_ms - _BACK_MS)
-    _take(kept, rows.order_by("-id").values_list("id", "at_ms")[:_BACK_ROWS], live=live)
+    _take(kept, before.filter(at_ms__gte=newest_ms - _BACK_MS), live=live)
 
 
 def _known_before(directory: Directory, at_ms: int) -> NDArray[np.uint32]:
@@ -190,23 +190,12 @@ def _known_before(directory: Directory, at_ms: int) -> NDArray[np.uint32]:
 
 def _catch_up(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
     """Take what other processes stored since this one polled last."""
-    snapshots = Snapshot.objects.filter(broker_id=broker_id)
-    rows = snapshots.filter(at_ms__gt=kept.seen_ms, at_ms__lt=now_ms)
-    last_id = snapshots.filter(at_ms=kept.seen_ms).order_by("-id").values_list("id", flat=True).first()
-    if last_id is not None:
-        # Of before a clock was set back there are later times.
-        rows = rows.filter(id__gt=last_id)
-    _take(kept, rows.order_by("-id").values_list("id", "at_ms")[:_BACK_ROWS], live=live)
+    _take(kept, Snapshot.objects.filter(broker_id=broker_id, at_ms__gt=kept.seen_ms, at_ms__lt=now_ms), live=live)
 
 
-def _take(kept: _Kept, newest_first: Iterable[tuple[int, int]], *, live: bool) -> None:
-    """Take snapshots, of which their ids and times are given. Of times that lie after those of a later one, since a
-    clock was set back between the two, nothing is taken."""
-    ids, before_ms = [], np.inf
-    for row_id, at_ms in newest_first:
-        if at_ms < before_ms:
-            ids.append(row_id)
-            before_ms = at_ms
+def _take(kept: _Kept, snapshots: QuerySet[Snapshot], *, live: bool) -> None:
+    """Take the newest of these snapshots, oldest first."""
+    ids = list(snapshots.order_by("-id").values_list("id", flat=True)[:_BACK_ROWS])
     rows = Snapshot.objects.filter(id__in=ids).order_by("at_ms").values_list("id", "payload")
     for row_id, payload in rows.iterator(chunk_size=20):
         try:

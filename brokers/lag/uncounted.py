@@ -96,10 +96,8 @@ class Watch:
         self.slots = slots
 
     def note(self, at_ms: int, counts: ByProtocol) -> None:
-        """Take a reading of the counts by protocol; of a clock that was set back, those that lie ahead are dropped."""
+        """Take a reading of the counts by protocol."""
         kept = self.protocols
-        while kept and kept[-1][0] >= at_ms:
-            kept.pop()
         if np.isnan([counts.entered, counts.left, counts.read]).any():
             return
         if len(kept) > 1 and kept[-1][0] - kept[-2][0] < _APART_MS:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import TypeVar
 
 import numpy as np
@@ -18,7 +19,7 @@ from brokers.series.coverage import Stretch, Window, cover
 from brokers.series.history_segment import ALL_FIELDS, CONTEXT_MS, LONG_CONTEXT_MS, Piece, piece_of
 from brokers.series.levels import Level, preferred
 from brokers.series.metrics import RATES, SELDOM, WITH_COUNTERS, Kind, Shape
-from brokers.series.models import Block, Span
+from brokers.series.models import Block
 from brokers.series.samples import MetricSamples, SampleTimes, Sum, joined_cells, joined_ticks, reduce_cells, shape_of
 from brokers.series.snapshots import MovedError
 from brokers.series.spans import spans_between
@@ -63,30 +64,25 @@ class History:
 
         Objects that are asked for and in no sample are not left out. Only `fields` of the cells are wanted. `as_one`:
         each piece as one sample, without `there`. `step_ms`: the samples of each step of a piece, counted from 1970, as
-        one. Raises MovedError where what was found when the history was opened is no longer there.
+        one. Raises MovedError where a snapshot was moved into a block meanwhile.
         """
         tables = [list(snapshots.opened(piece.rows, kind, metrics)) for piece in self.pieces]
         chosen = None if slots is None else np.unique(np.asarray(slots, dtype=np.uint32))
-        # Where all blocks were moved no group is found.
-        unseen = chosen is None
         for chunk, open_blocks in self._chunks(kind, chosen, tables, 1 if as_one else len(metrics)):
             if chosen is None:
                 chunk_slots = _slots_in(chunk, open_blocks, tables)
             else:
                 chunk_slots = chosen[np.isin(chosen // blocks.GROUP, chunk)]
-            unseen = unseen or len(open_blocks) < len(chunk) * len(self._span_ids())
             if len(chunk_slots):
                 yield self._part(
                     kind, chunk_slots, metrics, open_blocks, tables, fields, as_one=as_one, step_ms=step_ms
                 )
-        self._check(unseen=unseen)
 
     def slots(self, kind: Kind) -> NDArray[np.uint32]:
         """Return all objects of a kind that are in any sample, ascending. Raises MovedError like `parts`."""
         tables = [list(snapshots.opened(piece.rows, kind, ())) for piece in self.pieces]
         chunks = self._chunks(kind, None, tables, 1)
         by_chunk = [_slots_in(chunk, open_blocks, tables) for chunk, open_blocks in chunks]
-        self._check(unseen=True)
         return np.concatenate([np.empty(0, dtype=np.uint32), *by_chunk])
 
     def add_up(self, kind: Kind, slots: Sequence[int], metrics: Sequence[str], sums: Mapping[str, Sum]) -> None:
@@ -98,7 +94,6 @@ class History:
             return
         tables = [list(snapshots.opened(piece.rows, kind, metrics)) for piece in self.pieces]
         chosen = np.unique(np.asarray(slots, dtype=np.uint32))
-        unseen = False
         for chunk, open_blocks in self._chunks(kind, chosen, tables, len(metrics)):
             chunk_slots = chosen[np.isin(chosen // blocks.GROUP, chunk)]
             for name, total in sums.items():
@@ -111,8 +106,6 @@ class History:
                 if len(left):
                     part = self._part(kind, left, [stored], open_blocks, tables)
                     total.add(part.cells[stored], part.there)
-            unseen = unseen or len(open_blocks) < len(chunk) * len(self._span_ids())
-        self._check(unseen=unseen)
 
     def _chunks(
         self, kind: Kind, chosen: NDArray[np.uint32] | None, tables: Sequence[list[tuple[int, Packed]]], metrics: int
@@ -124,12 +117,6 @@ class History:
         for begin in range(0, len(groups), many):
             chunk = groups[begin : begin + many]
             yield chunk, self._open(kind, chunk)
-
-    def _check(self, *, unseen: bool) -> None:
-        """Raise MovedError where a block was not there because its span was moved; most objects are in every span."""
-        ids = self._span_ids()
-        if unseen and ids and Span.objects.filter(id__in=ids).count() < len(ids):
-            raise MovedError
 
     def _part(
         self,
@@ -167,7 +154,7 @@ class History:
     def _groups(self, kind: Kind, tables: Sequence[list[tuple[int, Packed]]]) -> NDArray[np.int64]:
         stored = Block.objects.filter(span_id__in=self._span_ids(), kind=str(kind)).values_list("group", flat=True)
         groups = set(stored.distinct())
-        for slots in _distinct(tables):
+        for slots in snapshots.distinct_slots(chain(*tables)):
             groups.update(np.unique(slots // blocks.GROUP).tolist())
         return np.array(sorted(groups), dtype=np.int64)
 
@@ -265,17 +252,13 @@ def _whole(
     return presence, by_metric
 
 
-def _distinct(tables: Sequence[list[tuple[int, Packed]]]) -> list[NDArray[np.uint32]]:
-    return list({id(table.slots): table.slots for piece in tables for _, table in piece}.values())
-
-
 def _slots_in(
     groups: NDArray[np.integer],
     open_blocks: dict[tuple[int, int], blocks.OpenBlock],
     tables: Sequence[list[tuple[int, Packed]]],
 ) -> NDArray[np.uint32]:
     parts = [block.slots for block in open_blocks.values()]
-    parts += [slots[np.isin(slots // blocks.GROUP, groups)] for slots in _distinct(tables)]
+    parts += [slots[np.isin(slots // blocks.GROUP, groups)] for slots in snapshots.distinct_slots(chain(*tables))]
     return np.unique(np.concatenate(parts)) if parts else np.empty(0, dtype=np.uint32)
 
 

@@ -16,7 +16,7 @@ from brokers.series.columns import CorruptBlockError, Floats
 from brokers.series.coverage import Stretch
 from brokers.series.levels import Level
 from brokers.series.metrics import SELDOM, Kind, Shape
-from brokers.series.rates import HOLDS_MS
+from brokers.series.rates import HOLDS_LONGEST_MS, HOLDS_MS
 from brokers.series.samples import (
     MetricSamples,
     SampleTimes,
@@ -29,14 +29,14 @@ from brokers.series.samples import (
     steps_of,
 )
 from brokers.series.snapshots import SnapshotRow
-from brokers.series.spans import LOOKS_BACK_MS, SpanRow
+from brokers.series.spans import SpanRow
 
 logger = logging.getLogger(__name__)
 
 # How far before a stretch of single polls samples are read, so that its first rates are known.
 CONTEXT_MS = HOLDS_MS + 60_000
 # And before one of figures that are read seldom.
-LONG_CONTEXT_MS = LOOKS_BACK_MS
+LONG_CONTEXT_MS = HOLDS_LONGEST_MS + 60_000
 # What is kept of each shape in a roll-up; a state's least is its last, and it has no mean.
 KEPT = {
     Shape.GAUGE: ("last", "low", "high", "total", "weight"),
@@ -291,7 +291,7 @@ def piece_of(
 ) -> Piece:
     """Return the piece that tells of a stretch, from the spans and snapshots that are there.
 
-    Samples stand by time. Of two of one moment the later written counts: a snapshot before what a block has.
+    Samples are ordered by time. A poll that was moved into a block between two queries is taken from its snapshot.
     """
     since_ms = stretch.start_ms - (context_ms if stretch.level is Level.RAW else 0)
     spans = [

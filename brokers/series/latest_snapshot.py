@@ -161,7 +161,6 @@ _keepers = ByBroker(lambda broker_id: _Keeper(Directory(broker_id)))
 def present(broker_id: int) -> LatestSnapshot | None:
     """Return the broker's present, None where there is no snapshot yet. One cheap query when nothing is new."""
     keeper = _keepers[broker_id]
-    # By id, not by time: a clock of ours that was set back must not hide what is stored from then on.
     newest = (
         Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("id", "at_ms", "cadence_ms").first()
     )
@@ -180,6 +179,9 @@ def present(broker_id: int) -> LatestSnapshot | None:
 
 
 def _advance(keeper: _Keeper, snapshot_id: int, at_ms: int, cadence_ms: int) -> LatestSnapshot | None:
+    if keeper.newest is not None and at_ms <= keeper.newest.at_ms:
+        # History was deleted from its end (`upkeep.drop_after`).
+        keeper.newest, keeper.recent, keeper.sparks, keeper.held = None, deque(), deque(), {}
     directory = keeper.directory
     directory.refresh()
     keeper.every_ms = (
@@ -221,10 +223,6 @@ def _read_frames(keeper: _Keeper, newest_id: int, at_ms: int) -> Frame | None:
     rows = Snapshot.objects.filter(broker_id=broker_id, id__lte=newest_id)
     if keeper.recent:
         rows = rows.filter(id__gt=keeper.newest_id)
-        # Where the clock was set back, what it had told before is not the past of what it tells now.
-        for kept in (keeper.recent, keeper.sparks):
-            while kept and kept[-1].at_ms >= at_ms:
-                kept.pop()
     else:
         rows = rows.filter(at_ms__gt=at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, at_ms__lte=at_ms)
         keeper.sparks.clear()
@@ -316,7 +314,7 @@ def _hold(keeper: _Keeper, frame: Frame) -> None:
     for kind, table in frame.tables.items():
         for name in HELD_GAUGES & table.columns.keys():
             before = keeper.held.get((kind, name))
-            pace_ms = frame.at_ms - before.at_ms if before and frame.at_ms > before.at_ms else 0
+            pace_ms = frame.at_ms - before.at_ms if before else 0
             span_ms = _holds_ms(max(pace_ms, keeper.every_ms.get(f"{kind}.{name}", 0)))
             reading = Table(table.slots, {name: table.columns[name]})
             keeper.held[kind, name] = _Reading(frame.at_ms, frame.at_ms + span_ms, reading)

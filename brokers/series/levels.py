@@ -23,27 +23,12 @@ class Level(IntEnum):
         return (0, _MINUTE, 10 * _MINUTE, _HOUR)[self]
 
     @property
-    def first_ms(self) -> int:
-        """Return the window that is built at once: how far the level lies behind at most."""
-        return self.lengths_ms[-1]
+    def window_ms(self) -> int:
+        """Return the time that one span covers.
 
-    @property
-    def long_ms(self) -> int:
-        """Return the window into which those are merged once it is over: fewer rows, better compressed.
-
-        Every window consists of whole windows of the level below, so that no roll-up is made of half of what was there.
+        Every window consists of whole windows of the level below, so that no roll-up is made of half of its data.
         """
-        return self.lengths_ms[0]
-
-    @property
-    def lengths_ms(self) -> tuple[int, ...]:
-        """Return the windows that a span may have, the longest first: each consists of whole ones of the next."""
-        return (
-            (2 * _HOUR, _HOUR, 30 * _MINUTE, 10 * _MINUTE),
-            (12 * _HOUR, 6 * _HOUR, 3 * _HOUR, _HOUR),
-            (6 * _DAY, 3 * _DAY, 36 * _HOUR, 12 * _HOUR),
-            (30 * _DAY, 10 * _DAY, 2 * _DAY),
-        )[self]
+        return (10 * _MINUTE, _HOUR, 12 * _HOUR, 6 * _DAY)[self]
 
     @property
     def finer(self) -> Level:

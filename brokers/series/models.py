@@ -36,8 +36,8 @@ class Snapshot(models.Model):
 class Span(models.Model):
     """A window of time of one broker at one level: the samples that all its blocks share.
 
-    The window is [start_ms, end_ms), as long as the level's windows are (brokers.series.levels). A span and its blocks
-    are written in one transaction, and never changed: what comes later makes a new span in place of the old one.
+    The window is [start_ms, end_ms), as long as the level's windows are (brokers.series.levels); earlier versions wrote
+    other lengths too. A span and its blocks are written once, in one transaction.
     """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="spans")
@@ -46,7 +46,7 @@ class Span(models.Model):
     end_ms = models.BigIntegerField()
     # The samples, as encoded by brokers.series.blocks.encode_ticks.
     ticks = models.BinaryField()
-    # A late snapshot changed the finer level since this was rolled up from it.
+    # Unused: earlier versions marked roll-ups that they meant to write again.
     stale = models.BooleanField(default=False)
     # What it holds and takes: its samples, known values in all blocks, bytes with rows and index.
     samples = models.PositiveIntegerField()

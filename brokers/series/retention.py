@@ -123,23 +123,18 @@ def predicted_bytes(broker_id: int, retention: Retention) -> Prediction:
     values, cadence_ms = _newest(broker_id)
     by_level: dict[Level, int] = {}
     for level in Level:
-        rows = Span.objects.filter(broker_id=broker_id, level=int(level)).order_by("-end_ms")
-        sizes = [
-            row for row in rows.values_list("end_ms", "start_ms", "stored_bytes", "known", "samples")[:40] if row[3]
-        ]
-        if sizes and level in {Level.RAW, Level.MINUTE}:
+        rows = Span.objects.filter(broker_id=broker_id, level=level, known__gt=0).order_by("-end_ms")
+        latest = list(rows.values_list("stored_bytes", "known", "samples", named=True)[:40])
+        if latest and level in {Level.RAW, Level.MINUTE}:
             # Some polls read more than others; every minute knows what is read seldom, and so do coarser samples.
-            values = sizes[0][3] / sizes[0][4]
-        # Long spans tell what remains; short ones are only there until they are merged.
-        longest = max((end - start for end, start, *_ in sizes), default=0)
-        long = [row for row in sizes if row[0] - row[1] == longest]
-        known_values = sum(row[3] for row in long)
-        per_value = sum(row[2] for row in long) / known_values if known_values else _USUAL_BYTES[level]
+            values = latest[0].known / latest[0].samples
+        known_values = sum(span.known for span in latest)
+        per_value = sum(span.stored_bytes for span in latest) / known_values if latest else _USUAL_BYTES[level]
         samples = retention.lasts_ms(level) / (level.resolution_ms or cadence_ms)
         by_level[level] = round(samples * values * per_value)
     # Until they are old enough, polls are snapshots.
     usual = Snapshot.objects.filter(broker_id=broker_id).aggregate(bytes=Avg(Length("payload")))["bytes"] or 0
-    by_level[Level.RAW] += round(usual * (KEEP_MS + Level.RAW.first_ms) / cadence_ms)
+    by_level[Level.RAW] += round(usual * (KEEP_MS + Level.RAW.window_ms) / cadence_ms)
     return Prediction(sum(by_level.values()), by_level)
 
 
@@ -176,7 +171,8 @@ def believed_ms(log: Log, spans: Sequence[SpanRow]) -> int:
     ahead, nothing is let go until it has been there for an hour.
     """
     ends = sorted(
-        [row.at_ms for row in log.rows if row.at_ms <= log.newest_ms]
+        [log.newest_ms]
+        + [row.at_ms for row in log.rows if row.at_ms <= log.newest_ms]
         + [min(span.end_ms, log.newest_ms) for span in spans if span.level is Level.RAW]
     )
     believed = log.newest_ms
@@ -214,4 +210,4 @@ def _is_rolled(span: SpanRow, coarser: Level, spans: Sequence[SpanRow]) -> bool:
         if rollup.level is coarser and rollup.end_ms > span.start_ms and rollup.start_ms < span.end_ms
     ]
     covered = sum(min(rollup.end_ms, span.end_ms) - max(rollup.start_ms, span.start_ms) for rollup in over)
-    return covered == span.end_ms - span.start_ms and not any(rollup.stale for rollup in over)
+    return covered == span.end_ms - span.start_ms

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -38,7 +38,7 @@ class SnapshotRow:
 
 
 class MovedError(Exception):
-    """What a read was about to open was moved between two of its queries: it has to look again."""
+    """A snapshot was moved into a block between two queries of a read, which has to start again."""
 
 
 _Key = tuple[int, int, int, Kind]
@@ -109,6 +109,11 @@ def matrix(
             if column is not None:
                 values[name][index, is_present] = column
     return presence.T, {name: column.T for name, column in values.items()}
+
+
+def distinct_slots(tables: Iterable[tuple[int, Packed]]) -> list[NDArray[np.uint32]]:
+    """Return the arrays of slots that snapshots have, each once: most snapshots share one."""
+    return list({id(table.slots): table.slots for _, table in tables}.values())
 
 
 def forget() -> None:

@@ -26,9 +26,9 @@ def snapshot_rows(broker_id: int, start_ms: int, end_ms: int) -> list[tuple[Any,
 
 
 def span_rows(broker_id: int, start_ms: int, end_ms: int, levels: Sequence[int]) -> list[tuple[Any, ...]]:
-    """Return (id, level, start_ms, end_ms, stale, stored_bytes, ticks) of spans that touch [start_ms, end_ms)."""
+    """Return (id, level, start_ms, end_ms, ticks) of spans that touch [start_ms, end_ms)."""
     sql = (
-        f"SELECT id, level, start_ms, end_ms, stale, stored_bytes, ticks FROM {_SPANS} "  # noqa: S608
+        f"SELECT id, level, start_ms, end_ms, ticks FROM {_SPANS} "  # noqa: S608
         f"WHERE broker_id = %s AND level IN ({_marks(levels)}) AND end_ms > %s AND start_ms < %s "
         "ORDER BY level, start_ms"
     )

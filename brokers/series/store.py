@@ -29,5 +29,5 @@ def load(snapshot_id: int, kinds: Collection[Kind] | None = None) -> Frame | Non
 
 
 def latest_id(broker_id: int) -> int | None:
-    """Return the id of a broker's newest snapshot: the last written, whatever our clock did since."""
+    """Return the id of a broker's newest snapshot."""
     return Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("id", flat=True).first()

@@ -217,14 +217,6 @@ def test_counters_read_each_minute_are_guessed_between_and_put_right() -> None:
     assert wrong == []
 
 
-def test_a_clock_that_was_set_back_changes_no_age() -> None:
-    ages = TimeLags()
-    steps(ages, [(0, 0, 0), *([(50, 50, 0)] * 11)])
-    before = steps(ages, [(50, 50, 0)], START + 12 * TICK_MS)
-    after = steps(ages, [(50, 50, 0)], START - 3_600_000)
-    assert after.time_lag[0] == pytest.approx(before.time_lag[0], abs=6)
-
-
 def test_a_process_that_began_anew_knows_old_heads_from_what_was_stored() -> None:
     ages = TimeLags()
     first = one(START, 500, 10_000, 9_500)

@@ -7,6 +7,7 @@ import pytest
 
 from brokers import by_broker
 from brokers.measures import current_values as lag
+from brokers.series import upkeep
 from brokers.series.latest_snapshot import present
 from brokers.series.metrics import Kind
 from tests.support.builders import append_snapshot, make_broker, seen_queue
@@ -76,11 +77,12 @@ def test_what_is_read_seldom_holds_until_its_next_reading_is_overdue() -> None:
     assert np.isnan(later.table(Kind.QUEUE).column("prefetch")).all()
 
 
-def test_a_clock_that_was_set_back_hides_nothing() -> None:
+def test_it_shows_what_is_polled_after_history_was_dropped() -> None:
     broker = make_broker()
     by_broker.forget(broker.id)
     _log(broker, [(100, 0)] * 20)
     assert present(broker.id) is not None
+    assert upkeep.drop_after(broker.id, NOW - 3_600_001)
     append_snapshot(broker, {Kind.QUEUE: [seen_queue("/", "one", ready=7, unacked=0)]}, at_ms=NOW - 3_600_000)
     now = present(broker.id)
     assert now is not None

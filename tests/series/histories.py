@@ -101,6 +101,11 @@ def samples_stored(broker_id: int) -> list[int]:
     return sorted([*times, *Snapshot.objects.filter(broker_id=broker_id).values_list("at_ms", flat=True)])
 
 
+def polls_in(written: Written, level: Level) -> int:
+    """Return how many polls the spans of a level stand for."""
+    return sum(int(span.ticks.polls.sum()) for span in spans.spans_between(written.broker.id, 0, 2**62, (level,)))
+
+
 def levels(broker_id: int) -> dict[Level, list[tuple[int, int]]]:
     rows = Span.objects.filter(broker_id=broker_id).order_by("start_ms").values_list("level", "start_ms", "end_ms")
     found: dict[Level, list[tuple[int, int]]] = {}

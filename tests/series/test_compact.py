@@ -60,7 +60,7 @@ def write(broker: Broker, frames: Sequence[Frame]) -> None:
 def compact_first(broker: Broker) -> None:
     log = compact.log_of(broker.id)
     assert log is not None
-    compact.compact(broker.id, log, BEGIN)
+    compact.compact(broker.id, log, BEGIN, BEGIN + 600_000)
 
 
 @pytest.mark.parametrize(("stored_at_once", "floats_at_once"), [(8_000_000, 250_000), (9_000, 8_000), (1, 1)])
@@ -71,23 +71,6 @@ def test_it_builds_the_same_blocks_however_many_objects_it_takes_at_once(
     monkeypatch.setattr(compact, "_FLOATS_AT_ONCE", floats_at_once)
     broker = make_broker()
     write(broker, frames)
-    compact_first(broker)
-    assert stored() == expected(frames[:60])
-
-
-@pytest.mark.parametrize("floats_at_once", [250_000, 1])
-def test_it_puts_late_snapshots_among_those_of_a_block(
-    frames: list[Frame], floats_at_once: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(compact, "_FLOATS_AT_ONCE", floats_at_once)
-    broker = make_broker()
-    late = [frame for number, frame in enumerate(frames[:60]) if number % 7 == 3]
-    write(broker, [frame for frame in frames if frame not in late])
-    compact_first(broker)
-    assert stored() != expected(frames[:60])
-    write(broker, late)
-    # The newest snapshot stays one: another has to be written after those that came late.
-    write(broker, [Frame(frames[-1].at_ms + 10_000, frames[-1].tables)])
     compact_first(broker)
     assert stored() == expected(frames[:60])
 

@@ -73,7 +73,7 @@ def test_it_reads_what_was_written(seed: int, first: int, last: int, step_s: int
     upkeep.keep(written.broker.id, seconds=600)
     assert Span.objects.filter(broker=written.broker).exists()
     if late:
-        # Our clock was set back: rows in the time of blocks, one in place of another.
+        # Earlier versions stored polls of a clock that was set back: rows in the time of blocks, one of them twice.
         random = np.random.default_rng(seed)
         moments = sorted(written.polls)
         for at in (moments[int(random.integers(0, 60))], moments[int(random.integers(0, 60))] + 777):

@@ -33,8 +33,8 @@ from tests.support.cases import all_cases
 HOUR, DAY = 3_600_000, 86_400_000
 
 
-def span(row_id: int, level: Level, start_h: float, end_h: float, *, stale: bool = False) -> SpanRow:
-    return SpanRow(row_id, level, round(start_h * HOUR), round(end_h * HOUR), stale, 100)
+def span(row_id: int, level: Level, start_h: float, end_h: float) -> SpanRow:
+    return SpanRow(row_id, level, round(start_h * HOUR), round(end_h * HOUR))
 
 
 @all_cases(
@@ -74,8 +74,6 @@ def test_it_lets_go_what_is_old_and_rolled_up() -> None:
     # The second is not rolled up whole yet, the third is young.
     assert expired([*polls, *minutes], kept, 9 * HOUR) == [1]
     assert expired([*polls, *minutes, span(7, Level.MINUTE, 3, 4)], kept, 9 * HOUR) == [1, 2]
-    stale = [span(5, Level.MINUTE, 1, 2, stale=True)]
-    assert expired([*polls, minutes[0], *stale], kept, 9 * HOUR) == []
     # Where minutes of that time are not kept any more either, nothing waits for them.
     assert expired(polls[:1], kept, 40 * HOUR) == [1]
     assert expired([span(8, Level.HOUR, 0, 48)], kept, (48 + 96) * HOUR) == [8]
@@ -84,7 +82,7 @@ def test_it_lets_go_what_is_old_and_rolled_up() -> None:
 
 def log(*at_ms: int) -> Log:
     rows = [SnapshotRow(number, at, at, 5000, True) for number, at in enumerate(at_ms)]
-    return Log(sorted(rows, key=lambda row: row.at_ms), at_ms[-1], frozenset())
+    return Log(sorted(rows[:-1], key=lambda row: row.at_ms), at_ms[-1])
 
 
 def test_it_does_not_believe_a_clock_that_jumped_ahead_at_once() -> None:
@@ -96,7 +94,7 @@ def test_it_does_not_believe_a_clock_that_jumped_ahead_at_once() -> None:
     assert believed_ms(log(end, *range(ahead, ahead + HOUR // 2, 60_000)), spans) == end
     # After an hour it is what the time is.
     assert believed_ms(log(end, *range(ahead, ahead + 2 * HOUR, 60_000)), spans) > ahead
-    # Set back again: the newest is the last written.
+    # Earlier versions went on polling after the clock was set back.
     assert believed_ms(log(end, ahead, end + 10_000), spans) == end + 10_000
 
 
@@ -107,7 +105,7 @@ def test_it_keeps_each_level_as_long_as_told_and_reads_on_from_coarser_ones() ->
     set_retention(written.broker.id, Retention(raw_h=3, minute_d=1, ten_minutes_d=3, hour_d=3))
     upkeep.keep(written.broker.id, seconds=600)
     ends = dict(Span.objects.order_by("-start_ms").values_list("level", "start_ms"))
-    assert ends[int(Level.RAW)] == BEGIN + 26 * HOUR
+    assert ends[int(Level.RAW)] == BEGIN + 27 * HOUR - 600_000
     assert ends[int(Level.MINUTE)] == BEGIN
     found = read(written.broker.id, Kind.QUEUE, [0], ["ready"], BEGIN, BEGIN + 30 * HOUR, step_ms=1000)
     assert found.resolution_ms == 60_000
@@ -127,7 +125,7 @@ def test_it_predicts_from_what_the_broker_took_so_far() -> None:
     upkeep.keep(written.broker.id, seconds=600)
     found = predicted_bytes(written.broker.id, Retention())
     spans = Span.objects.filter(broker=written.broker, level=int(Level.RAW), end_ms=BEGIN + 4 * HOUR).get()
-    per_hour = spans.stored_bytes / 2
+    per_hour = spans.stored_bytes * 6
     # 48 hours of the same, and the polls that are in no block yet.
     assert found.by_level[Level.RAW] == pytest.approx(48 * per_hour, rel=0.4)
     twice = predicted_bytes(written.broker.id, Retention(raw_h=96))

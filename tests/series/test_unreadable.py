@@ -66,16 +66,11 @@ def test_a_span_whose_samples_can_not_be_read_is_a_gap(written: Written, level: 
     spans.unpacked_ticks.cache_clear()
     left = read_all(written)
     assert any(0 < some < all_ for some, all_ in zip(left, whole, strict=True))
-    # Time goes on: it is merged and rolled up with its neighbours, and nothing waits for it.
+    # Time goes on: nothing waits for it.
     walk(written, 2, BEGIN + 105 * MINUTE, BEGIN + 260 * MINUTE, cadence_ms=10_000, slots=SLOTS)
     upkeep.keep(written.broker.id, seconds=600)
     assert upkeep.keep(written.broker.id, seconds=600) == 0
-    assert list(Span.objects.filter(level=int(Level.RAW)).order_by("start_ms").values_list("end_ms", flat=True))[
-        :2
-    ] == [
-        BEGIN + 2 * HOUR,
-        BEGIN + 4 * HOUR,
-    ]
+    assert Span.objects.filter(level=int(Level.MINUTE), end_ms=BEGIN + 4 * HOUR).exists()
     read_all(written)
 
 

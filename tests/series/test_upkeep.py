@@ -15,6 +15,7 @@ from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Block, Snapshot, Span
 from brokers.series.read import history_starts_ms, read, read_each
+from brokers.series.retention import Retention, set_retention
 from tests.series.histories import (
     BEGIN,
     HOUR,
@@ -24,6 +25,7 @@ from tests.series.histories import (
     assert_same,
     everything,
     levels,
+    polls_in,
     samples_stored,
 )
 from tests.support.builders import make_broker
@@ -35,7 +37,7 @@ def test_it_answers_the_same_from_blocks_and_roll_ups(written: Written) -> None:
     before = everything(written)
     assert upkeep.keep(written.broker.id, seconds=600) > 0
     assert levels(written.broker.id) == {
-        Level.RAW: [(0, 120), (120, 130)],
+        Level.RAW: [(start, start + 10) for start in range(0, 130, 10)],
         Level.MINUTE: [(0, 60), (60, 120)],
     }
     assert_same(before, everything(written))
@@ -138,34 +140,6 @@ def test_it_leaves_all_as_it_was_where_it_is_killed_and_goes_on(
     assert not Block.objects.filter(span__isnull=True).exists()
 
 
-def test_it_puts_a_late_snapshot_into_the_block_of_its_time(written: Written) -> None:
-    upkeep.keep(written.broker.id, seconds=600)
-    late = BEGIN + 33 * MINUTE + 1_234
-    # The clock had been set back: one row between two, one in place of another, of which the later written counts.
-    again = sorted(written.polls)[100]
-    for at, ready in ((late, 7777.0), (again, 8888.0)):
-        written.poll(at, {0: {"ready": ready, "published": 5.0}}, cadence_ms=10_000)
-    end = max(written.polls)
-    written.poll(end + 10_000, {0: {"ready": 1.0}}, cadence_ms=10_000)
-    mean = [
-        read(written.broker.id, Kind.QUEUE, [0], ["ready"], BEGIN, end, step_ms=step).high["ready"]
-        for step in (1000, MINUTE)
-    ]
-    # Single polls show it at once, roll-ups once it is in its block.
-    assert np.nanmax(mean[0]) == 8888
-    assert np.nanmax(mean[1]) < 8888
-    before = everything(written)
-    upkeep.keep(written.broker.id, seconds=600)
-    assert samples_stored(written.broker.id) == sorted(written.polls)
-    assert not Span.objects.filter(stale=True).exists()
-    assert_same(before[:1], everything(written)[:1])
-    minutes = read(written.broker.id, Kind.QUEUE, [0], ["ready"], BEGIN, end, step_ms=MINUTE)
-    assert minutes.resolution_ms == MINUTE
-    assert np.nanmax(minutes.high["ready"]) == 8888
-    assert 7777 in minutes.high["ready"]
-    assert upkeep.keep(written.broker.id) == 0
-
-
 def test_it_holds_the_snapshots_that_the_next_poll_needs(written: Written) -> None:
     end = max(written.polls)
     whole = Snapshot.objects.order_by("-id").values_list("id", flat=True)[0]
@@ -173,24 +147,16 @@ def test_it_holds_the_snapshots_that_the_next_poll_needs(written: Written) -> No
         written.poll(end + tick * 10_000, {0: {"ready": 1.0}}, cadence_ms=10_000, complete=False)
     upkeep.keep(written.broker.id, seconds=600)
     assert Snapshot.objects.filter(id=whole).exists()
-    # Once there is a newer complete one it goes where it belongs.
+    # Its window was written without it. It is in the roll-ups, and is deleted with the other polls of its time.
     written.poll(end + 300 * 10_000, {0: {"ready": 1.0}}, cadence_ms=10_000)
     upkeep.keep(written.broker.id, seconds=600)
-    assert not Snapshot.objects.filter(id=whole).exists()
     assert samples_stored(written.broker.id) == sorted(written.polls)
-
-
-def test_it_moves_what_a_clock_that_ran_ahead_left(written: Written) -> None:
-    ahead = max(written.polls) + 40 * 86_400_000
-    for tick in range(5):
-        written.poll(ahead + tick * 10_000, {0: {"ready": 9.0}}, cadence_ms=10_000)
-    back = max(at for at in written.polls if at < ahead)
-    for tick in range(1, 4):
-        written.poll(back + tick * 10_000, {0: {"ready": 1.0}}, cadence_ms=10_000)
-    upkeep.keep(written.broker.id, seconds=600)
-    assert samples_stored(written.broker.id) == sorted(written.polls)
-    assert not Snapshot.objects.filter(at_ms__gte=ahead).exists()
-    assert upkeep.keep(written.broker.id) == 0
+    assert polls_in(written, Level.MINUTE) == sum(at < BEGIN + 3 * HOUR for at in written.polls)
+    set_retention(written.broker.id, Retention(raw_h=3))
+    written.poll(end + 4 * HOUR, {0: {"ready": 1.0}})
+    for _ in range(2):
+        upkeep.keep(written.broker.id, seconds=600)
+    assert min(samples_stored(written.broker.id)) > end
 
 
 def test_it_leaves_everything_where_the_disk_is_full(

@@ -22,13 +22,11 @@ def seen(
     every: int = 1,
     consumers_every: int = 1,
     untold: Sequence[str] = (),
-    set_back_ms: int = 0,
 ) -> list[list[float]]:
     """Return the states of each act, poll by poll; `without`: figures never told; `every`: polls that have counters.
 
     `consumers_every`: polls in which consumers are read. `untold`: what is not told in each poll from the tenth on, as
-    often as it takes: nothing, `counters`, `consumers` or both. `set_back_ms`: by how much the clock is set back
-    before the tenth poll.
+    often as it takes: nothing, `counters`, `consumers` or both.
     """
     memory = QueueTrends()
     found: list[list[float]] = [[] for _ in acts]
@@ -43,8 +41,7 @@ def seen(
         if number % consumers_every or "consumers" in gap:
             figures["consumers"] = np.array([math.nan])
         flags = [np.array([flag]) for flag in (letters, waits, stream)]
-        at_ms = shown.at_ms - (set_back_ms if number >= 9 else 0)
-        memory, states = step(memory, QueueTick(at_ms, np.array([7], dtype=np.uint32), figures, *flags))
+        memory, states = step(memory, QueueTick(shown.at_ms, np.array([7], dtype=np.uint32), figures, *flags))
         found[shown.act].append(float(states[0]))
     return found
 

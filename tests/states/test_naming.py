@@ -149,14 +149,6 @@ def test_ticks_that_the_budget_stretches_are_no_gaps() -> None:
     assert states[-1] == STOPPED
 
 
-@pytest.mark.parametrize("trouble", TROUBLES)
-@pytest.mark.parametrize("set_back_ms", [7_000, 900_000])
-def test_a_clock_that_is_set_back_ends_no_state(trouble: str, set_back_ms: int) -> None:
-    state, act = TROUBLES[trouble]
-    [during] = seen([replace(act, seconds=120)], set_back_ms=set_back_ms)
-    assert set(during[4:]) == {state}, during
-
-
 @pytest.mark.parametrize("phase_s", [0.0, 1.3, 4.2])
 def test_what_a_queue_does_of_habit_is_no_news_every_quarter_of_an_hour(phase_s: float) -> None:
     """Forty minutes of bursts and of teeth: once they are known, nothing is named anew."""

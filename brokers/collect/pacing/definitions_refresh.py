@@ -79,7 +79,7 @@ def refresh_urgency(broker_id: int, now: Signs, at_ms: int) -> RefreshUrgency:
     before = _held.get(broker_id, _Held(now))
     if before.signs == now:
         _held[broker_id] = before
-        return RefreshUrgency.SOON if at_ms < before.until_ms else RefreshUrgency.NONE
+        return RefreshUrgency.SOON if 0 < before.until_ms - at_ms <= RESTLESS_MS else RefreshUrgency.NONE
     free = min(_FREE, before.free + max(0, at_ms - before.free_ms) / _FREE_EVERY_MS)
     _held[broker_id] = _Held(now, at_ms + RESTLESS_MS, free - 1 if free >= 1 else free, at_ms)
     return RefreshUrgency.AT_ONCE if free >= 1 else RefreshUrgency.SOON
