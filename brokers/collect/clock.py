@@ -23,8 +23,8 @@ def reason_to_wait(state: PollState, now_ms: int, cadence_ms: int) -> str:
     if now_ms > newest_ms + gap_ms:
         return ""
     return (
-        f"Polling waits, because Warren’s clock was set back: it says {_moment(now_ms)}, and the newest stored figures "
-        f"are of {_moment(newest_ms)}."
+        f"Polling waits, because Warren’s clock was set back: it says {utc(now_ms)}, and the newest stored figures "
+        f"are of {utc(newest_ms)}."
     )
 
 
@@ -39,5 +39,6 @@ def drop_future(broker_id: int, now_ms: int) -> bool:
     return True
 
 
-def _moment(at_ms: int) -> str:
+def utc(at_ms: int) -> str:
+    """Return a moment with its date, since a wrong clock may be years off."""
     return f"{datetime.fromtimestamp(at_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"

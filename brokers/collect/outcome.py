@@ -14,7 +14,7 @@ from brokers.collect.answers import costs
 from brokers.collect.asking.capability_cache import decode, doubted, encode
 from brokers.collect.claims import hasten
 from brokers.collect.frame import counters, events
-from brokers.collect.frame.build import Built
+from brokers.collect.frame.build import BuiltSnapshot
 from brokers.collect.frame.events import Event
 from brokers.collect.frame.labels import cache_of
 from brokers.collect.models import BrokerEvent, PollState
@@ -54,7 +54,7 @@ class Failure:
     remedy: str = ""
 
 
-def store_snapshot(tick: PollContext, built: Built) -> int | None:
+def store_snapshot(tick: PollContext, built: BuiltSnapshot) -> int | None:
     """Store what a poll brought, and return its snapshot's id; None where the claim was lost: nothing is written."""
     broker, state = tick.broker, tick.broker.poll_state
     before = events.seen_of(state.facts)
@@ -178,10 +178,10 @@ def _take_claim(tick: PollContext, **fields: object) -> None:
 
 
 def _capabilities(tick: PollContext) -> dict[str, object]:
-    check = tick.found
+    check = tick.check
     if check is None:
         return {}
-    current = tick.known or check.known
+    current = tick.capabilities or check.capabilities
     if current == check.before and not check.looked:
         return {}
     return {
@@ -199,8 +199,8 @@ def _doubted(tick: PollContext, kind: str) -> dict[str, object]:
     """
     if kind in {ErrorKind.TOO_SLOW, ErrorKind.OTHER_CLUSTER}:
         return _capabilities(tick)
-    if tick.found is not None:
-        tick.known = doubted(tick.known or tick.found.known, tick.calls)
+    if tick.check is not None:
+        tick.capabilities = doubted(tick.capabilities or tick.check.capabilities, tick.calls)
         return _capabilities(tick)
     cached = decode(tick.broker.poll_state.capabilities)
     return {"capabilities": encode(doubted(cached))} if cached is not None else {}
@@ -223,7 +223,7 @@ def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None
     )
 
 
-def _came_back(built: Built, broker_id: int) -> bool:
+def _came_back(built: BuiltSnapshot, broker_id: int) -> bool:
     """Tell whether a queue has figures that was found gone: its definition may be another now."""
     gone = cache_of(broker_id).gone(Kind.QUEUE)
     return bool(len(gone)) and bool(np.isin(gone, built.frame.table(Kind.QUEUE).slots).any())

@@ -10,7 +10,7 @@ from brokers.collect.answers.costs import CallMeasure, TickMeasures
 from brokers.collect.asking.capabilities import CapabilityCheck
 from brokers.collect.asking.capability_cache import KnownBroker
 from brokers.collect.claims import TICK_SPAN_MS, extend
-from brokers.collect.frame.build import Built
+from brokers.collect.frame.build import BuiltSnapshot
 from brokers.collect.frame.counter_source import Tallies
 from brokers.collect.frame.labels import cache_of, objects_in
 from brokers.collect.pacing.definitions_refresh import RefreshUrgency
@@ -40,13 +40,13 @@ class PollContext:
     held_ms: int = 0
     calls: list[CallMeasure] = field(default_factory=list)
     cpu_elsewhere_s: float = 0.0
-    found: CapabilityCheck | None = None
+    check: CapabilityCheck | None = None
     plan: PollPlan | None = None
     due: frozenset[Tier] = frozenset()
     # All that is counted was told: sums of counters can stand on this tick.
     counted: bool = False
     # What is known of the broker after its answers; None where there were none.
-    known: KnownBroker | None = None
+    capabilities: KnownBroker | None = None
     # Why figures can't be had now, by `kind.metric`.
     unknown: dict[str, str] = field(default_factory=dict)
     fresh_names: bool = False
@@ -102,7 +102,7 @@ class PollContext:
             raise LostError
         self.held_ms = now_ms()
 
-    def measured(self, built: Built | None, answer_to_row_ms: int | None) -> TickMeasures:
+    def measured(self, built: BuiltSnapshot | None, answer_to_row_ms: int | None) -> TickMeasures:
         """Return what the poll cost up to now; `built` None: it brought nothing."""
         rows = {str(kind): len(table.slots) for kind, table in built.frame.tables.items()} if built else {}
         return TickMeasures(

@@ -11,17 +11,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import ByBroker
-from brokers.lag.paced import Paced, take
-from brokers.lag.queue_roles import natures
+from brokers.lag.queue_roles import roles_of
 from brokers.lag.queue_trends import begun
+from brokers.lag.slow_statistics import StateMemory, take
 from brokers.lag.state import METRICS, QueueTick, QueueTrends, step
 from brokers.lag.statistics_interval import BEAT_MS
 from brokers.lag.uncounted import UNCOUNTED
-from brokers.registry.models import Broker
 from brokers.registry.slots import Directory
 from brokers.series.codec import CorruptSnapshotError, Frame, decode
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot
+from brokers.series.store import read_intervals
 
 logger = logging.getLogger(__name__)
 
@@ -36,12 +36,12 @@ _COLUMNS = frozenset({*METRICS, STATE, UNCOUNTED})
 
 
 @dataclass(slots=True)
-class _Watch:
-    paced: Paced = field(default_factory=Paced)
+class _Tracker:
+    paced: StateMemory = field(default_factory=StateMemory)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
-_watches = ByBroker(lambda _: _Watch())
+_trackers = ByBroker(lambda _: _Tracker())
 
 
 def states(broker_id: int, frame: Frame, directory: Directory, every_ms: int = BEAT_MS) -> NDArray[np.float64]:
@@ -52,21 +52,21 @@ def states(broker_id: int, frame: Frame, directory: Directory, every_ms: int = B
     stored; where this process is new, or the frame before could not be stored, the last minutes of the log are gone
     through again.
     """
-    watch = _watches[broker_id]
-    with watch.lock:
+    tracker = _trackers[broker_id]
+    with tracker.lock:
         newest = Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("at_ms", flat=True).first()
-        paced = watch.paced
+        paced = tracker.paced
         if newest is not None and newest != paced.at_ms:
             paced = _caught_up(paced, broker_id, frame.at_ms, directory, every_ms) or _rebuilt(
                 broker_id, frame.at_ms, directory, len(frame.table(Kind.QUEUE).slots), every_ms
             )
-        watch.paced, named = take(paced, _tick(frame, directory), every_ms)
+        tracker.paced, named = take(paced, _tick(frame, directory), every_ms)
     return named
 
 
 def _tick(frame: Frame, directory: Directory) -> QueueTick:
     table = frame.table(Kind.QUEUE)
-    roles = natures(directory, table.slots)
+    roles = roles_of(directory, table.slots)
     uncounted = table.columns.get(UNCOUNTED)
     if uncounted is not None and not uncounted.any():
         uncounted = None
@@ -83,7 +83,9 @@ def _tick(frame: Frame, directory: Directory) -> QueueTick:
     )
 
 
-def _caught_up(paced: Paced, broker_id: int, before_ms: int, directory: Directory, every_ms: int) -> Paced | None:
+def _caught_up(
+    paced: StateMemory, broker_id: int, before_ms: int, directory: Directory, every_ms: int
+) -> StateMemory | None:
     """Take what came into the log since a memory; None where the memory is of a frame that is not in the log."""
     if not paced.at_ms or before_ms - paced.at_ms > paced.memory.forgets_ms():
         return None
@@ -96,12 +98,12 @@ def _caught_up(paced: Paced, broker_id: int, before_ms: int, directory: Director
     return paced
 
 
-def _rebuilt(broker_id: int, before_ms: int, directory: Directory, queues: int, every_ms: int) -> Paced:
+def _rebuilt(broker_id: int, before_ms: int, directory: Directory, queues: int, every_ms: int) -> StateMemory:
     rows = Snapshot.objects.filter(broker_id=broker_id, at_ms__gte=before_ms - REBUILT_MS, at_ms__lt=before_ms)
     most = max(_REBUILT_ROWS, _REBUILT_FIGURES // max(1, queues))
     ids = list(rows.order_by("-id").values_list("id", "at_ms")[:most])
     since_ms = min((at_ms for _, at_ms in ids), default=before_ms)
-    paced = Paced(_consumers_before(broker_id, since_ms))
+    paced = StateMemory(_consumers_before(broker_id, since_ms))
     begins = True
     for frame in _frames([row_id for row_id, _ in reversed(ids)], _COLUMNS):
         first = begins or frame.at_ms - paced.memory.at_ms > paced.memory.forgets_ms()
@@ -113,7 +115,7 @@ def _rebuilt(broker_id: int, before_ms: int, directory: Directory, queues: int, 
         # As it was named then, by a memory that reached further back.
         stored = frame.table(Kind.QUEUE).column(STATE)
         memory.columns["state"][:] = np.where(np.isnan(stored), memory.columns["state"], stored)
-        paced = Paced(memory, None, frame.at_ms)
+        paced = StateMemory(memory, None, frame.at_ms)
     return paced
 
 
@@ -134,7 +136,7 @@ def _frames(ids: Sequence[int], metrics: frozenset[str]) -> Iterator[Frame]:
 
 def _consumers_before(broker_id: int, since_ms: int) -> QueueTrends:
     """Return what consumers were read before the ticks that are gone through, where they are not read in each."""
-    intervals = Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}
+    intervals = read_intervals(broker_id)
     every_ms = intervals.get(f"{Kind.QUEUE}.consumers", 0)
     if not every_ms:
         return QueueTrends()

@@ -24,6 +24,7 @@ from brokers.lag.counter_readings import Counted, count, guessed_ms, in_last_bea
 from brokers.lag.purge import PURGED, note_held
 from brokers.lag.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueReading
 from brokers.lag.uncounted import Uncounted
+from brokers.series.current import aligner
 
 # How much of what moved the surplus last is still held against a move the other way.
 _FADES = 0.7
@@ -247,16 +248,9 @@ def _align(flow: Flow, slots: NDArray[np.uint32]) -> NDArray[np.bool_]:
     """Take these slots from now on, and return which of them were never there before."""
     if np.array_equal(slots, flow.slots):
         return np.zeros(len(slots), dtype=np.bool_)
-    place = np.minimum(np.searchsorted(flow.slots, slots), max(0, len(flow.slots) - 1))
-    stays = flow.slots[place] == slots if len(flow.slots) else np.zeros(len(slots), dtype=np.bool_)
-
-    def taken(values: Floats, fresh: float) -> Floats:
-        realigned = np.full(len(slots), fresh)
-        realigned[stays] = values[place[stays]]
-        return realigned
-
-    flow.columns = {name: taken(flow.columns[name], fresh) for name, fresh in _FRESH.items()}
-    flow.recent = [(moment, taken(net, 0.0), taken(gross, 0.0)) for moment, net, gross in flow.recent]
+    align = aligner(flow.slots, slots)
+    flow.columns = {name: align(flow.columns[name], fresh) for name, fresh in _FRESH.items()}
+    flow.recent = [(moment, align(net, 0.0), align(gross, 0.0)) for moment, net, gross in flow.recent]
     flow.slots = slots
     flow.reach(slots)
     new = ~flow.seen[slots]

@@ -1,5 +1,7 @@
-"""A broker's counters made whole: what RabbitMQ leaves out of them is unknown, and what streams take in is told from
-their depth. Kept by broker from tick to tick; brokers.lag.uncounted decides, purely."""
+"""Marks counters as unknown where RabbitMQ leaves protocols out of them, and counts a stream's input by its depth.
+
+This module keeps the state from poll to poll; brokers.lag.uncounted decides.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +13,20 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import ByBroker
 from brokers.lag import time_lag_tracker
-from brokers.lag.interval import Interval
-from brokers.lag.queue_roles import natures
+from brokers.lag.depth_interval import DepthInterval
+from brokers.lag.queue_roles import roles_of
 from brokers.lag.statistics_interval import BEAT_MS
-from brokers.lag.uncounted import COUNTERS, UNCOUNTED, ByProtocol, Queues, Uncounted, Watch, appended, entering, leaving
+from brokers.lag.uncounted import (
+    COUNTERS,
+    UNCOUNTED,
+    ByProtocol,
+    ProtocolWatch,
+    Queues,
+    Uncounted,
+    appended,
+    entering,
+    leaving,
+)
 from brokers.lag.uncounted_sums import Sums, of_exchanges, of_vhosts
 from brokers.registry.slots import Directory
 from brokers.series.codec import Frame, Table
@@ -28,19 +40,19 @@ Flags = NDArray[np.bool_]
 
 
 @dataclass(slots=True)
-class _Kept:
-    watch: Watch = field(default_factory=Watch)
+class _Tracker:
+    watch: ProtocolWatch = field(default_factory=ProtocolWatch)
     sums: Sums = field(default_factory=Sums)
-    interval: Interval = field(default_factory=Interval)
+    interval: DepthInterval = field(default_factory=DepthInterval)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
-_kept = ByBroker(lambda _: _Kept())
+_trackers = ByBroker(lambda _: _Tracker())
 
 
 def forget(broker_id: int) -> None:
     """Forget what a broker's protocols counted, and when its depths changed."""
-    _kept.forget(broker_id)
+    _trackers.forget(broker_id)
 
 
 def before_lag(frame: Frame, directory: Directory, by_protocol: ByProtocol, last: Frame | None) -> tuple[Frame, int]:
@@ -50,18 +62,18 @@ def before_lag(frame: Frame, directory: Directory, by_protocol: ByProtocol, last
     `by_protocol`: the counts by protocol of this tick; `last`: the newest snapshot in the log.
     """
     table = frame.table(Kind.QUEUE)
-    kept = _kept[directory.broker_id]
+    tracker = _trackers[directory.broker_id]
     before = last.table(Kind.BROKER).value(0, INTERVAL) if last is not None else np.nan
-    with kept.lock:
-        kept.interval.note(frame.at_ms, table.slots, table.column("ready") + table.column("unacked"))
-        every_ms = kept.interval.told_every_ms(BEAT_MS if np.isnan(before) else round(before * 1000))
-        kept.watch.note(frame.at_ms, by_protocol)
+    with tracker.lock:
+        tracker.interval.note(frame.at_ms, table.slots, table.column("ready") + table.column("unacked"))
+        every_ms = tracker.interval.told_every_ms(BEAT_MS if np.isnan(before) else round(before * 1000))
+        tracker.watch.note(frame.at_ms, by_protocol)
         queues = _queues(frame, directory)
         columns = dict(table.columns)
         if "published" in columns and queues.streams.any():
-            columns["published"] = _streamed(kept.watch, table, queues.streams, last)
-        left = leaving(kept.watch, queues)
-        blind = left & ~queues.streams & (kept.watch.moves("entered") is not False)
+            columns["published"] = _streamed(tracker.watch, table, queues.streams, last)
+        left = leaving(tracker.watch, queues)
+        blind = left & ~queues.streams & (tracker.watch.moves("entered") is not False)
     codes = np.where(left, float(Uncounted.LEAVING), 0.0) + np.where(blind, float(Uncounted.ENTERING), 0.0)
     broker = frame.table(Kind.BROKER)
     told_every = {INTERVAL: np.full(len(broker.slots), every_ms / 1000)}
@@ -76,25 +88,25 @@ def after_lag(frame: Frame, directory: Directory) -> Frame:
     """
     table = frame.table(Kind.QUEUE)
     entered = time_lag_tracker.entered_of(directory.broker_id, table.slots)
-    kept = _kept[directory.broker_id]
+    tracker = _trackers[directory.broker_id]
     before = np.nan_to_num(table.column(UNCOUNTED))
-    with kept.lock:
-        came = entering(kept.watch, _queues(frame, directory), before >= Uncounted.LEAVING, entered)
+    with tracker.lock:
+        came = entering(tracker.watch, _queues(frame, directory), before >= Uncounted.LEAVING, entered)
         codes = np.where(before >= Uncounted.LEAVING, float(Uncounted.LEAVING), 0.0) + np.where(came, 1.0, 0.0)
         if codes.any():
-            frame = _with_sums(kept, frame, directory, codes)
+            frame = _with_sums(tracker, frame, directory, codes)
     return _marked(frame, table, codes)
 
 
-def _with_sums(kept: _Kept, frame: Frame, directory: Directory, uncounted: Floats) -> Frame:
+def _with_sums(tracker: _Tracker, frame: Frame, directory: Directory, uncounted: Floats) -> Frame:
     """Return the frame with counters of vhosts and exchanges unknown that leave out what those of queues do."""
-    codes, home = uncounted.astype(np.int64), natures(directory, frame.table(Kind.QUEUE).slots).vhosts
+    codes, home = uncounted.astype(np.int64), roles_of(directory, frame.table(Kind.QUEUE).slots).vhosts
     lacking = {what: np.unique(home[(codes & what) > 0]).tolist() for what in Uncounted}
     paces = {
-        Uncounted.ENTERING: kept.watch.pace("entered"),
-        Uncounted.LEAVING: kept.watch.pace("left") + kept.watch.pace("read"),
+        Uncounted.ENTERING: tracker.watch.pace("entered"),
+        Uncounted.LEAVING: tracker.watch.pace("left") + tracker.watch.pace("read"),
     }
-    vhost_table, publishers = of_vhosts(kept.sums, frame.table(Kind.VHOST), frame.at_ms, lacking, paces)
+    vhost_table, publishers = of_vhosts(tracker.sums, frame.table(Kind.VHOST), frame.at_ms, lacking, paces)
     tables = {**frame.tables, Kind.VHOST: vhost_table}
     exchanges = frame.table(Kind.EXCHANGE)
     if publishers and "published" in exchanges.columns:
@@ -102,25 +114,25 @@ def _with_sums(kept: _Kept, frame: Frame, directory: Directory, uncounted: Float
         vhosts = directory.by_slot.get(Kind.VHOST, {})
         names = {vhosts[slot].name for slot in publishers if slot in vhosts}
         where = np.array([slot in by_slot and by_slot[slot].vhost in names for slot in exchanges.slots.tolist()])
-        tables[Kind.EXCHANGE] = of_exchanges(kept.sums, exchanges, frame.at_ms, where)
+        tables[Kind.EXCHANGE] = of_exchanges(tracker.sums, exchanges, frame.at_ms, where)
     return replace(frame, tables=tables)
 
 
 def _queues(frame: Frame, directory: Directory) -> Queues:
     table = frame.table(Kind.QUEUE)
-    nature = natures(directory, table.slots)
+    roles = roles_of(directory, table.slots)
     return Queues(
         frame.at_ms,
         table.slots,
         table.column("consumers"),
         table.column("delivered"),
-        nature.counted,
-        nature.other,
-        nature.streams,
+        roles.counted,
+        roles.other,
+        roles.streams,
     )
 
 
-def _streamed(watch: Watch, table: Table, streams: Flags, last: Frame | None) -> Floats:
+def _streamed(watch: ProtocolWatch, table: Table, streams: Flags, last: Frame | None) -> Floats:
     """Return what was published, of streams by how much they grew."""
     before = last.table(Kind.QUEUE) if last is not None else Table(table.slots, {})
     previous = aligned(before, table.slots, "published"), aligned(before, table.slots, "ready")

@@ -13,13 +13,14 @@ from numpy.typing import NDArray
 from brokers.by_broker import ByBroker
 from brokers.rabbitmq.policy import in_effect
 from brokers.registry.slots import Directory
+from brokers.series.current import aligner
 from brokers.series.metrics import Kind
 
 Flags = NDArray[np.bool_]
 
 
 @dataclass(frozen=True, slots=True)
-class Natures:
+class QueueRoles:
     """Of some queues, in the order asked for: dead-letter queues, those whose messages wait for their time, streams.
 
     `defined`: the broker told what it is; of others nobody knows. `counted`: RabbitMQ counts by queue what all its
@@ -52,7 +53,7 @@ _decoder = msgspec.json.Decoder(_Definition)
 
 
 @dataclass(slots=True)
-class NatureCache:
+class RoleCache:
     """The flags of one broker's queues, read again where the registry's directory has changed."""
 
     _revision: int = -1
@@ -64,24 +65,17 @@ class NatureCache:
     _expires_s: NDArray[np.float64] = field(default_factory=lambda: np.zeros(0))
     _known: dict[int, tuple[bytes, int, float]] = field(default_factory=dict)
 
-    def of(self, directory: Directory, slots: NDArray[np.uint32]) -> Natures:
-        """Return the natures of the queues in these slots; of what has no definition yet nothing is known: no flag."""
+    def of(self, directory: Directory, slots: NDArray[np.uint32]) -> QueueRoles:
+        """Return the roles of the queues in these slots; of what has no definition yet nothing is known: no flag."""
         if self._revision != directory.revision or self._directory is not directory:
             self._read(directory)
-        codes, vhosts = np.zeros(len(slots), dtype=np.uint8), np.full(len(slots), -1, dtype=np.int64)
-        expires_s = np.full(len(slots), np.inf)
-        if len(self._slots):
-            place = np.minimum(np.searchsorted(self._slots, slots), len(self._slots) - 1)
-            is_cached = self._slots[place] == slots
-            codes, vhosts = (
-                np.where(is_cached, self._codes[place], codes),
-                np.where(is_cached, self._vhosts[place], vhosts),
-            )
-            expires_s = np.where(is_cached, self._expires_s[place], expires_s)
+        align = aligner(self._slots, slots)
+        codes, vhosts = align(self._codes, 0).astype(np.uint8), align(self._vhosts, -1).astype(np.int64)
+        expires_s = align(self._expires_s, np.inf)
         letters, waits, streams, counted, other, defined = (
             (codes & code) > 0 for code in (_LETTERS, _WAITS, _STREAM, _COUNTED, _OTHER, _DEFINED)
         )
-        return Natures(letters, waits, streams, counted, other, defined, vhosts, expires_s)
+        return QueueRoles(letters, waits, streams, counted, other, defined, vhosts, expires_s)
 
     def _read(self, directory: Directory) -> None:
         queues = directory.by_slot.get(Kind.QUEUE, {})
@@ -119,9 +113,9 @@ def _traits(detail: bytes) -> tuple[int, float]:
     return flags, ttl_ms / 1000 if isinstance(ttl_ms, int) and definition.type != "stream" else math.inf
 
 
-_caches = ByBroker(lambda _: NatureCache())
+_caches = ByBroker(lambda _: RoleCache())
 
 
-def natures(directory: Directory, slots: NDArray[np.uint32]) -> Natures:
-    """Return the natures of a broker's queues in these slots; `directory` is refreshed by its owner."""
+def roles_of(directory: Directory, slots: NDArray[np.uint32]) -> QueueRoles:
+    """Return the roles of a broker's queues in these slots; `directory` is refreshed by its owner."""
     return _caches[directory.broker_id].of(directory, slots)

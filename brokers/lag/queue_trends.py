@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.lag.uncounted import Uncounted
+from brokers.series.current import aligner
 from brokers.series.metrics import STOCKS
 
 Floats = NDArray[np.float64]
@@ -119,22 +120,17 @@ class QueueTrends:
         """Return the columns for other slots: what is new starts as unknown. The arrays are not to be changed."""
         if len(self.slots) == len(slots) and np.array_equal(self.slots, slots):
             return dict(self.columns)
-        columns = {name: np.full(len(slots), start) for name, start in _START.items()}
-        if len(self.slots) and len(slots):
-            position = np.minimum(np.searchsorted(self.slots, slots), len(self.slots) - 1)
-            stays = self.slots[position] == slots
-            for name, values in columns.items():
-                values[stays] = self.columns[name][position[stays]]
-        return columns
+        align = aligner(self.slots, slots)
+        return {name: align(self.columns.get(name, np.empty(0)), start) for name, start in _START.items()}
 
 
 @dataclass(frozen=True, slots=True)
-class Now:
+class QueueChanges:
     """A tick beside what is remembered: what moved since the last one. Flags are False where anything is unknown."""
 
     tick: QueueTick
     span_s: float
-    known: Flags
+    has_figures: Flags
     ready: Floats
     unacked: Floats
     held_back: Floats
@@ -169,7 +165,7 @@ def begun(at_ms: int, slots: Slots, consumers: Floats, read_ms: int) -> QueueTre
     return QueueTrends(at_ms, slots, columns)
 
 
-def follow(memory: QueueTrends, tick: QueueTick) -> tuple[dict[str, Floats], Now]:
+def follow(memory: QueueTrends, tick: QueueTick) -> tuple[dict[str, Floats], QueueChanges]:
     """Take a tick in: return the columns of what is remembered, to be replaced where they change, and what moved.
 
     A tick that comes after a long gap begins anew. Call it under `np.errstate`, since it compares with NaN.
@@ -201,7 +197,7 @@ def _without_readers(tick: QueueTick) -> QueueTick:
     return replace(tick, figures={**tick.figures, **taken})
 
 
-def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> Now:
+def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> QueueChanges:
     unknown = np.full(len(tick.slots), np.nan)
     figures = {name: tick.figures.get(name, unknown) for name in METRICS}
     # The number of consumers may be told more seldom than depths: it holds until it is told again.
@@ -229,10 +225,10 @@ def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> Now:
     waits = (ready > 0) | (unacked > consumers)
     waited = (m["ready"] > 0) | (m["unacked"] > m["consumers"])
     moved = np.nan_to_num(m["in_pace"]) + np.nan_to_num(m["out_pace"])
-    return Now(
+    return QueueChanges(
         tick=tick,
         span_s=span_s,
-        known=has_figures,
+        has_figures=has_figures,
         ready=ready,
         unacked=unacked,
         held_back=held_back,
@@ -255,7 +251,7 @@ def _now(m: dict[str, Floats], tick: QueueTick, span_s: float) -> Now:
     )
 
 
-def _outflow(m: dict[str, Floats], now: Now) -> None:
+def _outflow(m: dict[str, Floats], now: QueueChanges) -> None:
     """Follow whether messages leave: by acknowledgement, at delivery where none is wanted, or by being rejected."""
     first = now.delivered - now.again
     calls = now.counted & (first > 0) & (now.acked == 0)
@@ -290,7 +286,7 @@ def _outflow(m: dict[str, Floats], now: Now) -> None:
     m["moved_ms"] = np.where(any_moved | np.isnan(m["moved_ms"]) & now.counted, now.tick.at_ms, m["moved_ms"])
 
 
-def _rest(m: dict[str, Floats], now: Now) -> None:
+def _rest(m: dict[str, Floats], now: QueueChanges) -> None:
     """Follow whether anything moves at all."""
     still = now.counted & (now.level == 0) & (m["level"] == 0) & ~(now.entered > 0) & (now.delivered == 0)
     still &= now.acked == 0
@@ -298,22 +294,22 @@ def _rest(m: dict[str, Floats], now: Now) -> None:
     m["quiet"] = np.where(still, m["quiet"] + 1, np.where(now.counted | (now.level > 0), 0, m["quiet"]))
 
 
-def _backlog(m: dict[str, Floats], now: Now) -> None:
+def _backlog(m: dict[str, Floats], now: QueueChanges) -> None:
     """Follow the backlog from low to high and back: how often and how far it rises."""
     up, down = now.grew > 0, now.grew < 0
     flat = now.grew == 0
-    m["begun_ms"] = np.where(np.isnan(m["begun_ms"]) & now.known, now.tick.at_ms, m["begun_ms"])
+    m["begun_ms"] = np.where(np.isnan(m["begun_ms"]) & now.has_figures, now.tick.at_ms, m["begun_ms"])
     m["rose_ms"] = np.where(up, now.tick.at_ms, m["rose_ms"])
     m["flats"] = np.where(flat, m["flats"] + 1, 0)
     stands = m["flats"] >= 2
     m["ups"] = np.where(up, m["ups"] + 1, np.where(down | stands, 0, m["ups"]))
     m["downs"] = np.where(down, m["downs"] + 1, np.where(up | stands, 0, m["downs"]))
-    new = np.isnan(m["low"]) & now.known
+    new = np.isnan(m["low"]) & now.has_figures
     m["low"] = np.where(new, now.level, m["low"])
     m["high"] = np.where(new, now.level, m["high"])
     rising = m["rising"] > 0
     higher = now.level > m["high"]
-    m["since_high"] = np.where(higher, 0, m["since_high"] + now.known)
+    m["since_high"] = np.where(higher, 0, m["since_high"] + now.has_figures)
     m["high"] = np.where(rising & higher, now.level, m["high"])
     fallen = rising & (now.level <= m["high"] - np.maximum(2 * now.noise, 0.5 * (m["high"] - m["low"])))
     m["fell_ms"] = np.where(fallen | (down & ~rising & (now.level < m["low"])), now.tick.at_ms, m["fell_ms"])
@@ -327,17 +323,17 @@ def _backlog(m: dict[str, Floats], now: Now) -> None:
     m["climb"] = np.where(up, _smooth(m["climb"], now.grew, up), m["climb"])
 
 
-def _fill(m: dict[str, Floats], now: Now) -> None:
+def _fill(m: dict[str, Floats], now: QueueChanges) -> None:
     """Follow whether consumers hold all they may: while messages are ready they hold the same again and again."""
     steady = np.abs(now.unacked - m["unacked"]) <= 0.1 * now.unacked
     full = now.attended & steady & (now.unacked > 0) & (now.ready > 0) & (m["ready"] > 0)
     m["full"] = np.where(full, m["full"] + 1, 0)
-    m["unfilled"] = np.where(full, 0, m["unfilled"] + now.known)
+    m["unfilled"] = np.where(full, 0, m["unfilled"] + now.has_figures)
 
 
-def remember(m: dict[str, Floats], now: Now, named: Floats) -> None:
+def remember(m: dict[str, Floats], now: QueueChanges, named: Floats) -> None:
     """Keep the tick for the next one, with the states that were named."""
-    tick, has_figures = now.tick, now.known
+    tick, has_figures = now.tick, now.has_figures
     m["last_in"] = np.where(now.counted, now.entered / now.counted_s, m["last_in"])
     m["last_out"] = np.where(now.counted, np.where(now.acked > 0, m["rate"], 0), m["last_out"])
     m["streak"] = np.where(now.counted, np.where(now.entered > 0, m["streak"] + 1, 0), m["streak"])

@@ -23,7 +23,7 @@ from brokers.lag.queue_trends import (
     METRICS,
     Flags,
     Floats,
-    Now,
+    QueueChanges,
     QueueTick,
     QueueTrends,
     follow,
@@ -65,10 +65,10 @@ def step(memory: QueueTrends, tick: QueueTick) -> tuple[QueueTrends, Floats]:
         named = _named(m, now)
         remember(m, now, named)
     span_ms = tick.at_ms - memory.at_ms if memory.at_ms else 0
-    return QueueTrends(tick.at_ms, tick.slots, m, span_ms), np.where(now.known, named, np.nan)
+    return QueueTrends(tick.at_ms, tick.slots, m, span_ms), np.where(now.has_figures, named, np.nan)
 
 
-def _named(m: dict[str, Floats], now: Now) -> Floats:
+def _named(m: dict[str, Floats], now: QueueChanges) -> Floats:
     """Name each queue's state; the later a line stands, the more it counts. What nothing proves is unknown."""
     before = m["state"]
     named = np.full(len(now.tick.slots), np.nan)
@@ -80,7 +80,7 @@ def _named(m: dict[str, Floats], now: Now) -> Floats:
     return np.where(_alone(now), _without_consumers(m, now), named)
 
 
-def _well(m: dict[str, Floats], now: Now) -> Flags:
+def _well(m: dict[str, Floats], now: QueueChanges) -> Flags:
     """Tell where messages leave, or none waits.
 
     That messages left holds as long as the rates do: until the next reading of the counters is overdue.
@@ -91,17 +91,17 @@ def _well(m: dict[str, Floats], now: Now) -> Flags:
     expires = now.tick.expires if now.tick.expires is not None else np.zeros(len(now.tick.slots), dtype=np.bool_)
     falls = (at_ms - m["fell_ms"] <= SEEN_MS) & ~expires
     nothing_waits = (now.ready == 0) & (now.unacked <= now.consumers)
-    well: Flags = now.known & (leave | falls | nothing_waits | now.tick.streams)
+    well: Flags = now.has_figures & (leave | falls | nothing_waits | now.tick.streams)
     return well
 
 
-def _alone(now: Now) -> Flags:
+def _alone(now: QueueChanges) -> Flags:
     """Tell where messages wait, and nobody was subscribed when consumers were read last."""
-    alone: Flags = now.known & (now.consumers == 0) & (now.ready > 0) & ~now.tick.streams
+    alone: Flags = now.has_figures & (now.consumers == 0) & (now.ready > 0) & ~now.tick.streams
     return alone
 
 
-def _without_consumers(m: dict[str, Floats], now: Now) -> Floats:
+def _without_consumers(m: dict[str, Floats], now: QueueChanges) -> Floats:
     """Name the state of queues that nobody is subscribed to: stopped, unless somebody fetches messages, or comes, takes
     what there is and leaves again, as a job does."""
     tick, at_ms = now.tick, now.tick.at_ms
@@ -120,8 +120,8 @@ def _without_consumers(m: dict[str, Floats], now: Now) -> Floats:
     return named
 
 
-def _idle(m: dict[str, Floats], now: Now) -> Flags:
-    empty = now.known & (now.level == 0)
+def _idle(m: dict[str, Floats], now: QueueChanges) -> Flags:
+    empty = now.has_figures & (now.level == 0)
     uncounted = np.isnan(m["told_ms"])
     # Whether counters stand still, or were only read twice within one of their beats.
     little = (np.nan_to_num(m["last_in"]) <= 0.75 * np.nan_to_num(m["in_pace"])) & (
@@ -135,13 +135,13 @@ def _idle(m: dict[str, Floats], now: Now) -> Flags:
     never = np.all([now.tick.figures.get(name, uncounted * np.nan) == 0 for name in COUNTERS[:2]], axis=0)
     first = (np.isnan(now.grew) & (now.consumers == 0)) | never
     # What is held back is for nobody to consume yet.
-    later = now.known & (now.ready == 0) & (now.unacked == 0) & (now.held_back > 0)
+    later = now.has_figures & (now.ready == 0) & (now.unacked == 0) & (now.held_back > 0)
     idle: Flags = later | (empty & (rests | stays | first | (uncounted & (now.consumers == 0))))
     return idle
 
 
-def _behind(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
-    flows = now.known & ((now.consumers > 0) | (m["fetches"] > 1) | now.tick.streams)
+def _behind(m: dict[str, Floats], now: QueueChanges, before: Floats) -> Flags:
+    flows = now.has_figures & ((now.consumers > 0) | (m["fetches"] > 1) | now.tick.streams)
     # What grows in the consumers' hands alone is sooner a burst than what they have no hands for.
     rise = (m["high"] - m["low"]) / np.where(now.ready > 0, 1.0, 4.0)
     begins = (
@@ -163,7 +163,7 @@ def _behind(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
     return np.where(now.blind, only, behind)
 
 
-def _starved(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
+def _starved(m: dict[str, Floats], now: QueueChanges, before: Floats) -> Flags:
     each = now.unacked / now.consumers
     held_s = now.unacked / m["rate"]
     calm_s = now.unacked / np.maximum(m["rate"], m["out_pace"])
@@ -178,7 +178,7 @@ def _starved(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
     return starved
 
 
-def _stalled(m: dict[str, Floats], now: Now, before: Floats) -> Flags:
+def _stalled(m: dict[str, Floats], now: QueueChanges, before: Floats) -> Flags:
     able = now.attended & ~now.tick.streams & ~now.blind
     span_s = now.span_s
     entered = np.nan_to_num(now.in_before) * span_s

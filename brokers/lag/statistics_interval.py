@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 Floats = NDArray[np.float64]
 
-# Queues tell their depth every 5 s unless the broker is set otherwise (brokers.lag.interval); a busy one somewhat
+# Queues tell their depth every 5 s unless the broker is set otherwise (brokers.lag.depth_interval); a busy one somewhat
 # later. The management API reads its counters every 5 s whatever is set.
 BEAT_MS = 5_000
 _LATER_MS = 1_000

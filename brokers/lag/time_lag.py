@@ -9,9 +9,9 @@ from enum import IntEnum
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.lag.arrivals import HORIZON_MS, SPACING, Arrivals, Counts, wrapped
 from brokers.lag.counter_readings import guessed_ms
 from brokers.lag.flow import Flow, step
-from brokers.lag.history import HORIZON_MS, SPACING, Arrivals, Counts, wrapped
 from brokers.lag.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueReading
 
 

@@ -1,7 +1,7 @@
 """The time lag of a broker's queues, tick by tick: what a process remembers of their past, and the log where it forgot.
 
 A tick hands its frame in and gets the columns `time_lag` and `lag_source` to store with it. A process remembers what
-entered each queue (brokers.lag.history); where another process polled in between it takes the snapshots that it missed
+entered each queue (brokers.lag.arrivals); where another process polled in between it takes the snapshots that it missed
 from the log. One that has just begun takes the last ten minutes, and of heads that are older what was stored of them.
 """
 
@@ -17,8 +17,8 @@ from django.db.models import QuerySet
 from numpy.typing import NDArray
 
 from brokers.by_broker import ByBroker
-from brokers.lag.history import HORIZON_MS, wrapped
-from brokers.lag.queue_roles import natures
+from brokers.lag.arrivals import HORIZON_MS, wrapped
+from brokers.lag.queue_roles import roles_of
 from brokers.lag.statistics_interval import BEAT_MS, QueueReading
 from brokers.lag.time_lag import LagSource, TimeLags, advance, seed, take
 from brokers.lag.uncounted import UNCOUNTED, EnteredMessages, Uncounted
@@ -44,7 +44,7 @@ _OFFSETS_HOLD_MS = 130_000
 
 
 @dataclass(slots=True)
-class _Kept:
+class _Tracker:
     ages: TimeLags = field(default_factory=TimeLags)
     # The newest snapshot that is in `ages`, as far as its time tells.
     seen_ms: int = 0
@@ -62,12 +62,12 @@ class _Kept:
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
-_kept = ByBroker(lambda _: _Kept())
+_trackers = ByBroker(lambda _: _Tracker())
 
 
 def forget(broker_id: int) -> None:
     """Forget a broker's queues: the next tick goes by the log."""
-    _kept.forget(broker_id)
+    _trackers.forget(broker_id)
 
 
 def lag_of(
@@ -86,34 +86,34 @@ def lag_of(
     oldest messages by slot, Unix seconds, where this tick asked for them. `last_ms`: the moment of the broker's newest
     snapshot in the log. `every_ms`: how often queues tell their depth.
     """
-    kept = _kept[broker_id]
-    with kept.lock:
-        ages = kept.ages
-        kept.live, kept.every_ms = live, every_ms
-        _define(kept, directory, live=live)
+    tracker = _trackers[broker_id]
+    with tracker.lock:
+        ages = tracker.ages
+        tracker.live, tracker.every_ms = live, every_ms
+        _define(tracker, directory)
         if not ages.flow.at_ms:
-            _remember(broker_id, kept, frame.at_ms, live=live)
+            _remember(broker_id, tracker, frame.at_ms)
             ages.flow.know(_known_before(directory, frame.at_ms - _NEW_MS))
-        elif last_ms is not None and last_ms > kept.seen_ms:
-            _catch_up(broker_id, kept, frame.at_ms, live=live)
+        elif last_ms is not None and last_ms > tracker.seen_ms:
+            _catch_up(broker_id, tracker, frame.at_ms)
         table = frame.table(Kind.QUEUE)
-        streams = np.isin(table.slots, kept.streams)
+        streams = np.isin(table.slots, tracker.streams)
         computed = advance(
             ages,
             reading_of(frame, live=live, streams=streams, every_ms=every_ms),
-            offsets=_offsets(kept, frame.at_ms, table, streams) if streams.any() else None,
+            offsets=_offsets(tracker, frame.at_ms, table, streams) if streams.any() else None,
             streams=streams,
             heads=heads,
-            unordered=np.isin(table.slots, kept.unordered),
-            expires_s=natures(directory, table.slots).expires_s,
+            unordered=np.isin(table.slots, tracker.unordered),
+            expires_s=roles_of(directory, table.slots).expires_s,
         )
-        kept.seen_ms = frame.at_ms
+        tracker.seen_ms = frame.at_ms
         # Where neither what enters nor what leaves is counted, only an empty queue has an age.
         untold = (table.column(UNCOUNTED) == Uncounted.ENTERING + Uncounted.LEAVING) & ~streams
         if untold.any():
             ages.flow.begin_anew(untold)
         untold &= total({name: table.column(name) for name in STOCKS}) > 0
-        by_priority = np.isin(table.slots, kept.by_priority)
+        by_priority = np.isin(table.slots, tracker.by_priority)
     lag, source = (np.where(untold, np.nan, values) for values in (computed.time_lag, computed.source))
     source = np.where(by_priority & (lag > 0), float(LagSource.AT_LEAST), source)
     return {"time_lag": np.round(lag, 1), "lag_source": source}
@@ -121,9 +121,9 @@ def lag_of(
 
 def entered_of(broker_id: int, slots: NDArray[np.uint32]) -> EnteredMessages:
     """Return what came into the queues of the last tick."""
-    kept = _kept[broker_id]
-    with kept.lock:
-        flow = kept.ages.flow
+    tracker = _trackers[broker_id]
+    with tracker.lock:
+        flow = tracker.ages.flow
         if not np.array_equal(flow.slots, slots):
             raise ValueError("only of the queues of the last tick")
         flows = (flow.columns["in_pace"] + flow.columns["out_pace"]) * BEAT_MS
@@ -136,13 +136,13 @@ def ages_of(broker_id: int, behind: Sequence[tuple[int, int]], now_ms: int) -> l
     True where it is older than what is known of the queue; None where nothing is. For streams: their consumers are
     told of more seldom than their depth, and by another thread than the tick's.
     """
-    kept = _kept[broker_id]
-    with kept.lock:
-        if kept.ages.flow.at_ms:
-            _catch_up(broker_id, kept, now_ms, live=kept.live)
+    tracker = _trackers[broker_id]
+    with tracker.lock:
+        if tracker.ages.flow.at_ms:
+            _catch_up(broker_id, tracker, now_ms)
         else:
-            _remember(broker_id, kept, now_ms, live=kept.live)
-        flow, arrivals = kept.ages.flow, kept.ages.arrivals
+            _remember(broker_id, tracker, now_ms)
+        flow, arrivals = tracker.ages.flow, tracker.ages.arrivals
         slots = np.array([slot for slot, _ in behind], dtype=np.uint32)
         is_tracked = np.isin(slots, arrivals.slots)
         if not is_tracked.any():
@@ -174,13 +174,13 @@ def reading_of(frame: Frame, *, live: bool, streams: NDArray[np.bool_], every_ms
     )
 
 
-def _remember(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
+def _remember(broker_id: int, tracker: _Tracker, now_ms: int) -> None:
     """Take from the log the last minutes that are there: a broker may have been paused, or out of reach."""
     before = Snapshot.objects.filter(broker_id=broker_id, at_ms__lt=now_ms, at_ms__gte=now_ms - HORIZON_MS)
     newest_ms = before.order_by("-id").values_list("at_ms", flat=True).first()
     if newest_ms is None:
         return
-    _take(kept, before.filter(at_ms__gte=newest_ms - _BACK_MS), live=live)
+    _take(tracker, before.filter(at_ms__gte=newest_ms - _BACK_MS))
 
 
 def _known_before(directory: Directory, at_ms: int) -> NDArray[np.uint32]:
@@ -188,12 +188,12 @@ def _known_before(directory: Directory, at_ms: int) -> NDArray[np.uint32]:
     return np.array([slot for slot, queue in queues.items() if queue.first_seen_ms < at_ms], dtype=np.uint32)
 
 
-def _catch_up(broker_id: int, kept: _Kept, now_ms: int, *, live: bool) -> None:
+def _catch_up(broker_id: int, tracker: _Tracker, now_ms: int) -> None:
     """Take what other processes stored since this one polled last."""
-    _take(kept, Snapshot.objects.filter(broker_id=broker_id, at_ms__gt=kept.seen_ms, at_ms__lt=now_ms), live=live)
+    _take(tracker, Snapshot.objects.filter(broker_id=broker_id, at_ms__gt=tracker.seen_ms, at_ms__lt=now_ms))
 
 
-def _take(kept: _Kept, snapshots: QuerySet[Snapshot], *, live: bool) -> None:
+def _take(tracker: _Tracker, snapshots: QuerySet[Snapshot]) -> None:
     """Take the newest of these snapshots, oldest first."""
     ids = list(snapshots.order_by("-id").values_list("id", flat=True)[:_BACK_ROWS])
     rows = Snapshot.objects.filter(id__in=ids).order_by("at_ms").values_list("id", "payload")
@@ -203,14 +203,14 @@ def _take(kept: _Kept, snapshots: QuerySet[Snapshot], *, live: bool) -> None:
         except CorruptSnapshotError as error:
             logger.warning("Snapshot %s can't be read: %s", row_id, error)
             continue
-        if frame.at_ms <= kept.ages.flow.at_ms:
+        if frame.at_ms <= tracker.ages.flow.at_ms:
             continue
-        streams = np.isin(frame.table(Kind.QUEUE).slots, kept.streams)
-        take(kept.ages, reading_of(frame, live=live, streams=streams, every_ms=kept.every_ms))
-        if len(kept.ages.arrivals) == 1:
+        streams = np.isin(frame.table(Kind.QUEUE).slots, tracker.streams)
+        take(tracker.ages, reading_of(frame, live=tracker.live, streams=streams, every_ms=tracker.every_ms))
+        if len(tracker.ages.arrivals) == 1:
             table = frame.table(Kind.QUEUE)
-            seed(kept.ages, table.column("time_lag"), table.column("lag_source"))
-        kept.seen_ms = frame.at_ms
+            seed(tracker.ages, table.column("time_lag"), table.column("lag_source"))
+        tracker.seen_ms = frame.at_ms
 
 
 def puts_at_tail(detail: bytes, *, live: bool) -> bool:
@@ -225,29 +225,31 @@ def puts_at_tail(detail: bytes, *, live: bool) -> bool:
     return b'delivery-limit":-' in detail if live else b'delivery-limit":' not in detail
 
 
-def _define(kept: _Kept, directory: Directory, *, live: bool) -> None:
+def _define(tracker: _Tracker, directory: Directory) -> None:
     """Keep which slots are streams, and which put at their tail what is returned, by the definitions."""
     revision = (id(directory), directory.revision)
-    if kept.revision == revision:
+    if tracker.revision == revision:
         return
     queues = directory.by_slot.get(Kind.QUEUE, {})
     streams = [slot for slot, queue in queues.items() if b'"type":"stream"' in queue.detail]
-    unordered = [slot for slot, queue in queues.items() if puts_at_tail(queue.detail, live=live)]
-    kept.streams = np.array(sorted(streams), dtype=np.uint32)
-    kept.unordered = np.array(sorted(unordered), dtype=np.uint32)
+    unordered = [slot for slot, queue in queues.items() if puts_at_tail(queue.detail, live=tracker.live)]
+    tracker.streams = np.array(sorted(streams), dtype=np.uint32)
+    tracker.unordered = np.array(sorted(unordered), dtype=np.uint32)
     by_priority = [slot for slot, queue in queues.items() if b'"x-max-priority"' in queue.detail]
-    kept.by_priority = np.array(sorted(by_priority), dtype=np.uint32)
-    kept.revision = revision
+    tracker.by_priority = np.array(sorted(by_priority), dtype=np.uint32)
+    tracker.revision = revision
 
 
-def _offsets(kept: _Kept, at_ms: int, table: Table, streams: NDArray[np.bool_]) -> NDArray[np.float64]:
+def _offsets(tracker: _Tracker, at_ms: int, table: Table, streams: NDArray[np.bool_]) -> NDArray[np.float64]:
     offsets = table.column("stream_lag").copy()
-    kept.offsets = {slot: reading for slot, reading in kept.offsets.items() if at_ms - reading[1] <= _OFFSETS_HOLD_MS}
+    tracker.offsets = {
+        slot: reading for slot, reading in tracker.offsets.items() if at_ms - reading[1] <= _OFFSETS_HOLD_MS
+    }
     for place in np.flatnonzero(streams).tolist():
         slot = int(table.slots[place])
         if not np.isnan(offsets[place]):
-            kept.offsets[slot] = (float(offsets[place]), at_ms)
+            tracker.offsets[slot] = (float(offsets[place]), at_ms)
         else:
-            behind, read_ms = kept.offsets.get(slot, (np.nan, 0))
+            behind, read_ms = tracker.offsets.get(slot, (np.nan, 0))
             offsets[place] = behind if at_ms - read_ms <= _OFFSETS_HOLD_MS else np.nan
     return offsets

@@ -16,6 +16,8 @@ from enum import IntFlag
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.series.current import aligner
+
 Floats = NDArray[np.float64]
 Flags = NDArray[np.bool_]
 Slots = NDArray[np.uint32]
@@ -76,7 +78,7 @@ _START = {
 
 
 @dataclass(slots=True)
-class Watch:
+class ProtocolWatch:
     """What is remembered of one broker: counts by protocol, and of the queues in `slots` what they counted."""
 
     protocols: deque[tuple[int, ByProtocol]] = field(default_factory=deque)
@@ -87,12 +89,8 @@ class Watch:
         """Take these queues from now on; what is remembered of others is dropped."""
         if slots is self.slots or np.array_equal(slots, self.slots):
             return
-        stays = np.isin(slots, self.slots)
-        place = np.searchsorted(self.slots, slots[stays])
-        for name, start in _START.items():
-            realigned = np.full(len(slots), start)
-            realigned[stays] = self.columns[name][place]
-            self.columns[name] = realigned
+        align = aligner(self.slots, slots)
+        self.columns = {name: align(self.columns[name], start) for name, start in _START.items()}
         self.slots = slots
 
     def note(self, at_ms: int, counts: ByProtocol) -> None:
@@ -138,7 +136,7 @@ class Queues:
     streams: Flags
 
 
-def leaving(watch: Watch, queues: Queues) -> Flags:
+def leaving(watch: ProtocolWatch, queues: Queues) -> Flags:
     """Tell from which queues messages may leave that their counters leave out."""
     watch.align(queues.slots)
     columns, at_ms = watch.columns, queues.at_ms
@@ -176,7 +174,7 @@ class EnteredMessages:
     flows: Floats
 
 
-def entering(watch: Watch, queues: Queues, left: Flags, came: EnteredMessages) -> Flags:
+def entering(watch: ProtocolWatch, queues: Queues, left: Flags, came: EnteredMessages) -> Flags:
     """Tell into which queues messages enter that their counters leave out.
 
     `left`: what `leaving` found: there nothing tells what enters. Elsewhere the depth does. Streams are told from their
@@ -205,7 +203,9 @@ def entering(watch: Watch, queues: Queues, left: Flags, came: EnteredMessages) -
     return suspected
 
 
-def appended(watch: Watch, slots: Slots, depth: Floats, counted: Floats, before: tuple[Floats, Floats]) -> Floats:
+def appended(
+    watch: ProtocolWatch, slots: Slots, depth: Floats, counted: Floats, before: tuple[Floats, Floats]
+) -> Floats:
     """Return how many messages ever came into each queue if it is a stream, of all protocols: by how much it grew.
 
     `counted` is what AMQP 0-9-1 brought, where nothing else is known yet. `before`: the same figure and the depth of

@@ -50,7 +50,7 @@ def read(
     `low` and `high` are the bounds of what a measure was inside each step, as far as that can be told of it; a derived
     one without such bounds has its value in all three. Raises UnknownMeasureError.
     """
-    measures = _wanted(kind, names)
+    measures = _measures(kind, names)
     together = len(set(slots)) > 1
     each = [measure.name for measure in measures if together and measure.over in {Over.MAX, Over.MIN}]
     step = step_ms or max(1, (end_ms - start_ms) // points)
@@ -95,7 +95,7 @@ def read_each(
 
     `context_ms` and `after_id` as in brokers.series.read.
     """
-    measures = _wanted(kind, names)
+    measures = _measures(kind, names)
     step = step_ms or max(1, (end_ms - start_ms) // points)
     history = series.read_each(
         broker_id,
@@ -136,7 +136,7 @@ def top(
     The value is the mean, least, greatest or last one; the mean of a ratio is the ratio of the means. Objects of which
     nothing is known are left out. Raises UnknownMeasureError.
     """
-    (measure,) = _wanted(kind, [name])
+    (measure,) = _measures(kind, [name])
     if measure.form is not Form.DERIVED:
         return stored_top(broker_id, kind, name, n, start_ms, end_ms, by=by, slots=slots)
     if by == "mean" and not measure.span_s:
@@ -154,7 +154,7 @@ def _streams(broker_id: int, kind: Kind, slots: Sequence[int], measures: Sequenc
     return streams_of(broker_id).intersection(slots)
 
 
-def _wanted(kind: Kind, names: Sequence[str]) -> list[Measure]:
+def _measures(kind: Kind, names: Sequence[str]) -> list[Measure]:
     measures = []
     for name in names:
         measure = registry.measure(kind, name)

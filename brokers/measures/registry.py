@@ -52,7 +52,7 @@ class Measure:
     `unit` is `messages`, `messages/s`, `messages/min`, `count`, `count/s`, `bytes`, `ratio`, `offsets`, `s`, `flag`
     (0 or 1) or `code`. Derived ones have `needs` (names of stored measures and rates) and `compute`, a function of
     columns by those names. With a `span_s` they also need the pace of `total` over so long: the column `pace`.
-    `compute_low` and `compute_high` bound it within a step; without them a step has but its one value.
+    `bounds` gives its least and greatest value within a step; without it a step has only one value.
     """
 
     name: str
@@ -90,19 +90,7 @@ def _derived(
     bounds: Callable[[Columns, Columns], tuple[Values, Values]] | None = None,
 ) -> Measure:
     return Measure(
-        name,
-        kinds,
-        unit,
-        says,
-        formula,
-        source,
-        Form.DERIVED,
-        Over.OF_SUMS,
-        label,
-        needs,
-        span_s,
-        compute,
-        bounds,
+        name, kinds, unit, says, formula, source, Form.DERIVED, Over.OF_SUMS, label, needs, span_s, compute, bounds
     )
 
 
@@ -112,10 +100,7 @@ def _total_bounds(low: Columns, high: Columns) -> tuple[Values, Values]:
 
 
 def _drain(span_s: int) -> Callable[[Columns], Values]:
-    def computed(columns: Columns) -> Values:
-        return drain_time(total(columns), columns["pace"], span_s)
-
-    return computed
+    return lambda columns: drain_time(total(columns), columns["pace"], span_s)
 
 
 def _minus(first: str, second: str) -> Callable[[Columns], Values]:
@@ -136,6 +121,14 @@ _COUNTS = "the broker's counters"
 _NODE = "the node's own figures"
 
 
+def _ratio(part: str, limit: str) -> Callable[[Columns], Values]:
+    return lambda columns: ratio(columns[part], columns[limit])
+
+
+def _ratio_bounds(part: str, limit: str) -> Callable[[Columns, Columns], tuple[Values, Values]]:
+    return lambda low, high: (ratio(low[part], high[limit]), ratio(high[part], low[limit]))
+
+
 def _share(name: str, label: str, part: str, limit: str, says: str) -> Measure:
     return _derived(
         name,
@@ -145,9 +138,9 @@ def _share(name: str, label: str, part: str, limit: str, says: str) -> Measure:
         says,
         f"{part} / {limit}",
         (part, limit),
-        lambda columns: ratio(columns[part], columns[limit]),
+        _ratio(part, limit),
         source=_NODE,
-        bounds=lambda low, high: (ratio(low[part], high[limit]), ratio(high[part], low[limit])),
+        bounds=_ratio_bounds(part, limit),
     )
 
 
@@ -209,7 +202,7 @@ DERIVED: tuple[Measure, ...] = (
         "Share of the deliveries that were not a message's first",
         "redeliver_rate / deliver_rate",
         ("redeliver_rate", "deliver_rate"),
-        lambda columns: ratio(columns["redeliver_rate"], columns["deliver_rate"]),
+        _ratio("redeliver_rate", "deliver_rate"),
         source=_COUNTS,
     ),
     _derived(
@@ -220,12 +213,9 @@ DERIVED: tuple[Measure, ...] = (
         "Share of what the consumers may hold unacknowledged that they do hold; at 1 they get no more",
         "unacked / prefetch",
         ("unacked", "prefetch"),
-        lambda columns: ratio(columns["unacked"], columns["prefetch"]),
+        _ratio("unacked", "prefetch"),
         source="depths as the broker tells them, prefetch of its channels",
-        bounds=lambda low, high: (
-            ratio(low["unacked"], high["prefetch"]),
-            ratio(high["unacked"], low["prefetch"]),
-        ),
+        bounds=_ratio_bounds("unacked", "prefetch"),
     ),
     _derived(
         "confirm_gap",
@@ -275,20 +265,12 @@ DERIVED: tuple[Measure, ...] = (
     _share("memory_share", "Memory used", "memory_used", "memory_limit", "Memory used, of that at which it blocks"),
     _share("fd_share", "File descriptors used", "fd_used", "fd_limit", "File descriptors in use, of those there are"),
     _share("processes_share", "Processes used", "processes_used", "processes_limit", "Erlang processes, of the most"),
-    _derived(
+    _share(
         "disk_margin",
         "Disk margin",
-        (Kind.NODE,),
-        "ratio",
+        "disk_free",
+        "disk_limit",
         "Free disk, of the limit below which the node blocks publishers",
-        "disk_free / disk_limit",
-        ("disk_free", "disk_limit"),
-        lambda columns: ratio(columns["disk_free"], columns["disk_limit"]),
-        source=_NODE,
-        bounds=lambda low, high: (
-            ratio(low["disk_free"], high["disk_limit"]),
-            ratio(high["disk_free"], low["disk_limit"]),
-        ),
     ),
 )
 

@@ -18,18 +18,18 @@ def is_stream(detail: bytes) -> bool:
 
 
 @dataclass(slots=True)
-class _Known:
+class _StreamCache:
     revision: int = 0
     slots: frozenset[int] = frozenset()
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
-_known = ByBroker(lambda _: _Known())
+_caches = ByBroker(lambda _: _StreamCache())
 
 
 def streams_of(broker_id: int) -> frozenset[int]:
     """Return the slots of a broker's streams. Asks the database for what changed since it was asked last."""
-    cache = _known[broker_id]
+    cache = _caches[broker_id]
     with cache.lock:
         rows = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, revision__gt=cache.revision)
         changed = list(rows.values_list("slot", "detail", "revision").iterator(chunk_size=5000))

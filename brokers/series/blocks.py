@@ -9,8 +9,9 @@ of each sample each object was.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Concatenate, ParamSpec, TypeVar
 
 import msgspec
 import numpy as np
@@ -18,11 +19,14 @@ from numpy.typing import NDArray
 
 from brokers.series import columns as coding
 from brokers.series.columns import UNREADABLE, Column, CorruptBlockError, Floats
-from brokers.series.samples import SampleTimes
+from brokers.series.samples import TIME_FIELDS, SampleTimes
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 GROUP = 64
 MAGIC = b"WB1"
-THERE = ""
+PRESENCE = ""
 # A span of two hours has 7,200 where a broker is polled every second.
 _MOST_SAMPLES = 1_000_000
 
@@ -57,65 +61,46 @@ class OpenBlock:
 
         Raises CorruptBlockError, like all that follows.
         """
-        place = self._places.get(name)
-        if place is None:
+        if not self.has(name):
             return np.full((len(rows), self.samples), np.nan)
-        try:
-            return coding.decode(place[0], self._stored(place), len(self.slots), self.samples, rows)
-        except UNREADABLE as error:
-            raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
+        return self._read(name, coding.decode, len(self.slots), self.samples, rows)
 
-    def one(self, name: str, row: int) -> Floats | float:
+    def of_object(self, name: str, row: int) -> Floats | float:
         """Return a column of one object: its samples, or the one value that all of them have (NaN: nothing known)."""
-        place = self._places.get(name)
-        if place is None:
-            return math.nan
-        try:
-            return coding.decode_one(place[0], self._stored(place), self.samples, row)
-        except UNREADABLE as error:
-            raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
+        return self._read(name, coding.decode_one, self.samples, row) if self.has(name) else math.nan
 
     def reduced(self, name: str) -> coding.Reduced | None:
         """Return all samples of a column as one, of all objects; None where nothing is known."""
-        place = self._places.get(name)
-        if place is None or not self.samples:
+        if not self.has(name) or not self.samples:
             return None
-        try:
-            return coding.reduce(place[0], self._stored(place), len(self.slots), self.samples)
-        except UNREADABLE as error:
-            raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
+        return self._read(name, coding.reduce, len(self.slots), self.samples)
 
     def summed(self, name: str) -> Floats | None:
         """Return the sum of all objects at each sample; None where any is unknown at any."""
-        place = self._places.get(name)
-        if place is None:
-            return None
-        try:
-            return coding.add_up(place[0], self._stored(place), len(self.slots), self.samples)
-        except UNREADABLE as error:
-            raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
+        return self._read(name, coding.add_up, len(self.slots), self.samples) if self.has(name) else None
 
     def still(self, name: str) -> Floats:
         """Return the value of each object whose column has the same, known, at all samples; NaN for the others."""
-        place = self._places.get(name)
-        if place is None:
+        if not self.has(name):
             return np.full(len(self.slots), np.nan)
-        try:
-            return coding.still(place[0], len(self.slots))
-        except UNREADABLE as error:
-            raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
+        return self._read(name, lambda column, _: coding.still(column, len(self.slots)))
 
     def same_for_all(self, name: str) -> Floats | None:
         """Return a column of which all objects have the same row, which is that; None of any other."""
         place = self._places.get(name)
         if place is None or len(place[0].rows) > 1 or place[0].masks:
             return None
-        row = self.one(name, 0)
+        row = self.of_object(name, 0)
         return np.full(self.samples, row) if isinstance(row, float) else row
 
-    def _stored(self, place: tuple[Column, int]) -> memoryview:
-        column, begin = place
-        return memoryview(self._payload)[begin : begin + column.size]
+    def _read(
+        self, name: str, read: Callable[Concatenate[Column, memoryview, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        column, begin = self._places[name]
+        try:
+            return read(column, memoryview(self._payload)[begin : begin + column.size], *args, **kwargs)
+        except UNREADABLE as error:
+            raise CorruptBlockError(f"the column {name} can't be read: {error}") from error
 
 
 class Builder:
@@ -135,7 +120,7 @@ class Builder:
         known_values = values.size - int(np.isnan(values).sum())
         if known_values == 0:
             return
-        if name != THERE and name.partition(":")[2] in {"", "last"}:
+        if name != PRESENCE and name.partition(":")[2] in {"", "last"}:
             self.known += known_values
         column, data = coding.encode(name, values)
         key = (*msgspec.structs.astuple(column)[1:5], tuple(column.pages), column.masks, data)
@@ -150,14 +135,6 @@ class Builder:
         """Return the block as bytes."""
         head = coding.compressed(msgspec.msgpack.encode(self._header))
         return b"".join((MAGIC, len(head).to_bytes(4, "little"), head, *self._parts))
-
-
-def encode(slots: NDArray[np.uint32], samples: int, columns: Mapping[str, Floats]) -> bytes:
-    """Encode the columns (objects × samples) of one group's objects; `slots` ascending."""
-    builder = Builder(slots, samples)
-    for name, values in columns.items():
-        builder.add(name, values)
-    return builder.payload()
 
 
 def decode(payload: bytes | memoryview, group: int) -> OpenBlock:
@@ -190,14 +167,11 @@ class _TicksHeader(msgspec.Struct, array_like=True):
     samples: int
 
 
-_TICK_FIELDS = ("times_ms", "cadences_ms", "complete", "polls", "resolution_ms")
-
-
 def encode_ticks(ticks: SampleTimes) -> bytes:
     """Encode the samples that all blocks of a span share."""
     parts = [
         coding.encode(name, getattr(ticks, name).astype(np.float64)[np.newaxis]) if len(ticks) else None
-        for name in _TICK_FIELDS
+        for name in TIME_FIELDS
     ]
     header = _TicksHeader([part[0] for part in parts if part], len(ticks))
     head = msgspec.msgpack.encode(header)
@@ -210,7 +184,7 @@ def decode_ticks(payload: bytes | memoryview) -> SampleTimes:
         ticks = _decode_ticks(bytes(payload))
     except UNREADABLE as error:
         raise CorruptBlockError(f"a span's samples can't be read: {error}") from error
-    if len({len(getattr(ticks, name)) for name in _TICK_FIELDS}) > 1 or (np.diff(ticks.times_ms) < 0).any():
+    if len({len(getattr(ticks, name)) for name in TIME_FIELDS}) > 1 or (np.diff(ticks.times_ms) < 0).any():
         raise CorruptBlockError("a span's samples can't be read: they are not what was written")
     return ticks
 
@@ -228,5 +202,5 @@ def _decode_ticks(payload: bytes) -> SampleTimes:
         fields[column.name] = values if column.pages else np.broadcast_to(values[0], header.samples)
         begin += column.size
     none = np.empty(0, dtype=np.int64)
-    times, cadences, complete, polls, resolution = (fields.get(name, none) for name in _TICK_FIELDS)
+    times, cadences, complete, polls, resolution = (fields.get(name, none) for name in TIME_FIELDS)
     return SampleTimes(times, cadences, complete.astype(np.bool_), polls, resolution)

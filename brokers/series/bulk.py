@@ -1,7 +1,7 @@
 """What very many objects come to: sums and whole ranges, told from blocks as they are stored.
 
 Most objects stand still most of the time, and a block has one number for such a one: no matrix of all objects × samples
-is made, which is what `Piece.read` does. What can't be told so, the caller reads there.
+is made, which is what `Segment.read` does. What can't be told so, the caller reads there.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from numpy.typing import NDArray
 
 from brokers.series import blocks
 from brokers.series.columns import CorruptBlockError, Floats
-from brokers.series.history_segment import KEPT, Opened, Piece, SampleRange, Tables, common, run
+from brokers.series.current import common
+from brokers.series.history_segment import KEPT, OpenBlocks, SampleRange, Segment, Tables, run
 from brokers.series.levels import Level
 from brokers.series.metrics import RATES, SELDOM, Kind, Shape
 from brokers.series.samples import MetricSamples, Sum, of_values, reduce_cells, shape_of
@@ -21,16 +22,16 @@ from brokers.series.samples import MetricSamples, Sum, of_values, reduce_cells, 
 _ONE = np.zeros(1, dtype=np.intp)
 
 
-def whole(
-    piece: Piece, kind: Kind, metric: str, slots: NDArray[np.uint32], open_blocks: Opened, tables: Tables
+def as_one_sample(
+    segment: Segment, kind: Kind, metric: str, slots: NDArray[np.uint32], open_blocks: OpenBlocks, tables: Tables
 ) -> MetricSamples | None:
-    """Return a stored metric of objects (slots ascending) with all samples of a piece as one; None: `read` has to tell.
+    """Return a stored metric of objects (slots ascending) with a segment's samples as one; None: use `Segment.read`.
 
     Of single polls rates hang on neighbours, and what is read seldom holds in between: `read` tells these, and what
     came late.
     """
-    is_raw = piece.level is Level.RAW
-    if piece.first or not _is_in_order(piece):
+    is_raw = segment.level is Level.RAW
+    if segment.first or not _is_in_order(segment):
         return None
     if is_raw and (metric in SELDOM or shape_of(kind, metric) is Shape.COUNTER):
         return None
@@ -38,7 +39,7 @@ def whole(
     certain = 0
     numbers = np.unique(slots // blocks.GROUP).tolist()
     try:
-        for source in piece.sources:
+        for source in segment.sources:
             by_block = [
                 (open_blocks[key], _reduced(open_blocks[key], source, kind, metric, is_raw))
                 for key in _keys(source, numbers, open_blocks)
@@ -54,21 +55,23 @@ def whole(
         return None
     certain += _fold_snapshots(folded, slots, metric, tables)
     # One that only some polls read would have to hold in between.
-    if is_raw and certain * 2 < len(piece.ticks):
+    if is_raw and certain * 2 < len(segment.ticks):
         return None
     return folded.cells()
 
 
-def standing_still(piece: Piece, metric: str, slots: NDArray[np.uint32], open_blocks: Opened, tables: Tables) -> Floats:
-    """Return the value of each object (slots ascending) that has one and the same in all samples of a piece.
+def standing_still(
+    segment: Segment, metric: str, slots: NDArray[np.uint32], open_blocks: OpenBlocks, tables: Tables
+) -> Floats:
+    """Return the value of each object (slots ascending) that has one and the same in all samples of a segment.
 
-    NaN for the others. The piece is of single polls. Counters that stand still grow alike, whatever their values.
+    NaN for the others. The segment is of single polls. Counters that stand still grow alike, whatever their values.
     """
     count = len(slots)
     nothing = np.full(count, np.nan)
     value, is_still = nothing.copy(), np.ones(count, dtype=np.bool_)
 
-    def told(targets: NDArray[np.intp], values: Floats) -> None:
+    def compare(targets: NDArray[np.intp], values: Floats) -> None:
         here = np.full(count, np.nan)
         here[targets] = values
         value[:] = np.where(np.isnan(value), here, value)
@@ -76,22 +79,22 @@ def standing_still(piece: Piece, metric: str, slots: NDArray[np.uint32], open_bl
         is_still[:] &= here == value
 
     numbers = np.unique(slots // blocks.GROUP).tolist()
-    for source in piece.sources:
+    for source in segment.sources:
         if not len(source.samples):
             continue
         span_blocks = [open_blocks[key] for key in _keys(source, numbers, open_blocks)]
         if not span_blocks:
             return nothing
         try:
-            values = [np.where(block.still(blocks.THERE) == 1, block.still(metric), np.nan) for block in span_blocks]
+            values = [np.where(block.still(blocks.PRESENCE) == 1, block.still(metric), np.nan) for block in span_blocks]
         except CorruptBlockError:
             return nothing
         targets, rows = common(slots, np.concatenate([block.slots for block in span_blocks]))
-        told(targets, np.concatenate(values)[rows])
+        compare(targets, np.concatenate(values)[rows])
     for targets, column in _columns(slots, metric, tables):
-        told(targets, np.full(len(targets), np.nan) if column is None else column)
+        compare(targets, np.full(len(targets), np.nan) if column is None else column)
     # A snapshot that can't be read is in no table.
-    return np.where(is_still, value, np.nan) if len(tables) == len(piece.rows) else nothing
+    return np.where(is_still, value, np.nan) if len(tables) == len(segment.rows) else nothing
 
 
 def _columns(
@@ -183,13 +186,13 @@ def _reduced_part(block: blocks.OpenBlock, source: SampleRange, kind: Kind, metr
     return MetricSamples(*(part[:, 0] for part in _fields(reduce_cells(cells, _ONE))))
 
 
-def _is_in_order(piece: Piece) -> bool:
+def _is_in_order(segment: Segment) -> bool:
     """Tell whether spans and snapshots follow each other: none came late into the time of a block."""
-    places = np.concatenate([*(source.places for source in piece.sources), piece.row_places])
+    places = np.concatenate([*(source.places for source in segment.sources), segment.row_places])
     return bool((places == np.arange(len(places))).all())
 
 
-def _keys(source: SampleRange, numbers: Sequence[int], open_blocks: Opened) -> list[tuple[int, int]]:
+def _keys(source: SampleRange, numbers: Sequence[int], open_blocks: OpenBlocks) -> list[tuple[int, int]]:
     if not len(source.samples):
         return []
     keys = ((source.span_id, group) for group in numbers)
@@ -197,15 +200,15 @@ def _keys(source: SampleRange, numbers: Sequence[int], open_blocks: Opened) -> l
 
 
 def add_up(
-    pieces: Sequence[Piece],
+    segments: Sequence[Segment],
     kind: Kind,
     slots: NDArray[np.uint32],
     metric: str,
-    open_blocks: Opened,
+    open_blocks: OpenBlocks,
     tables: Sequence[Tables],
     total: Sum,
 ) -> NDArray[np.uint32]:
-    """Add a gauge of whole groups to a sum over all pieces; return the slots that are left, for `read` to tell.
+    """Add a gauge of whole groups to a sum over all segments; return the slots that are left, for `read` to tell.
 
     Those are of groups of which something is unknown somewhere, or not all objects are asked for.
     """
@@ -213,45 +216,45 @@ def add_up(
         return slots
     if any(not _is_read_mostly(metric, table) for table in tables):
         return slots
-    begins = np.cumsum([0, *(len(piece.ticks) - piece.first for piece in pieces)]).tolist()
+    begins = np.cumsum([0, *(len(segment.ticks) - segment.first for segment in segments)]).tolist()
     groups = slots // blocks.GROUP
     left: list[int] = []
     for group in np.unique(groups).tolist():
-        span_sums = _group_sums(pieces, begins, group, slots[groups == group], metric, open_blocks)
+        span_sums = _group_sums(segments, begins, group, slots[groups == group], metric, open_blocks)
         if not span_sums:
             left.append(group)
         for places, sums in span_sums:
             total.add_known(places, sums)
     is_left = np.isin(groups, left)
-    for piece, table, begin in zip(pieces, tables, begins, strict=False):
-        _add_snapshots(piece, table, slots[~is_left], metric, begin, total)
+    for segment, table, begin in zip(segments, tables, begins, strict=False):
+        _add_snapshots(segment, table, slots[~is_left], metric, begin, total)
     return slots[is_left]
 
 
 def _group_sums(
-    pieces: Sequence[Piece],
+    segments: Sequence[Segment],
     begins: Sequence[int],
     group: int,
     slots: NDArray[np.uint32],
     metric: str,
-    open_blocks: Opened,
+    open_blocks: OpenBlocks,
 ) -> list[tuple[NDArray[np.intp], dict[str, Floats]]]:
     """Return what a group comes to in each span: at which samples, and the sums; nothing where it can't be told so."""
     span_sums = []
-    for piece, begin in zip(pieces, begins, strict=False):
-        for source in piece.sources:
+    for segment, begin in zip(segments, begins, strict=False):
+        for source in segment.sources:
             block = open_blocks.get((source.span_id, group))
             if block is None or not len(source.samples):
                 continue
             try:
-                sums = _summed(piece, source, block, slots, metric) if source.fits(block) else None
+                sums = _summed(segment, source, block, slots, metric) if source.fits(block) else None
             except CorruptBlockError:
                 # `read` tells what of it can be read.
                 return []
             if sums is None:
                 return []
-            inside = source.places >= piece.first
-            places = source.places[inside] - piece.first + begin
+            inside = source.places >= segment.first
+            places = source.places[inside] - segment.first + begin
             span_sums.append((places, {name: part[inside] for name, part in sums.items()}))
     return span_sums
 
@@ -261,16 +264,16 @@ def _is_read_mostly(metric: str, table: Tables) -> bool:
 
 
 def _summed(
-    piece: Piece, source: SampleRange, block: blocks.OpenBlock, slots: NDArray[np.uint32], metric: str
+    segment: Segment, source: SampleRange, block: blocks.OpenBlock, slots: NDArray[np.uint32], metric: str
 ) -> Mapping[str, Floats] | None:
     """Return what a block's objects come to at each sample; None where not all are asked for, there and known."""
     if len(common(slots, block.slots)[1]) < len(block.slots):
         return None
-    if piece.level is Level.RAW:
+    if segment.level is Level.RAW:
         summed = block.summed(metric)
         return None if summed is None else dict.fromkeys(("total", "low", "high", "last"), summed[source.samples])
-    polls = piece.ticks.polls[source.places]
-    for name in (blocks.THERE, f"{metric}:weight"):
+    polls = segment.ticks.polls[source.places]
+    for name in (blocks.PRESENCE, f"{metric}:weight"):
         same = block.same_for_all(name)
         if same is None or not (same[source.samples] == polls).all():
             return None
@@ -284,14 +287,16 @@ def _summed(
     return sums
 
 
-def _add_snapshots(piece: Piece, table: Tables, slots: NDArray[np.uint32], metric: str, begin: int, total: Sum) -> None:
+def _add_snapshots(
+    segment: Segment, table: Tables, slots: NDArray[np.uint32], metric: str, begin: int, total: Sum
+) -> None:
     last_match: tuple[NDArray[np.uint32], NDArray[np.intp]] | None = None
     sums: list[float] = []
     places: list[int] = []
     for index, snapshot in table:
         if last_match is None or last_match[0] is not snapshot.slots:
             last_match = snapshot.slots, common(slots, snapshot.slots)[1]
-        place = int(piece.row_places[index]) - piece.first
+        place = int(segment.row_places[index]) - segment.first
         if place < 0 or not len(last_match[1]):
             continue
         column = snapshot.some(metric, last_match[1])

@@ -19,8 +19,6 @@ from numpy.typing import NDArray
 from brokers.series.metrics import Kind
 
 MAGIC = b"WS1"
-# A header names some sixty columns: it is far shorter than this.
-HEADER_BYTES = 8192
 _UNSIGNED = ("u1", "u2", "u4")
 _DTYPES = frozenset((*_UNSIGNED, "u8", "f8"))
 _KINDS = frozenset(str(kind) for kind in Kind)
@@ -87,21 +85,13 @@ class _Header(msgspec.Struct, array_like=True):
 
 
 # zstandard's objects must not be shared between threads.
-_local = threading.local()
+class _Zstd(threading.local):
+    def __init__(self) -> None:
+        self.compressor = zstandard.ZstdCompressor(level=3)
+        self.decompressor = zstandard.ZstdDecompressor()
 
 
-def _compressor() -> zstandard.ZstdCompressor:
-    if not hasattr(_local, "compressor"):
-        _local.compressor = zstandard.ZstdCompressor(level=3)
-    compressor: zstandard.ZstdCompressor = _local.compressor
-    return compressor
-
-
-def _decompressor() -> zstandard.ZstdDecompressor:
-    if not hasattr(_local, "decompressor"):
-        _local.decompressor = zstandard.ZstdDecompressor()
-    decompressor: zstandard.ZstdDecompressor = _local.decompressor
-    return decompressor
+_zstd = _Zstd()
 
 
 def encode(frame: Frame) -> bytes:
@@ -225,21 +215,13 @@ def check(payload: bytes | memoryview) -> None:
             _raw(data, column.dtype, entry.rows)
 
 
-def columns_of(beginning: bytes | memoryview, kind: Kind) -> set[str]:
-    """Return the names of a kind's columns from the first HEADER_BYTES of a payload; none where they can't be read."""
-    beginning = bytes(beginning)
-    end = 7 + int.from_bytes(beginning[3:7], "little")
-    if beginning[:3] != MAGIC or end > len(beginning):
-        return set()
-    try:
-        header = _header(beginning)
-    except CorruptSnapshotError:
-        return set()
-    return {column.name for entry in header.tables if entry.kind == kind for column in entry.columns}
+def columns_of(payload: bytes, kind: Kind) -> set[str]:
+    """Return the names of a kind's columns. Raises CorruptSnapshotError."""
+    return {column.name for entry in _header(payload).tables if entry.kind == kind for column in entry.columns}
 
 
 def _append(entry: _Table, parts: list[bytes], name: str, dtype: str, data: bytes) -> None:
-    packed = _compressor().compress(data)
+    packed = _zstd.compressor.compress(data)
     entry.columns.append(_Column(name, dtype, len(packed)))
     parts.append(packed)
 
@@ -268,7 +250,7 @@ def _as_bytes(values: NDArray[np.float64]) -> tuple[str, bytes]:
 
 def _raw(data: bytes, dtype: str, rows: int) -> NDArray[np.generic]:
     try:
-        plain = _decompressor().decompress(data, max_output_size=rows * 8 + 8)
+        plain = _zstd.decompressor.decompress(data, max_output_size=rows * 8 + 8)
         values = np.frombuffer(plain, dtype=f"<{dtype}")
     except (zstandard.ZstdError, OverflowError, ValueError) as error:
         raise CorruptSnapshotError(f"a column can't be unpacked: {error}") from error

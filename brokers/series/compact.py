@@ -29,14 +29,14 @@ _STORED_AT_ONCE, _FLOATS_AT_ONCE = 8_000_000, 250_000
 
 
 @dataclass(frozen=True, slots=True)
-class Log:
+class SnapshotLog:
     """The snapshots of a broker that may be moved into blocks, by time; `newest_ms` is the time of its last poll."""
 
     rows: list[SnapshotRow]
     newest_ms: int
 
 
-def log_of(broker_id: int) -> Log | None:
+def log_of(broker_id: int) -> SnapshotLog | None:
     """Return a broker's snapshots, None where there are none.
 
     The newest one and the newest complete one are left out, since the next poll counts on from them.
@@ -47,10 +47,10 @@ def log_of(broker_id: int) -> Log | None:
         return None
     newest = max(rows, key=lambda row: row.id)
     last_complete = max((row for row in rows if row.complete), key=lambda row: row.id, default=newest)
-    return Log([row for row in rows if row.id not in {newest.id, last_complete.id}], newest.at_ms)
+    return SnapshotLog([row for row in rows if row.id not in {newest.id, last_complete.id}], newest.at_ms)
 
 
-def compact(broker_id: int, log: Log, start_ms: int, end_ms: int) -> None:
+def compact(broker_id: int, log: SnapshotLog, start_ms: int, end_ms: int) -> None:
     """Move the snapshots of one window into blocks. Raises ReplacedError where another process was faster."""
     rows = [row for row in log.rows if start_ms <= row.at_ms < end_ms]
     # Earlier versions could store two snapshots of one moment: the later one counts, and both are deleted.
@@ -69,8 +69,10 @@ def _blocks_of(kind: Kind, payloads: Sequence[tuple[int, bytes]], samples: int) 
     groups = np.unique(slots // blocks.GROUP).tolist()
     edges = [*np.searchsorted(slots // blocks.GROUP, groups).tolist(), len(slots)]
     builders = [blocks.Builder(slots[begin:end], samples) for begin, end in pairwise(edges)]
-    for chunk, name in product(_chunks(range(len(groups)), samples, _STORED_AT_ONCE), (blocks.THERE, *sorted(names))):
-        metrics = () if name == blocks.THERE else (name,)
+    for chunk, name in product(
+        _chunks(range(len(groups)), samples, _STORED_AT_ONCE), (blocks.PRESENCE, *sorted(names))
+    ):
+        metrics = () if name == blocks.PRESENCE else (name,)
         tables = [
             (index, codec.packed(payload, kind, metrics, slots=table.slots) if metrics else table)
             for (index, payload), (_, table) in zip(payloads, bare, strict=True)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -67,13 +68,34 @@ def total(columns: Mapping[str, NDArray[np.float64]]) -> NDArray[np.float64]:
 
 def aligned(table: Table, slots: NDArray[np.uint32], metric: str) -> NDArray[np.float64]:
     """Return a metric's values for the given slots, NaN where the table does not have the slot."""
-    values = np.full(len(slots), np.nan)
-    if len(table.slots) == 0 or metric not in table.columns:
+    if metric not in table.columns:
+        return np.full(len(slots), np.nan)
+    if np.array_equal(table.slots, slots):
+        return table.columns[metric].astype(np.float64)
+    return aligner(table.slots, slots)(table.columns[metric], np.nan)
+
+
+def aligner(
+    slots: NDArray[np.integer], others: NDArray[np.integer]
+) -> Callable[[NDArray[Any], float], NDArray[np.float64]]:
+    """Return a function that puts a column of `slots` (ascending) into the order of `others`.
+
+    Its second argument is the value for those that `slots` lacks.
+    """
+    rows, targets = common(slots, others)
+
+    def align(column: NDArray[Any], missing: float) -> NDArray[np.float64]:
+        values = np.full(len(others), missing, dtype=np.float64)
+        values[targets] = column[rows]
         return values
-    if len(table.slots) == len(slots) and np.array_equal(table.slots, slots):
-        values[:] = table.columns[metric]
-        return values
-    positions = np.minimum(np.searchsorted(table.slots, slots), len(table.slots) - 1)
-    is_present = table.slots[positions] == slots
-    values[is_present] = table.columns[metric][positions[is_present]]
-    return values
+
+    return align
+
+
+def common(slots: NDArray[np.integer], others: NDArray[np.integer]) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
+    """Return the places in both of what both have; `slots` ascending."""
+    if not len(slots):
+        return np.empty(0, dtype=np.intp), np.empty(0, dtype=np.intp)
+    place = np.minimum(np.searchsorted(slots, others), len(slots) - 1)
+    rows = np.flatnonzero(slots[place] == others)
+    return place[rows], rows

@@ -43,7 +43,7 @@ def _frames(broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[
     columns: dict[int, dict[str, list[np.ndarray]]] = {index: {name: [] for name in metrics} for index in slots}
     for part in history.parts(kind, None, list(metrics)):
         for index, found_slots in slots.items():
-            here = part.there[:, index] > 0
+            here = part.presence[:, index] > 0
             found_slots.append(part.slots[here])
             for name in metrics:
                 columns[index][name].append(part.cells[name].last[here, index])

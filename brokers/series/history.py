@@ -11,18 +11,25 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.registry.models import Broker
 from brokers.series import blocks, bulk, snapshots, sql
-from brokers.series.codec import Packed
 from brokers.series.columns import CorruptBlockError, Floats
 from brokers.series.coverage import Stretch, Window, cover
-from brokers.series.history_segment import ALL_FIELDS, CONTEXT_MS, LONG_CONTEXT_MS, Piece, piece_of
+from brokers.series.history_segment import (
+    ALL_FIELDS,
+    CONTEXT_MS,
+    LONG_CONTEXT_MS,
+    OpenBlocks,
+    Segment,
+    Tables,
+    segment_of,
+)
 from brokers.series.levels import Level, preferred
 from brokers.series.metrics import RATES, SELDOM, WITH_COUNTERS, Kind, Shape
 from brokers.series.models import Block
 from brokers.series.samples import MetricSamples, SampleTimes, Sum, joined_cells, joined_ticks, reduce_cells, shape_of
 from brokers.series.snapshots import MovedError
 from brokers.series.spans import spans_between
+from brokers.series.store import read_intervals
 
 logger = logging.getLogger(__name__)
 
@@ -35,20 +42,20 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Some objects' cells over all samples of a history: `there` in how many polls of each sample each object was."""
+    """Some objects' cells over all samples of a history: `presence`: in how many polls of a sample an object was."""
 
     slots: NDArray[np.uint32]
-    there: Floats
+    presence: Floats
     cells: dict[str, MetricSamples]
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The samples of one broker between two moments, by piece; what they hold is read part by part."""
+    """The samples of one broker between two moments, by segment; what they hold is read part by part."""
 
     broker_id: int
     ticks: SampleTimes
-    pieces: Sequence[Piece]
+    segments: Sequence[Segment]
 
     def parts(
         self,
@@ -63,10 +70,10 @@ class History:
         """Yield the stored metrics of objects (None: of all that are there), whole groups at a time, slots ascending.
 
         Objects that are asked for and in no sample are not left out. Only `fields` of the cells are wanted. `as_one`:
-        each piece as one sample, without `there`. `step_ms`: the samples of each step of a piece, counted from 1970, as
-        one. Raises MovedError where a snapshot was moved into a block meanwhile.
+        each segment as one sample, without `presence`. `step_ms`: the samples of each step of a segment, counted from
+        1970, as one. Raises MovedError where a snapshot was moved into a block meanwhile.
         """
-        tables = [list(snapshots.opened(piece.rows, kind, metrics)) for piece in self.pieces]
+        tables = [list(snapshots.opened(segment.rows, kind, metrics)) for segment in self.segments]
         chosen = None if slots is None else np.unique(np.asarray(slots, dtype=np.uint32))
         for chunk, open_blocks in self._chunks(kind, chosen, tables, 1 if as_one else len(metrics)):
             if chosen is None:
@@ -80,7 +87,7 @@ class History:
 
     def slots(self, kind: Kind) -> NDArray[np.uint32]:
         """Return all objects of a kind that are in any sample, ascending. Raises MovedError like `parts`."""
-        tables = [list(snapshots.opened(piece.rows, kind, ())) for piece in self.pieces]
+        tables = [list(snapshots.opened(segment.rows, kind, ())) for segment in self.segments]
         chunks = self._chunks(kind, None, tables, 1)
         by_chunk = [_slots_in(chunk, open_blocks, tables) for chunk, open_blocks in chunks]
         return np.concatenate([np.empty(0, dtype=np.uint32), *by_chunk])
@@ -92,27 +99,27 @@ class History:
         """
         if not sums:
             return
-        tables = [list(snapshots.opened(piece.rows, kind, metrics)) for piece in self.pieces]
+        tables = [list(snapshots.opened(segment.rows, kind, metrics)) for segment in self.segments]
         chosen = np.unique(np.asarray(slots, dtype=np.uint32))
         for chunk, open_blocks in self._chunks(kind, chosen, tables, len(metrics)):
             chunk_slots = chosen[np.isin(chosen // blocks.GROUP, chunk)]
             for name, total in sums.items():
                 stored = RATES.get(name, name)
                 left = (
-                    bulk.add_up(self.pieces, kind, chunk_slots, name, open_blocks, tables, total)
+                    bulk.add_up(self.segments, kind, chunk_slots, name, open_blocks, tables, total)
                     if len(chunk_slots) > 1
                     else chunk_slots
                 )
                 if len(left):
                     part = self._part(kind, left, [stored], open_blocks, tables)
-                    total.add(part.cells[stored], part.there)
+                    total.add(part.cells[stored], part.presence)
 
     def _chunks(
-        self, kind: Kind, chosen: NDArray[np.uint32] | None, tables: Sequence[list[tuple[int, Packed]]], metrics: int
-    ) -> Iterator[tuple[NDArray[np.integer], dict[tuple[int, int], blocks.OpenBlock]]]:
+        self, kind: Kind, chosen: NDArray[np.uint32] | None, tables: Sequence[Tables], metrics: int
+    ) -> Iterator[tuple[NDArray[np.integer], OpenBlocks]]:
         """Yield groups with their blocks, as many at a time as memory allows."""
         groups = self._groups(kind, tables) if chosen is None else np.unique(chosen // blocks.GROUP)
-        samples = sum(len(piece.ticks) for piece in self.pieces)
+        samples = sum(len(segment.ticks) for segment in self.segments)
         many = max(1, _CELLS_AT_ONCE // max(1, samples * blocks.GROUP * metrics))
         for begin in range(0, len(groups), many):
             chunk = groups[begin : begin + many]
@@ -123,8 +130,8 @@ class History:
         kind: Kind,
         slots: NDArray[np.uint32],
         metrics: Sequence[str],
-        open_blocks: dict[tuple[int, int], blocks.OpenBlock],
-        tables: Sequence[list[tuple[int, Packed]]],
+        open_blocks: OpenBlocks,
+        tables: Sequence[Tables],
         fields: frozenset[str] = ALL_FIELDS,
         *,
         as_one: bool = False,
@@ -132,14 +139,14 @@ class History:
     ) -> Part:
         if as_one:
             by_piece = [
-                _whole(piece, kind, slots, metrics, open_blocks, table, fields)
-                for piece, table in zip(self.pieces, tables, strict=True)
-                if len(piece.ticks) > piece.first
+                _as_one_sample(segment, kind, slots, metrics, open_blocks, table, fields)
+                for segment, table in zip(self.segments, tables, strict=True)
+                if len(segment.ticks) > segment.first
             ]
         else:
             by_piece = [
-                piece.read(kind, slots, metrics, open_blocks, table, fields, step_ms)
-                for piece, table in zip(self.pieces, tables, strict=True)
+                segment.read(kind, slots, metrics, open_blocks, table, fields, step_ms)
+                for segment, table in zip(self.segments, tables, strict=True)
             ]
         return Part(
             slots,
@@ -148,17 +155,17 @@ class History:
         )
 
     def _span_ids(self) -> list[int]:
-        # Two pieces may share a span: what lies between them may be there in another resolution.
-        return list(dict.fromkeys(source.span_id for piece in self.pieces for source in piece.sources))
+        # Two segments may share a span: what lies between them may be there in another resolution.
+        return list(dict.fromkeys(source.span_id for segment in self.segments for source in segment.sources))
 
-    def _groups(self, kind: Kind, tables: Sequence[list[tuple[int, Packed]]]) -> NDArray[np.int64]:
+    def _groups(self, kind: Kind, tables: Sequence[Tables]) -> NDArray[np.int64]:
         stored = Block.objects.filter(span_id__in=self._span_ids(), kind=str(kind)).values_list("group", flat=True)
         groups = set(stored.distinct())
         for slots in snapshots.distinct_slots(chain(*tables)):
             groups.update(np.unique(slots // blocks.GROUP).tolist())
         return np.array(sorted(groups), dtype=np.int64)
 
-    def _open(self, kind: Kind, groups: NDArray[np.integer]) -> dict[tuple[int, int], blocks.OpenBlock]:
+    def _open(self, kind: Kind, groups: NDArray[np.integer]) -> OpenBlocks:
         ids = self._span_ids()
         open_blocks: dict[tuple[int, int], blocks.OpenBlock] = {}
         if not ids or not len(groups):
@@ -192,14 +199,14 @@ def open_history(
         rows, spans = [row for row in rows if row.id > after_id], []
     windows = [Window(span.level, span.start_ms, span.end_ms) for span in spans]
     stretches = cover(windows, start_ms, end_ms + 1, preferred(step_ms))
-    pieces = [piece_of(stretch, spans, rows, context_ms) for stretch in stretches]
-    return history_of(broker_id, pieces)
+    segments = [segment_of(stretch, spans, rows, context_ms) for stretch in stretches]
+    return history_of(broker_id, segments)
 
 
-def history_of(broker_id: int, pieces: Sequence[Piece]) -> History:
-    """Return pieces as one history; at least one piece remains, if only an empty one."""
-    kept = [piece for piece in pieces if len(piece.ticks) > piece.first] or list(pieces[:1])
-    return History(broker_id, joined_ticks([piece.inside for piece in kept]), kept)
+def history_of(broker_id: int, segments: Sequence[Segment]) -> History:
+    """Return segments as one history; at least one segment remains, if only an empty one."""
+    kept = [segment for segment in segments if len(segment.ticks) > segment.first] or list(segments[:1])
+    return History(broker_id, joined_ticks([segment.inside for segment in kept]), kept)
 
 
 def context_of(broker_id: int, metrics: Sequence[str]) -> int:
@@ -210,7 +217,7 @@ def context_of(broker_id: int, metrics: Sequence[str]) -> int:
     slow_metrics = {RATES.get(name, name) for name in metrics if name in RATES or name in SELDOM}
     if not slow_metrics:
         return 0
-    intervals = Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}
+    intervals = read_intervals(broker_id)
     every_ms = max((every for name, every in intervals.items() if name.partition(".")[2] in slow_metrics), default=0)
     usual_ms = CONTEXT_MS if any(name in RATES for name in metrics) else 0
     return max(usual_ms, min(LONG_CONTEXT_MS, int(2.5 * every_ms)))
@@ -220,19 +227,19 @@ def level_of(broker_id: int, level: Level, start_ms: int, end_ms: int) -> Histor
     """Return what one level has of [start_ms, end_ms), in blocks or snapshots."""
     rows = snapshots.rows_between(broker_id, start_ms - LONG_CONTEXT_MS, end_ms - 1) if level is Level.RAW else []
     spans = spans_between(broker_id, start_ms - LONG_CONTEXT_MS, end_ms, (level,))
-    return history_of(broker_id, [piece_of(Stretch(level, start_ms, end_ms), spans, rows, LONG_CONTEXT_MS)])
+    return history_of(broker_id, [segment_of(Stretch(level, start_ms, end_ms), spans, rows, LONG_CONTEXT_MS)])
 
 
-def _whole(
-    piece: Piece,
+def _as_one_sample(
+    segment: Segment,
     kind: Kind,
     slots: NDArray[np.uint32],
     metrics: Sequence[str],
-    open_blocks: dict[tuple[int, int], blocks.OpenBlock],
-    tables: list[tuple[int, Packed]],
+    open_blocks: OpenBlocks,
+    tables: Tables,
     fields: frozenset[str],
 ) -> tuple[Floats, dict[str, MetricSamples]]:
-    quick = {name: bulk.whole(piece, kind, name, slots, open_blocks, tables) for name in metrics}
+    quick = {name: bulk.as_one_sample(segment, kind, name, slots, open_blocks, tables) for name in metrics}
     by_metric = {name: cells for name, cells in quick.items() if cells is not None}
     others = [name for name in metrics if name not in by_metric]
     # Who was there in how many polls is nothing that a whole range can tell.
@@ -240,12 +247,12 @@ def _whole(
     for name in others:
         # Most counters stand still: one of these tells of all.
         still = np.full(len(slots), np.nan)
-        if piece.level is Level.RAW and shape_of(kind, name) is Shape.COUNTER:
-            still = bulk.standing_still(piece, name, slots, open_blocks, tables)
+        if segment.level is Level.RAW and shape_of(kind, name) is Shape.COUNTER:
+            still = bulk.standing_still(segment, name, slots, open_blocks, tables)
         alike = ~np.isnan(still)
         like = np.where(alike, slots[np.argmax(alike)], slots)
         distinct = np.unique(like)
-        _, read = piece.read(kind, distinct, [name], open_blocks, tables, fields)
+        _, read = segment.read(kind, distinct, [name], open_blocks, tables, fields)
         cells = reduce_cells(read[name], np.zeros(1, dtype=np.intp), fields)
         by_metric[name] = cells.rows(np.searchsorted(distinct, like))
         by_metric[name].last[alike, 0] = still[alike]
@@ -254,8 +261,8 @@ def _whole(
 
 def _slots_in(
     groups: NDArray[np.integer],
-    open_blocks: dict[tuple[int, int], blocks.OpenBlock],
-    tables: Sequence[list[tuple[int, Packed]]],
+    open_blocks: OpenBlocks,
+    tables: Sequence[Tables],
 ) -> NDArray[np.uint32]:
     parts = [block.slots for block in open_blocks.values()]
     parts += [slots[np.isin(slots // blocks.GROUP, groups)] for slots in snapshots.distinct_slots(chain(*tables))]

@@ -14,10 +14,12 @@ from brokers.series import blocks, snapshots
 from brokers.series.codec import Packed
 from brokers.series.columns import CorruptBlockError, Floats
 from brokers.series.coverage import Stretch
+from brokers.series.current import common
 from brokers.series.levels import Level
 from brokers.series.metrics import SELDOM, Kind, Shape
 from brokers.series.rates import HOLDS_LONGEST_MS, HOLDS_MS
 from brokers.series.samples import (
+    FIELDS,
     MetricSamples,
     SampleTimes,
     joined_ticks,
@@ -38,20 +40,16 @@ CONTEXT_MS = HOLDS_MS + 60_000
 # And before one of figures that are read seldom.
 LONG_CONTEXT_MS = HOLDS_LONGEST_MS + 60_000
 # What is kept of each shape in a roll-up; a state's least is its last, and it has no mean.
-KEPT = {
-    Shape.GAUGE: ("last", "low", "high", "total", "weight"),
-    Shape.COUNTER: ("last", "low", "high", "total", "weight"),
-    Shape.STATE: ("last", "high"),
-}
-ALL_FIELDS = frozenset(("last", "low", "high", "total", "weight"))
+KEPT = {Shape.GAUGE: FIELDS, Shape.COUNTER: FIELDS, Shape.STATE: ("last", "high")}
+ALL_FIELDS = frozenset(FIELDS)
 
-Opened = Mapping[tuple[int, int], blocks.OpenBlock]
+OpenBlocks = Mapping[tuple[int, int], blocks.OpenBlock]
 Tables = Sequence[tuple[int, Packed]]
 
 
 @dataclass(frozen=True, slots=True)
 class SampleRange:
-    """Samples of a span: which of its own, and where they stand in the piece."""
+    """Samples of a span: which of its own, and where they stand in the segment."""
 
     span_id: int
     samples: NDArray[np.intp]
@@ -68,7 +66,7 @@ class SampleRange:
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
+class Segment:
     """The samples of one stretch; `first` is the first that lies in it, those before only give the first rates."""
 
     level: Level
@@ -89,7 +87,7 @@ class Piece:
         kind: Kind,
         slots: NDArray[np.uint32],
         metrics: Sequence[str],
-        open_blocks: Opened,
+        open_blocks: OpenBlocks,
         tables: Tables,
         fields: frozenset[str] = ALL_FIELDS,
         step_ms: int = 0,
@@ -118,7 +116,7 @@ class Piece:
         nothing = _cells({}, presence.shape)
         return presence, {name: cells.get(name, nothing) for name in metrics}
 
-    def _known(self, metrics: Sequence[str], open_blocks: Opened, tables: Tables) -> list[str]:
+    def _known(self, metrics: Sequence[str], open_blocks: OpenBlocks, tables: Tables) -> list[str]:
         """Return the metrics of which something is stored in what was opened."""
         names = ("",) if self.level is Level.RAW else (":last", ":high")
         return [
@@ -149,12 +147,12 @@ class Piece:
         return cells
 
     def raw(
-        self, slots: NDArray[np.uint32], metrics: Sequence[str], open_blocks: Opened, tables: Tables
+        self, slots: NDArray[np.uint32], metrics: Sequence[str], open_blocks: OpenBlocks, tables: Tables
     ) -> tuple[Floats, dict[str, Floats]]:
-        """Return where the objects were there, and the metrics' values, of a piece of single polls, context and all."""
+        """Return the objects' presence and the metrics' values in a segment of single polls, its context included."""
         presence = np.zeros((len(slots), len(self.ticks)))
         values = {name: np.full(presence.shape, np.nan) for name in metrics}
-        self._scatter(slots, open_blocks, {blocks.THERE: presence, **values})
+        self._scatter(slots, open_blocks, {blocks.PRESENCE: presence, **values})
         if self.rows:
             at, figures = snapshots.matrix(len(self.rows), tables, slots, metrics)
             where = run(self.row_places)
@@ -168,7 +166,7 @@ class Piece:
         kind: Kind,
         slots: NDArray[np.uint32],
         metrics: Sequence[str],
-        open_blocks: Opened,
+        open_blocks: OpenBlocks,
         fields: frozenset[str],
     ) -> tuple[Floats, dict[str, MetricSamples]]:
         count = (len(slots), len(self.ticks))
@@ -178,10 +176,10 @@ class Piece:
         }
         presence = np.zeros(count)
         into = {f"{name}:{field}": values for name, columns in by_metric.items() for field, values in columns.items()}
-        self._scatter(slots, open_blocks, {blocks.THERE: presence, **into})
+        self._scatter(slots, open_blocks, {blocks.PRESENCE: presence, **into})
         return presence, {name: _cells(columns, count) for name, columns in by_metric.items()}
 
-    def _scatter(self, slots: NDArray[np.uint32], open_blocks: Opened, into: Mapping[str, Floats]) -> None:
+    def _scatter(self, slots: NDArray[np.uint32], open_blocks: OpenBlocks, into: Mapping[str, Floats]) -> None:
         """Fill matrices (slots × samples) with the columns of the blocks that hold them."""
         if len(slots) == 1:
             self._scatter_one(int(slots[0]), open_blocks, into)
@@ -202,7 +200,7 @@ class Piece:
                     else:
                         values[np.ix_(targets, where)] = column
 
-    def _scatter_one(self, slot: int, open_blocks: Opened, into: Mapping[str, Floats]) -> None:
+    def _scatter_one(self, slot: int, open_blocks: OpenBlocks, into: Mapping[str, Floats]) -> None:
         """Do the same for one object, of which the most is asked by far, without what only many need."""
         group = slot // blocks.GROUP
         for source in self.sources:
@@ -213,7 +211,7 @@ class Piece:
             if row == len(block.slots) or block.slots[row] != slot:
                 continue
             where = source.where
-            for values, column in _columns(source, block, into, partial(block.one, row=row)):
+            for values, column in _columns(source, block, into, partial(block.of_object, row=row)):
                 values[0, where] = column
 
 
@@ -249,15 +247,6 @@ def _cells(columns: Mapping[str, Floats], count: tuple[int, ...]) -> MetricSampl
     )
 
 
-def common(slots: NDArray[np.uint32], others: NDArray[np.uint32]) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
-    """Return the places in both of what both have; both ascending."""
-    if not len(slots):
-        return np.empty(0, dtype=np.intp), np.empty(0, dtype=np.intp)
-    place = np.minimum(np.searchsorted(slots, others), len(slots) - 1)
-    rows = np.flatnonzero(slots[place] == others)
-    return place[rows], rows
-
-
 def run(places: NDArray[np.intp]) -> slice | NDArray[np.intp]:
     """Return ascending places as a slice where they are neighbours."""
     count = len(places)
@@ -286,10 +275,10 @@ def ticks_of(rows: Sequence[SnapshotRow]) -> SampleTimes:
     )
 
 
-def piece_of(
+def segment_of(
     stretch: Stretch, spans: Sequence[SpanRow], rows: Sequence[SnapshotRow], context_ms: int = CONTEXT_MS
-) -> Piece:
-    """Return the piece that tells of a stretch, from the spans and snapshots that are there.
+) -> Segment:
+    """Return the segment that tells of a stretch, from the spans and snapshots that are there.
 
     Samples are ordered by time. A poll that was moved into a block between two queries is taken from its snapshot.
     """
@@ -319,7 +308,7 @@ def piece_of(
         sources.append(SampleRange(span.id, samples, places[begin : begin + len(samples)]))
         begin += len(samples)
     first = int(np.searchsorted(ticks.times_ms, stretch.start_ms))
-    return Piece(stretch.level, ticks, first, sources, rows, places[begin:])
+    return Segment(stretch.level, ticks, first, sources, rows, places[begin:])
 
 
 def _chosen(times_ms: NDArray[np.int64], since_ms: int, end_ms: int, newer: NDArray[np.int64]) -> NDArray[np.intp]:

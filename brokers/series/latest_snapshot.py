@@ -17,14 +17,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import ByBroker
-from brokers.registry.models import Broker
 from brokers.registry.slots import Directory, KnownObject
 from brokers.series.codec import CorruptSnapshotError, Frame, Table, decode
 from brokers.series.current import aligned, current_rate, total
 from brokers.series.frames import frames
 from brokers.series.metrics import RATES, SELDOM, STOCKS, Kind, stored_names
 from brokers.series.models import Snapshot
-from brokers.series.rates import HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
+from brokers.series.rates import GAP_CADENCES, HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
+from brokers.series.store import read_intervals
 
 logger = logging.getLogger(__name__)
 
@@ -32,12 +32,9 @@ logger = logging.getLogger(__name__)
 SPARK_SPAN_MS = 3_600_000
 SPARK_STEP_MS = 60_000
 SPARK_POINTS = SPARK_SPAN_MS // SPARK_STEP_MS + 1
-_GAP_CADENCES = 2.5
 # Frames kept to compute current rates from; of counters that are read seldomer, their readings of so many periods.
 _RECENT_SPAN_MS = 130_000
 _KEPT_READINGS = 2.5
-# Between two readings of these the last one holds. How often they are read shows in the snapshots.
-HELD_GAUGES = SELDOM
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +72,6 @@ class LatestSnapshot:
     at_ms: int
     cadence_ms: int
     complete: bool
-    object_revision: int
     tables: dict[Kind, PresentTable]
     spark_times_ms: NDArray[np.int64]
     spark_frames: tuple[Frame, ...]
@@ -125,7 +121,7 @@ class LatestSnapshot:
         points_ms = self.at_ms - np.arange(SPARK_POINTS - 1, -1, -1) * SPARK_STEP_MS
         places = np.searchsorted(times, points_ms, side="right") - 1
         # A point a minute is up to a minute old; what is older than that and a slow cadence is a gap.
-        is_recent = (places >= 0) & (points_ms - times[places] <= SPARK_STEP_MS + _GAP_CADENCES * self.cadence_ms)
+        is_recent = (places >= 0) & (points_ms - times[places] <= SPARK_STEP_MS + GAP_CADENCES * self.cadence_ms)
         return np.where(is_recent, values[:, places], np.nan)
 
 
@@ -139,7 +135,7 @@ class _Reading:
 
 
 @dataclass(slots=True)
-class _Keeper:
+class _Cache:
     """What one process holds of one broker between snapshots."""
 
     directory: Directory
@@ -148,94 +144,91 @@ class _Keeper:
     # Counters of the last two minutes, and an hour of what sparklines are drawn from: no more of a frame than that.
     recent: deque[Frame] = field(default_factory=deque)
     sparks: deque[Frame] = field(default_factory=deque)
-    held: dict[tuple[Kind, str], _Reading] = field(default_factory=dict)
+    readings: dict[tuple[Kind, str], _Reading] = field(default_factory=dict)
     # How often figures are read that are not in every snapshot, milliseconds by `kind.metric`.
     every_ms: dict[str, int] = field(default_factory=dict)
     present: LatestSnapshot | None = None
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
-_keepers = ByBroker(lambda broker_id: _Keeper(Directory(broker_id)))
+_caches = ByBroker(lambda broker_id: _Cache(Directory(broker_id)))
 
 
 def present(broker_id: int) -> LatestSnapshot | None:
     """Return the broker's present, None where there is no snapshot yet. One cheap query when nothing is new."""
-    keeper = _keepers[broker_id]
+    cache = _caches[broker_id]
     newest = (
         Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("id", "at_ms", "cadence_ms").first()
     )
     if newest is None:
-        _keepers.forget(broker_id)
+        _caches.forget(broker_id)
         return None
-    cached = keeper.present
+    cached = cache.present
     if cached is not None and cached.snapshot_id == newest[0]:
         return cached
-    with keeper.lock:
-        cached = keeper.present
+    with cache.lock:
+        cached = cache.present
         if cached is not None and cached.snapshot_id == newest[0]:
             return cached
-        keeper.present = _advance(keeper, *newest)
-        return keeper.present
+        cache.present = _advance(cache, *newest)
+        return cache.present
 
 
-def _advance(keeper: _Keeper, snapshot_id: int, at_ms: int, cadence_ms: int) -> LatestSnapshot | None:
-    if keeper.newest is not None and at_ms <= keeper.newest.at_ms:
+def _advance(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int) -> LatestSnapshot | None:
+    if cache.newest is not None and at_ms <= cache.newest.at_ms:
         # History was deleted from its end (`upkeep.drop_after`).
-        keeper.newest, keeper.recent, keeper.sparks, keeper.held = None, deque(), deque(), {}
-    directory = keeper.directory
+        cache.newest, cache.recent, cache.sparks, cache.readings = None, deque(), deque(), {}
+    directory = cache.directory
     directory.refresh()
-    keeper.every_ms = (
-        Broker.objects.filter(id=directory.broker_id).values_list("read_every_ms", flat=True).first() or {}
-    )
-    begins = not keeper.recent
-    newest = _read_frames(keeper, snapshot_id, at_ms)
+    cache.every_ms = read_intervals(directory.broker_id)
+    begins = not cache.recent
+    newest = _read_frames(cache, snapshot_id, at_ms)
     if newest is None:
         return None
     if begins:
         # The older part of the hour is in blocks already.
-        first_ms = keeper.sparks[0].at_ms if keeper.sparks else at_ms
-        older = _from_blocks(keeper.directory.broker_id, at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, first_ms)
-        keeper.sparks.extendleft(reversed(older))
+        first_ms = cache.sparks[0].at_ms if cache.sparks else at_ms
+        older = _from_blocks(cache.directory.broker_id, at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, first_ms)
+        cache.sparks.extendleft(reversed(older))
     for kind, table in newest.tables.items():
         gone = directory.long_gone(kind, newest.at_ms)
         directory.let_go(kind, np.setdiff1d(gone, table.slots).tolist() if gone else ())
-    tables = {kind: _table(directory, kind, newest, keeper) for kind in newest.tables}
+    tables = {kind: _table(directory, kind, newest, cache) for kind in newest.tables}
     return LatestSnapshot(
         broker_id=directory.broker_id,
         snapshot_id=snapshot_id,
         at_ms=newest.at_ms,
         cadence_ms=cadence_ms,
         complete=newest.complete,
-        object_revision=directory.revision,
         tables=tables,
-        spark_times_ms=np.array([frame.at_ms for frame in keeper.sparks], dtype=np.int64),
-        spark_frames=tuple(keeper.sparks),
-        recent=tuple(keeper.recent),
+        spark_times_ms=np.array([frame.at_ms for frame in cache.sparks], dtype=np.int64),
+        spark_frames=tuple(cache.sparks),
+        recent=tuple(cache.recent),
     )
 
 
-def _read_frames(keeper: _Keeper, newest_id: int, at_ms: int) -> Frame | None:
+def _read_frames(cache: _Cache, newest_id: int, at_ms: int) -> Frame | None:
     """Bring `recent` and `sparks` up to the snapshot at `at_ms`, and return the newest that can be read, whole.
 
     One that can't be read is a gap, as if its poll had failed: the log says so, and pages show what was before it.
     """
-    broker_id = keeper.directory.broker_id
+    broker_id = cache.directory.broker_id
     rows = Snapshot.objects.filter(broker_id=broker_id, id__lte=newest_id)
-    if keeper.recent:
-        rows = rows.filter(id__gt=keeper.newest_id)
+    if cache.recent:
+        rows = rows.filter(id__gt=cache.newest_id)
     else:
         rows = rows.filter(at_ms__gt=at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, at_ms__lte=at_ms)
-        keeper.sparks.clear()
+        cache.sparks.clear()
     moments = dict(rows.order_by("id").values_list("id", "at_ms"))
     # Of each past minute a sparkline needs one snapshot with counters, which every second one has at least; of the last
     # minutes all are wanted for rates.
-    span_ms = _span_ms(keeper)
+    span_ms = _span_ms(cache)
     needed = {row_id for row_id, moment in moments.items() if moment > at_ms - span_ms}
     minutes: dict[int, list[int]] = {}
     for row_id, moment in moments.items():
         minutes.setdefault(moment // SPARK_STEP_MS, []).append(row_id)
     needed.update(row_id for ids in minutes.values() for row_id in ids[-2:])
-    frame = keeper.newest
+    frame = cache.newest
     for row_id, payload in (
         Snapshot.objects.filter(id__in=needed).order_by("id").values_list("id", "payload").iterator(chunk_size=5)
     ):
@@ -246,13 +239,13 @@ def _read_frames(keeper: _Keeper, newest_id: int, at_ms: int) -> Frame | None:
             logger.warning("Snapshot %s of broker %s can't be read: %s", row_id, broker_id, error)
             continue
         if not old:
-            keeper.recent.append(_narrow(frame, _recent_columns, keeper.recent))
-            _hold(keeper, frame)
-        _keep_for_sparklines(keeper.sparks, frame)
-    _drop_recent(keeper, at_ms, span_ms)
-    while keeper.sparks and keeper.sparks[0].at_ms < at_ms - SPARK_SPAN_MS - SPARK_STEP_MS:
-        keeper.sparks.popleft()
-    keeper.newest, keeper.newest_id = frame, newest_id
+            cache.recent.append(_narrow(frame, _recent_columns, cache.recent))
+            _hold(cache, frame)
+        _keep_for_sparklines(cache.sparks, frame)
+    _drop_recent(cache, at_ms, span_ms)
+    while cache.sparks and cache.sparks[0].at_ms < at_ms - SPARK_SPAN_MS - SPARK_STEP_MS:
+        cache.sparks.popleft()
+    cache.newest, cache.newest_id = frame, newest_id
     return frame
 
 
@@ -284,40 +277,40 @@ def _from_blocks(broker_id: int, start_ms: int, end_ms: int) -> list[Frame]:
     return [Frame(moment, by_time[moment]) for moment in sorted(by_time)]
 
 
-def _span_ms(keeper: _Keeper) -> float:
-    return max(_RECENT_SPAN_MS, _KEPT_READINGS * max(keeper.every_ms.values(), default=0))
+def _span_ms(cache: _Cache) -> float:
+    return max(_RECENT_SPAN_MS, _KEPT_READINGS * max(cache.every_ms.values(), default=0))
 
 
 def _holds_ms(every_ms: float) -> float:
     return min(max(every_ms * HOLDS_READINGS, HOLDS_MS), HOLDS_LONGEST_MS)
 
 
-def _drop_recent(keeper: _Keeper, at_ms: int, span_ms: float) -> None:
+def _drop_recent(cache: _Cache, at_ms: int, span_ms: float) -> None:
     """Drop what is too old, and what is older than two minutes and has no counter that is read seldomer."""
-    while len(keeper.recent) > 1 and keeper.recent[0].at_ms < at_ms - span_ms:
-        keeper.recent.popleft()
+    while len(cache.recent) > 1 and cache.recent[0].at_ms < at_ms - span_ms:
+        cache.recent.popleft()
     if span_ms > _RECENT_SPAN_MS:
-        seldom = [name.split(".", 1) for name in keeper.every_ms]
+        seldom = [name.split(".", 1) for name in cache.every_ms]
         kept = [
             frame
-            for frame in keeper.recent
+            for frame in cache.recent
             if frame.at_ms >= at_ms - _RECENT_SPAN_MS
             or not frame.complete
             or any(name in frame.table(Kind(kind)).columns for kind, name in seldom)
         ]
-        if len(kept) < len(keeper.recent):
-            keeper.recent = deque(kept)
+        if len(kept) < len(cache.recent):
+            cache.recent = deque(kept)
 
 
-def _hold(keeper: _Keeper, frame: Frame) -> None:
+def _hold(cache: _Cache, frame: Frame) -> None:
     """Remember gauges that only some snapshots have: a reading holds until the next is overdue."""
     for kind, table in frame.tables.items():
-        for name in HELD_GAUGES & table.columns.keys():
-            before = keeper.held.get((kind, name))
+        for name in SELDOM & table.columns.keys():
+            before = cache.readings.get((kind, name))
             pace_ms = frame.at_ms - before.at_ms if before else 0
-            span_ms = _holds_ms(max(pace_ms, keeper.every_ms.get(f"{kind}.{name}", 0)))
+            span_ms = _holds_ms(max(pace_ms, cache.every_ms.get(f"{kind}.{name}", 0)))
             reading = Table(table.slots, {name: table.columns[name]})
-            keeper.held[kind, name] = _Reading(frame.at_ms, frame.at_ms + span_ms, reading)
+            cache.readings[kind, name] = _Reading(frame.at_ms, frame.at_ms + span_ms, reading)
 
 
 _SPARK_COLUMNS = frozenset({*STOCKS, "published", "acknowledged", "delivered", "confirmed", "connections"})
@@ -364,28 +357,28 @@ def _narrow(
 
 
 # The broker itself is no object of the registry; its one row has slot 0.
-_WHOLE = KnownObject(0, "", "", b"{}", 0, None)
+_BROKER_OBJECT = KnownObject(0, "", "", b"{}", 0, None)
 
 
-def _table(directory: Directory, kind: Kind, newest: Frame, keeper: _Keeper) -> PresentTable:
+def _table(directory: Directory, kind: Kind, newest: Frame, cache: _Cache) -> PresentTable:
     table = newest.table(kind)
-    names = {0: _WHOLE} if kind is Kind.BROKER else directory.by_slot.get(kind, {})
+    names = {0: _BROKER_OBJECT} if kind is Kind.BROKER else directory.by_slot.get(kind, {})
     rows = [index for index, slot in enumerate(table.slots.tolist()) if slot in names]
     all_named = len(rows) == len(table.slots)
     slots = table.slots if all_named else table.slots[rows]
     columns = {name: (table.column(name) if all_named else table.column(name)[rows]) for name in stored_names(kind)}
     read_ms: dict[str, int] = {}
-    for name in HELD_GAUGES & columns.keys() - table.columns.keys():
-        reading = keeper.held.get((kind, name))
+    for name in SELDOM & columns.keys() - table.columns.keys():
+        reading = cache.readings.get((kind, name))
         if reading and newest.complete and newest.at_ms <= reading.until_ms:
             columns[name] = aligned(reading.table, slots, name)
             read_ms[name] = reading.at_ms
     for rate, counter in RATES.items():
         if counter in columns:
             # What the newest snapshot asked for and did not get is unknown now.
-            holds_ms = _holds_ms(keeper.every_ms.get(f"{kind}.{counter}", 0)) if counter not in table.columns else 0
-            columns[rate] = current_rate(slots, columns[counter], counter, kind, newest.at_ms, keeper.recent, holds_ms)
+            holds_ms = _holds_ms(cache.every_ms.get(f"{kind}.{counter}", 0)) if counter not in table.columns else 0
+            columns[rate] = current_rate(slots, columns[counter], counter, kind, newest.at_ms, cache.recent, holds_ms)
             if counter not in table.columns:
-                read = [frame.at_ms for frame in keeper.recent if counter in frame.table(kind).columns]
+                read = [frame.at_ms for frame in cache.recent if counter in frame.table(kind).columns]
                 read_ms |= {rate: read[-1]} if read else {}
     return PresentTable(slots, [names[slot] for slot in slots.tolist()], columns, read_ms)

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from brokers.series.history import History, consistent, context_of, open_history
 from brokers.series.metrics import RATES, Kind
 from brokers.series.models import Snapshot, Span
-from brokers.series.rates import GAP_CADENCES, HOLDS_MS, MIN_RATE_SPAN_MS, held, rates
+from brokers.series.rates import HOLDS_MS, held
 from brokers.series.samples import (
     MetricSamples,
     SampleTimes,
@@ -26,19 +26,7 @@ from brokers.series.samples import (
 )
 from brokers.series.spans import spans_between
 
-__all__ = [
-    "DEFAULT_POINTS",
-    "GAP_CADENCES",
-    "HOLDS_MS",
-    "MIN_RATE_SPAN_MS",
-    "Many",
-    "Series",
-    "held",
-    "history_starts_ms",
-    "rates",
-    "read",
-    "read_each",
-]
+__all__ = ["DEFAULT_POINTS", "HOLDS_MS", "Many", "Series", "held", "history_starts_ms", "read", "read_each"]
 
 # How many points a reader gets when it asks for no number.
 DEFAULT_POINTS = 600

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
+import numpy as np
 from django.conf import settings
 from django.db.models import Avg, Sum
 from django.db.models.functions import Length
 
 from brokers.series import codec
 from brokers.series.codec import CorruptSnapshotError
-from brokers.series.compact import KEEP_MS, Log
+from brokers.series.compact import KEEP_MS, SnapshotLog
 from brokers.series.levels import Level
 from brokers.series.models import Snapshot, Span, Upkeep
 from brokers.series.spans import SpanRow
@@ -80,15 +81,7 @@ def retention_of(broker_id: int) -> Retention:
 def set_retention(broker_id: int, retention: Retention) -> None:
     """Keep a broker's history so long from now on. Raises RetentionError."""
     check(retention)
-    Upkeep.objects.update_or_create(
-        broker_id=broker_id,
-        defaults={
-            "raw_h": retention.raw_h,
-            "minute_d": retention.minute_d,
-            "ten_minutes_d": retention.ten_minutes_d,
-            "hour_d": retention.hour_d,
-        },
-    )
+    Upkeep.objects.update_or_create(broker_id=broker_id, defaults=asdict(retention))
 
 
 def check(retention: Retention) -> None:
@@ -155,15 +148,11 @@ def _newest(broker_id: int) -> tuple[float, int]:
         frame = codec.decode(row[0])
     except CorruptSnapshotError:
         return 0, max(1, row[1])
-    values = sum(
-        int((column == column).sum())  # noqa: PLR0124 # NaN is the one that differs from itself
-        for table in frame.tables.values()
-        for column in table.columns.values()
-    )
+    values = sum(int((~np.isnan(column)).sum()) for table in frame.tables.values() for column in table.columns.values())
     return values, max(1, row[1])
 
 
-def believed_ms(log: Log, spans: Sequence[SpanRow]) -> int:
+def believed_ms(log: SnapshotLog, spans: Sequence[SpanRow]) -> int:
     """Return the end of the history from which ages count. Pure.
 
     It is the newest snapshot's time, not the clock's: what a broker did last stays while it is silent. Where a hole of

@@ -28,7 +28,7 @@ def _blocks_of(history: History, kind: Kind, level: Level) -> list[NewBlock]:
     metrics = [metric.name for metric in METRICS[kind]]
     return [
         _block(kind, group, part)
-        # No step reaches beyond a piece: windows nest.
+        # No step reaches beyond a segment: windows nest.
         for part in history.parts(kind, None, metrics, step_ms=level.resolution_ms)
         for group in np.unique(part.slots // blocks.GROUP).tolist()
     ]
@@ -36,8 +36,8 @@ def _blocks_of(history: History, kind: Kind, level: Level) -> list[NewBlock]:
 
 def _block(kind: Kind, group: int, part: Part) -> NewBlock:
     rows = slice(*np.searchsorted(part.slots, (group * blocks.GROUP, (group + 1) * blocks.GROUP)))
-    builder = blocks.Builder(part.slots[rows], part.there.shape[1])
-    builder.add(blocks.THERE, part.there[rows])
+    builder = blocks.Builder(part.slots[rows], part.presence.shape[1])
+    builder.add(blocks.PRESENCE, part.presence[rows])
     for name, cells in part.cells.items():
         if np.isnan(cells.last[rows]).all() and np.isnan(cells.high[rows]).all():
             continue

@@ -46,13 +46,10 @@ class SampleTimes:
 
     def part(self, where: slice | NDArray[np.bool_] | NDArray[np.intp]) -> SampleTimes:
         """Return some of the samples."""
-        return SampleTimes(
-            self.times_ms[where],
-            self.cadences_ms[where],
-            self.complete[where],
-            self.polls[where],
-            self.resolution_ms[where],
-        )
+        return SampleTimes(*(getattr(self, name)[where] for name in TIME_FIELDS))
+
+
+TIME_FIELDS = ("times_ms", "cadences_ms", "complete", "polls", "resolution_ms")
 
 
 def no_ticks() -> SampleTimes:
@@ -65,13 +62,7 @@ def joined_ticks(parts: Sequence[SampleTimes]) -> SampleTimes:
     """Return the samples of several stretches one behind the other."""
     if not parts:
         return no_ticks()
-    return SampleTimes(
-        np.concatenate([part.times_ms for part in parts]),
-        np.concatenate([part.cadences_ms for part in parts]),
-        np.concatenate([part.complete for part in parts]),
-        np.concatenate([part.polls for part in parts]),
-        np.concatenate([part.resolution_ms for part in parts]),
-    )
+    return SampleTimes(*(np.concatenate([getattr(part, name) for part in parts]) for name in TIME_FIELDS))
 
 
 @dataclass(frozen=True, slots=True)

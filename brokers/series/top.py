@@ -18,9 +18,9 @@ from brokers.series.samples import MetricSamples, reduce_cells, show
 By = Literal["mean", "max", "min", "last"]
 # What of a sample each way of ranking is told from; a mean lies between its bounds.
 _FIELDS: dict[By, frozenset[str]] = {
-    "mean": frozenset(("last", "low", "high", "total", "weight")),
+    "mean": ALL_FIELDS,
     "max": frozenset(("last", "high", "total", "weight")),
-    "min": frozenset(("last", "low", "high", "total", "weight")),
+    "min": ALL_FIELDS,
     "last": frozenset(("last",)),
 }
 # A range is ranked from as few samples as this, where roll-ups have them.
@@ -66,24 +66,24 @@ def _values(
     step_ms = max(1, (end_ms - start_ms) // _SAMPLES)
     context_ms = context_of(broker_id, [metric])
 
-    def told(begin_ms: int, slots: Sequence[int] | None) -> tuple[NDArray[np.uint32], Floats]:
+    def values_since(begin_ms: int, slots: Sequence[int] | None) -> tuple[NDArray[np.uint32], Floats]:
         history = open_history(broker_id, begin_ms, end_ms, step_ms, context_ms=context_ms)
-        return _told(history, kind, metric, by, slots)
+        return _values_in(history, kind, metric, by, slots)
 
-    # The last rate is that of its sample, of which no piece can tell as a whole. Nearly all have one late in a range.
+    # The last rate is that of its sample, of which no segment can tell as a whole. Nearly all have one late in a range.
     late_ms = end_ms - max(_LATE_MS, step_ms)
     if by != "last" or metric not in RATES or late_ms <= start_ms:
-        return told(start_ms, slots)
-    late_slots, values = told(late_ms, slots)
+        return values_since(start_ms, slots)
+    late_slots, values = values_since(late_ms, slots)
     is_known = ~np.isnan(values)
     late_slots, values = late_slots[is_known], values[is_known]
     if slots is None:
         slots = open_history(broker_id, start_ms, late_ms - 1, step_ms, context_ms=0).slots(kind).tolist()
-    others, theirs = told(start_ms, np.setdiff1d(slots, late_slots).tolist())
+    others, theirs = values_since(start_ms, np.setdiff1d(slots, late_slots).tolist())
     return np.concatenate((late_slots, others)), np.concatenate((values, theirs))
 
 
-def _told(
+def _values_in(
     history: History, kind: Kind, metric: str, by: By, slots: Sequence[int] | None
 ) -> tuple[NDArray[np.uint32], Floats]:
     stored = RATES.get(metric, metric)

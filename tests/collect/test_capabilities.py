@@ -10,7 +10,7 @@ import pytest
 
 from brokers import by_broker
 from brokers.collect.answers import costs
-from brokers.collect.answers.types import NodeSeen
+from brokers.collect.answers.types import NodeReport
 from brokers.collect.asking import capabilities
 from brokers.collect.asking.capability_cache import (
     LOCATE_MS,
@@ -48,8 +48,8 @@ def found(row: Broker, now_ms: int = NOW) -> capabilities.CapabilityCheck:
     """Find out, and remember it as a tick does that brings what the nodes are."""
     state = PollState.objects.get(broker=row)
     told = capabilities.find(clients_of(row), row, state, now_ms)
-    nodes = [NodeSeen(name, running=True, runs="4.3.6") for name in ("a", "b")]
-    known = after_answers(told.known, told.looked_ms, now_ms, nodes, {}, {})
+    nodes = [NodeReport(name, running=True, runs="4.3.6") for name in ("a", "b")]
+    known = after_answers(told.capabilities, told.looked_ms, now_ms, nodes, {}, {})
     remember(row, known, told.looked_ms)
     return told
 
@@ -72,8 +72,8 @@ def test_it_finds_out_which_node_answers_where(broker: TestBroker, watcher: tupl
     abilities = told.abilities
     assert list(abilities.prometheus) == [node["name"] for node in broker.nodes]
     assert abilities.counters_exposed == (broker.release >= (4, 0))
-    assert told.known.escapes_labels == (broker.release >= (3, 11))
-    assert told.known.version.startswith(broker.version)
+    assert told.capabilities.escapes_labels == (broker.release >= (3, 11))
+    assert told.capabilities.version.startswith(broker.version)
     answers = scrape(clients_of(row), plan(abilities, 0, 5000))
     assert set(answers.exposed or {}) == set(abilities.prometheus)
     assert answers.silent == ()
@@ -95,9 +95,9 @@ def test_it_remembers_and_asks_again_when_it_may_have_changed(any_broker: TestBr
 def test_it_asks_again_where_it_is_in_doubt_and_is_sure_then(any_broker: TestBroker) -> None:
     row = watched(any_broker, (any_broker.username, any_broker.password))
     first = found(row)
-    remember(row, doubted(first.known), NOW)
+    remember(row, doubted(first.capabilities), NOW)
     assert not found(row, NOW + 1000).looked
-    remember(row, doubted(first.known), NOW)
+    remember(row, doubted(first.capabilities), NOW)
     assert found(row, NOW + 120_000).looked
     assert not found(row, NOW + 240_000).looked
 
@@ -119,8 +119,8 @@ def test_it_turns_to_the_management_api_where_prometheus_is_out_of_reach(any_bro
     # It is looked for again, and the broker is not asked for all the rest for that.
     later = found(row, NOW + LOCATE_MS)
     assert not later.looked
-    assert later.known.located_ms == NOW + LOCATE_MS
-    assert found(row, NOW + LOCATE_MS + 1).known.located_ms == NOW + LOCATE_MS
+    assert later.capabilities.located_ms == NOW + LOCATE_MS
+    assert found(row, NOW + LOCATE_MS + 1).capabilities.located_ms == NOW + LOCATE_MS
 
 
 def test_a_tick_asks_what_the_broker_can_do_once_and_again_where_its_nodes_are_others(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from brokers.collect.definitions.ask import Declared
-from brokers.collect.definitions.facts import told
+from brokers.collect.definitions.facts import declarations_of
 from brokers.rabbitmq.structs import Policy, Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject, ObjectName
@@ -22,7 +22,7 @@ CATCH_ALL = Policy(
 
 
 def details(declared: Declared, known: dict[ObjectName, KnownObject] | None = None) -> dict[str, QueueDetail]:
-    found = told(declared, {Kind.QUEUE: known or {}}).details[Kind.QUEUE]
+    found = declarations_of(declared, {Kind.QUEUE: known or {}}).details[Kind.QUEUE]
     return {name.name: msgspec.json.decode(raw, type=QueueDetail) for name, raw in found.items()}
 
 
@@ -41,7 +41,7 @@ def test_it_takes_no_stream_for_the_source_of_letters() -> None:
     assert (found["dlq"].dead_letters_of, found["dlq"].dead_letter_sources) == (("orders",), 1)
 
 
-def test_it_remembers_what_it_knew_while_bindings_are_not_told() -> None:
+def test_it_remembers_what_it_knew_while_bindings_are_not_declarations_of() -> None:
     retry = {"x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"}
     whole = declared(queue("orders"), queue("orders.retry", **retry), queue("dlq"))
     before = details(whole)

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from brokers.collect.answers.types import Figures, NodeSeen, Samples, Scrape
-from brokers.collect.frame.build import Built, build
+from brokers.collect.answers.types import Figures, NodeReport, Samples, Scrape
+from brokers.collect.frame.build import BuiltSnapshot, build
 from brokers.collect.frame.counter_source import Base, CounterSource
 from brokers.collect.frame.labels import LabelCache
 from brokers.registry.slots import Directory, KnownObject, ObjectName
@@ -63,7 +63,7 @@ def node(
     }
 
 
-RUNNING = (NodeSeen("a", running=True), NodeSeen("b", running=True))
+RUNNING = (NodeReport("a", running=True), NodeReport("b", running=True))
 
 
 def made(
@@ -72,11 +72,11 @@ def made(
     base: Base | None = None,
     reading: CounterSource = PROMETHEUS,
     version: str = "4.0.5",
-) -> Built:
+) -> BuiltSnapshot:
     return build(scrape, labels, base or Base(), reading, version)
 
 
-def following(built: Built) -> Base:
+def following(built: BuiltSnapshot) -> Base:
     return Base(built.frame, built.parts, built.frame)
 
 
@@ -129,7 +129,7 @@ def test_what_lives_on_a_silent_node_is_unknown_and_stays_listed() -> None:
 def test_queues_of_a_node_that_is_down_are_unknown_and_the_rest_still_adds_up() -> None:
     labels = world([("/", "q0"), ("/", "q1")])
     whole = made(Scrape(1000, RUNNING, {"a": node({"q0": 5}, received=10), "b": node({"q1": 7}, received=20)}), labels)
-    nodes = (NodeSeen("a", running=True), NodeSeen("b", running=False))
+    nodes = (NodeReport("a", running=True), NodeReport("b", running=False))
     down = made(Scrape(6000, nodes, {"a": node({"q0": 6}, received=12)}), labels, following(whole)).frame
     assert down.complete
     assert down.table(Kind.QUEUE).slots.tolist() == [0, 1]
@@ -229,7 +229,7 @@ def test_an_older_uptime_is_no_restart() -> None:
     uptime = {"rabbitmq_erlang_uptime_seconds": ([b""], np.array([500.0]))}
     vhosts = Figures([("", "/")], {"published": np.array([1e6])})
     mixed = CounterSource("prometheus and management", counters_exposed=False)
-    seen = (NodeSeen("a", running=True, uptime_s=480.0),)
+    seen = (NodeReport("a", running=True, uptime_s=480.0),)
     first = made(Scrape(1000, seen, {"a": node({"q0": 5}) | uptime}, vhosts=vhosts), labels, reading=mixed)
     second = made(Scrape(6000, seen, {"a": node({"q0": 5})}, vhosts=vhosts), labels, following(first), mixed)
     assert second.frame.table(Kind.VHOST).value(0, "published") == 1e6
@@ -274,7 +274,7 @@ def test_letters_that_were_dropped_for_want_of_an_exchange_are_not_dead_letters(
             ],
             np.array([2.0, 100.0]),
         )
-    frame = made(Scrape(1000, (NodeSeen("a", running=True),), {"a": one}), labels).frame
+    frame = made(Scrape(1000, (NodeReport("a", running=True),), {"a": one}), labels).frame
     assert frame.table(Kind.BROKER).value(0, "dead_lettered") == 8
 
 

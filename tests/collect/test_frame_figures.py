@@ -9,7 +9,7 @@ from dataclasses import replace
 import msgspec
 import numpy as np
 
-from brokers.collect.answers.types import Figures, NodeSeen, Samples, Scrape
+from brokers.collect.answers.types import Figures, NodeReport, Samples, Scrape
 from brokers.collect.frame.counter_source import Base
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject, ObjectName
@@ -221,7 +221,7 @@ def test_the_only_node_of_a_broker_without_prometheus_is_counted_whole_too() -> 
 
     def told(delivered: float, uptime_s: float) -> Scrape:
         vhosts = Figures([("", "/")], {"delivered": np.array([delivered])})
-        return Scrape(1000, (NodeSeen("a", running=True, uptime_s=uptime_s),), vhosts=vhosts)
+        return Scrape(1000, (NodeReport("a", running=True, uptime_s=uptime_s),), vhosts=vhosts)
 
     first = made(told(100, 500), labels, reading=MANAGEMENT)
     then = made(told(130, 4), labels, following(first), MANAGEMENT)

@@ -8,7 +8,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from brokers.collect.answers.types import NodeSeen
+from brokers.collect.answers.types import NodeReport
 from brokers.collect.asking.capability_cache import (
     LOCATE_MS,
     LOOK_BLIND_MS,
@@ -28,14 +28,14 @@ from brokers.collect.asking.capability_cache import (
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 
 NOW_MS = 1_800_000_000_000
-A = NodeSeen("a", running=True, uptime_s=86_400, runs="4.3.6 basic rabbitmq_management rabbitmq_prometheus")
+A = NodeReport("a", running=True, uptime_s=86_400, runs="4.3.6 basic rabbitmq_management rabbitmq_prometheus")
 B = replace(A, name="b", uptime_s=5000)
-AWAY = NodeSeen("c", running=False)
+AWAY = NodeReport("c", running=False)
 KNOWN = KnownBroker("4.3.6", {"a": "http://a:15692"}, nodes={"a": A.runs, "b": B.runs, "c": ""})
 
 
 def after(
-    *nodes: NodeSeen,
+    *nodes: NodeReport,
     known: KnownBroker = KNOWN,
     later_ms: int = 5000,
     silent: tuple[str, ...] = (),
@@ -56,7 +56,7 @@ def test_what_goes_on_as_it_was_gives_no_doubt(later_ms: int) -> None:
     aged = [replace(node, uptime_s=node.uptime_s + later_ms / 1000 - 5) for node in (A, B)]
     assert after(*aged, AWAY, later_ms=later_ms) is KNOWN
     # One that went down tells nothing new of the others, and has lost no ability.
-    assert after(aged[0], NodeSeen("b", running=False), AWAY, later_ms=later_ms) is KNOWN
+    assert after(aged[0], NodeReport("b", running=False), AWAY, later_ms=later_ms) is KNOWN
     # Nor is it a contradiction where nobody told.
     assert after(later_ms=later_ms) is KNOWN
 
@@ -73,7 +73,7 @@ def test_what_goes_on_as_it_was_gives_no_doubt(later_ms: int) -> None:
         (replace(A, runs=A.runs.replace("basic", "none")), B, AWAY),
     ],
 )
-def test_what_contradicts_it_makes_it_be_asked_again_soon_and_not_in_every_tick(nodes: tuple[NodeSeen, ...]) -> None:
+def test_what_contradicts_it_makes_it_be_asked_again_soon_and_not_in_every_tick(nodes: tuple[NodeReport, ...]) -> None:
     found = after(*nodes, later_ms=120_000)
     assert found.doubted
     assert look_due(found, NOW_MS, NOW_MS + 125_000)

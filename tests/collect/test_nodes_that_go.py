@@ -9,7 +9,7 @@ from brokers.collect import poll
 from brokers.collect.models import PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.pacing import definitions_refresh
-from brokers.collect.pacing.definitions_refresh import RefreshUrgency, Signs, refresh_urgency
+from brokers.collect.pacing.definitions_refresh import DefinitionSigns, RefreshUrgency, refresh_urgency
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from tests.collect.conftest import Tick, detail, directory, newest
@@ -150,7 +150,7 @@ def test_streams_that_moved_or_were_deleted_are_right_within_two_polls(tick: Tic
 
 def test_it_does_not_read_definitions_all_the_time_where_something_always_changes() -> None:
     def tick(number: int) -> RefreshUrgency:
-        signs = Signs(frozenset({ONE}), (number,), b"", ())
+        signs = DefinitionSigns(frozenset({ONE}), (number,), b"", ())
         return refresh_urgency(7, signs, number * 5000)
 
     by_broker.forget()
@@ -159,7 +159,9 @@ def test_it_does_not_read_definitions_all_the_time_where_something_always_change
     assert told[:4] == [RefreshUrgency.AT_ONCE] * 3 + [RefreshUrgency.SOON]
     assert told.count(RefreshUrgency.AT_ONCE) <= 3 + 12
     assert (
-        refresh_urgency(7, Signs(frozenset({ONE}), (720,), b"", ()), 720 * 5000 + definitions_refresh.RESTLESS_MS)
+        refresh_urgency(
+            7, DefinitionSigns(frozenset({ONE}), (720,), b"", ()), 720 * 5000 + definitions_refresh.RESTLESS_MS
+        )
         is RefreshUrgency.NONE
     )
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.lag.history import wrapped
+from brokers.lag.arrivals import wrapped
 from brokers.lag.state import METRICS, QueueTick, QueueTrends, step
 from brokers.lag.statistics_interval import QueueReading
 from brokers.lag.time_lag import TimeLags, advance

@@ -114,12 +114,12 @@ def test_it_takes_what_other_processes_stored_meanwhile(known: tuple[Broker, Dir
     broker, directory = known
     for place in range(5):
         tick(broker, growing(place), directory)
-    mine = time_lag_tracker._kept.pop(broker.id)
+    mine = time_lag_tracker._trackers.pop(broker.id)
     # Another process polls while all messages of a minute come in at once.
     for place in range(5, 20):
         total = 400.0 if place < 10 else 5_000.0
         tick(broker, frame(place, total, 1_000 + total, 500), directory)
-    time_lag_tracker._kept[broker.id] = mine
+    time_lag_tracker._trackers[broker.id] = mine
     last_ms = NOW + 19 * TICK
     lag, _ = tick(broker, frame(20, 4_000, 6_000, 1_500), directory, last_ms=last_ms)
     # 1,000 have left, so the head is one of those 4,600: they came in between the 9th and the 10th tick.

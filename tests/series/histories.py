@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from brokers.registry.models import Broker
-from brokers.series import spans, store
+from brokers.series import blocks, spans, store
 from brokers.series.codec import Frame, Table
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
@@ -77,6 +77,14 @@ def walk(
         at += cadence_ms + int(random.integers(-200, 200))
         if random.random() < 0.004:
             at += int(random.integers(2, 30)) * cadence_ms
+
+
+def encode_block(slots: np.ndarray, samples: int, columns: Mapping[str, np.ndarray]) -> bytes:
+    """Return the block of one group's objects."""
+    builder = blocks.Builder(slots, samples)
+    for name, values in columns.items():
+        builder.add(name, values)
+    return builder.payload()
 
 
 def everything(written: Written, until_ms: int = BEGIN + 150 * MINUTE) -> list[Many]:

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from brokers.series import blocks, columns
 from brokers.series.columns import CorruptBlockError
 from brokers.series.samples import SampleTimes
+from tests.series.histories import encode_block
 
 anything = st.one_of(
     st.floats(width=64),
@@ -57,7 +58,7 @@ def test_it_reads_each_column_of_a_block_by_itself(one: NDArray[np.float64], two
     objects, samples = min(len(one), len(two)), min(one.shape[1], two.shape[1])
     one, two = one[:objects, :samples], two[:objects, :samples]
     slots = np.arange(64, 64 + objects, dtype=np.uint32)
-    stored = blocks.encode(slots, samples, {"": np.ones((objects, samples)), "a": one, "b": two, "c": one})
+    stored = encode_block(slots, samples, {"": np.ones((objects, samples)), "a": one, "b": two, "c": one})
     block = blocks.decode(stored, 1)
     assert block.slots.tolist() == slots.tolist()
     for name, values in (("a", one), ("b", two), ("c", one), ("d", np.full((objects, samples), np.nan))):
@@ -69,12 +70,12 @@ def test_it_takes_next_to_nothing_for_what_is_alike_constant_or_unknown() -> Non
     slots, samples = np.arange(64, dtype=np.uint32), 1440
     still = np.repeat(np.arange(64.0)[:, np.newaxis], samples, axis=1)
     moving = np.random.default_rng(1).poisson(5, (1, samples)).astype(float)
-    bare = len(blocks.encode(slots, samples, {"": np.ones((64, samples))}))
-    unknown = len(blocks.encode(slots, samples, {"": np.ones((64, samples)), "a": np.full((64, samples), math.nan)}))
-    constant = len(blocks.encode(slots, samples, {"": np.ones((64, samples)), "a": still}))
-    same = len(blocks.encode(slots, samples, {"": np.ones((64, samples)), "a": np.repeat(moving, 64, axis=0)}))
+    bare = len(encode_block(slots, samples, {"": np.ones((64, samples))}))
+    unknown = len(encode_block(slots, samples, {"": np.ones((64, samples)), "a": np.full((64, samples), math.nan)}))
+    constant = len(encode_block(slots, samples, {"": np.ones((64, samples)), "a": still}))
+    same = len(encode_block(slots, samples, {"": np.ones((64, samples)), "a": np.repeat(moving, 64, axis=0)}))
     twice = len(
-        blocks.encode(
+        encode_block(
             slots,
             samples,
             {"": np.ones((64, samples)), "a": np.repeat(moving, 64, axis=0), "b": np.repeat(moving, 64, axis=0)},
@@ -89,7 +90,7 @@ def test_it_takes_next_to_nothing_for_what_is_alike_constant_or_unknown() -> Non
 
 def test_it_says_that_a_block_is_cut_off() -> None:
     values = np.random.default_rng(1).poisson(5, (8, 100)).astype(float)
-    stored = blocks.encode(np.arange(8, dtype=np.uint32), 100, {"": np.ones((8, 100)), "a": values})
+    stored = encode_block(np.arange(8, dtype=np.uint32), 100, {"": np.ones((8, 100)), "a": values})
     for cut in (2, 9, 40):
         with pytest.raises(CorruptBlockError):
             blocks.decode(stored[:cut], 0)

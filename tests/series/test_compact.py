@@ -13,7 +13,7 @@ from brokers.series import blocks, codec, compact, store
 from brokers.series.codec import Frame
 from brokers.series.metrics import Kind
 from brokers.series.models import Block, Snapshot
-from tests.series.histories import BEGIN
+from tests.series.histories import BEGIN, encode_block
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.django_db
@@ -42,8 +42,8 @@ def expected(frames: Sequence[Frame], names: Sequence[str] | None = None) -> Sto
                 name: np.array([[frame.table(kind).value(slot, name) for frame in frames] for slot in mine])
                 for name in metrics
             }
-            whole = {blocks.THERE: there, **columns}
-            found[kind, group] = blocks.encode(np.array(mine, dtype=np.uint32), len(frames), whole)
+            whole = {blocks.PRESENCE: there, **columns}
+            found[kind, group] = encode_block(np.array(mine, dtype=np.uint32), len(frames), whole)
     return found
 
 

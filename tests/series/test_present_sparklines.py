@@ -76,7 +76,7 @@ def test_it_keeps_of_older_snapshots_only_what_is_drawn_or_counted() -> None:
     broker, _ = polled({age: [float(age), 100.0] for age in range(61)})
     shown = present(broker.pk)
     assert shown is not None
-    keeper = module._keepers[broker.pk]
+    keeper = module._caches[broker.pk]
     frames = [frame.table(Kind.QUEUE) for frame in keeper.sparks]
     assert {name for table in frames for name in table.columns} == {"ready", "total"}
     assert {values.dtype for table in frames for values in table.columns.values()} == {np.dtype(np.float32)}
@@ -95,5 +95,5 @@ def test_it_draws_the_older_part_of_the_hour_from_blocks() -> None:
     assert Snapshot.objects.filter(broker=broker).count() < 25
     by_broker.forget(broker.pk)
     np.testing.assert_array_equal(hour(broker, 0, 1)[:, 1:], before[:, 1:])
-    frames = module._keepers[broker.pk].sparks
+    frames = module._caches[broker.pk].sparks
     assert {name for frame in frames for name in frame.table(Kind.QUEUE).columns} == {"ready", "total"}

@@ -14,7 +14,8 @@ from brokers.series import store
 from brokers.series.codec import Frame, Table
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot
-from brokers.series.read import MIN_RATE_SPAN_MS, history_starts_ms, rates, read
+from brokers.series.rates import MIN_RATE_SPAN_MS, rates
+from brokers.series.read import history_starts_ms, read
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.django_db

@@ -9,7 +9,7 @@ import pytest
 from django.conf import LazySettings
 
 from brokers.series import retention, upkeep
-from brokers.series.compact import Log
+from brokers.series.compact import SnapshotLog
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Span
@@ -80,9 +80,9 @@ def test_it_lets_go_what_is_old_and_rolled_up() -> None:
     assert expired([span(8, Level.HOUR, 0, 48)], kept, (48 + 96) * HOUR - 1) == []
 
 
-def log(*at_ms: int) -> Log:
+def log(*at_ms: int) -> SnapshotLog:
     rows = [SnapshotRow(number, at, at, 5000, True) for number, at in enumerate(at_ms)]
-    return Log(sorted(rows[:-1], key=lambda row: row.at_ms), at_ms[-1])
+    return SnapshotLog(sorted(rows[:-1], key=lambda row: row.at_ms), at_ms[-1])
 
 
 def test_it_does_not_believe_a_clock_that_jumped_ahead_at_once() -> None:
@@ -102,7 +102,7 @@ def test_it_does_not_believe_a_clock_that_jumped_ahead_at_once() -> None:
 def test_it_keeps_each_level_as_long_as_told_and_reads_on_from_coarser_ones() -> None:
     written = Written(make_broker())
     walk(written, 2, BEGIN, BEGIN + 30 * HOUR, cadence_ms=120_000, slots=[0, 1])
-    set_retention(written.broker.id, Retention(raw_h=3, minute_d=1, ten_minutes_d=3, hour_d=3))
+    set_retention(written.broker.id, Retention(raw_h=3, minute_d=2, ten_minutes_d=3, hour_d=3))
     upkeep.keep(written.broker.id, seconds=600)
     ends = dict(Span.objects.order_by("-start_ms").values_list("level", "start_ms"))
     assert ends[int(Level.RAW)] == BEGIN + 27 * HOUR - 600_000

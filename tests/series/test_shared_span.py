@@ -29,7 +29,7 @@ def write(broker_id: int, level: Level, first: int, last: int, columns: tuple[st
     shared = ticks(first, last, 0 if level is Level.RAW else MINUTE)
     values = np.arange(first, last, dtype=np.float64)[np.newaxis]
     builder = blocks.Builder(np.array([2], dtype=np.uint32), len(shared))
-    builder.add(blocks.THERE, np.ones_like(values))
+    builder.add(blocks.PRESENCE, np.ones_like(values))
     for name in columns:
         builder.add(name, np.ones_like(values) if name.endswith("weight") else values)
     block = NewBlock(Kind.QUEUE, 0, builder.payload(), builder.known)

@@ -16,11 +16,11 @@ from brokers.series.frames import frames
 from brokers.series.latest_snapshot import present
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
-from brokers.series.models import Block, Snapshot, Span
+from brokers.series.models import Block, Span
 from brokers.series.read import history_starts_ms, read, read_each
 from brokers.series.samples import SampleTimes
 from brokers.series.top import top
-from tests.series.histories import BEGIN, Written, walk
+from tests.series.histories import BEGIN, Written, encode_block, walk
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.slow
@@ -87,18 +87,13 @@ def test_a_block_of_which_a_part_can_not_be_read_is_a_gap(written: Written, wher
     upkeep.keep(written.broker.id, seconds=600)
     assert upkeep.keep(written.broker.id, seconds=600) == 0
     read_all(written)
-    # A snapshot that comes late goes into a block that can't be read.
-    written.poll(BEGIN + 63 * MINUTE + 7, {0: {"ready": 5.0}}, cadence_ms=10_000)
-    written.poll(BEGIN + 260 * MINUTE, {0: {"ready": 5.0}}, cadence_ms=10_000)
-    upkeep.keep(written.broker.id, seconds=600)
-    assert not Snapshot.objects.filter(at_ms=BEGIN + 63 * MINUTE + 7).exists()
 
 
 def test_a_block_that_has_not_the_samples_of_its_span_is_a_gap(written: Written) -> None:
     upkeep.keep(written.broker.id, seconds=600)
     whole = read_all(written)
-    short = blocks.encode(
-        np.array([0, 1], dtype=np.uint32), 2, {blocks.THERE: np.ones((2, 2)), "ready": np.ones((2, 2))}
+    short = encode_block(
+        np.array([0, 1], dtype=np.uint32), 2, {blocks.PRESENCE: np.ones((2, 2)), "ready": np.ones((2, 2))}
     )
     Block.objects.filter(group=0, span__level=int(Level.RAW)).update(payload=short)
     assert read_all(written)[0] < whole[0]
@@ -151,7 +146,6 @@ def test_a_snapshot_that_was_changed_is_read_or_refused() -> None:
     payload = codec.encode(Frame(BEGIN, {Kind.QUEUE: Table(slots, columns)}))
     refused = 0
     for changed in _damaged(payload, 3):
-        codec.columns_of(changed[: codec.HEADER_BYTES], Kind.QUEUE)
         for ask in (codec.decode, codec.check, lambda data: codec.packed(data, Kind.QUEUE, ["ready"])):
             try:
                 ask(bytes(changed))

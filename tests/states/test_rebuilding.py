@@ -64,14 +64,17 @@ def test_workers_that_take_turns_name_the_same_states_and_take_only_what_they_mi
     kept = _polled(make_broker(), shown, forgetting=False)
     broker = make_broker()
     directory = _directory(broker)
-    workers: list[consumer_state_tracker._Watch] = [consumer_state_tracker._Watch(), consumer_state_tracker._Watch()]
+    workers = [
+        consumer_state_tracker._Tracker(),
+        consumer_state_tracker._Tracker(),
+    ]
     found = []
     for number, one in enumerate(shown):
         if number > 3:
             monkeypatch.setattr(
                 consumer_state_tracker, "_rebuilt", lambda *_: pytest.fail("it went through minutes of the log again")
             )
-        consumer_state_tracker._watches[broker.id] = workers[number // 2 % 2]
+        consumer_state_tracker._trackers[broker.id] = workers[number // 2 % 2]
         frame = at_tick.add(broker.id, _frame(one), directory)
         append(broker.id, frame, 5000)
         found.append(frame.table(Kind.QUEUE).value(0, "consumer_state"))

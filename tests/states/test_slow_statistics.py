@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.lag.interval import Interval
-from brokers.lag.paced import Paced, take
+from brokers.lag.depth_interval import DepthInterval
+from brokers.lag.slow_statistics import StateMemory, take
 from brokers.lag.state import METRICS, ConsumerState, QueueTick
 from tests.states.playing import named_after
 from tests.states.test_naming import ALWAYS, TROUBLES, WELL
@@ -36,7 +36,7 @@ beats = st.builds(
 
 def seen(acts: Sequence[Act], told: Beats, consumers_every: int = 1) -> list[list[float]]:
     """Return the states of each act, poll by poll. Consumers are read in some polls alone."""
-    paced = Paced()
+    paced = StateMemory()
     found: list[list[float]] = [[] for _ in acts]
     for number, shown in enumerate(played(acts, told)):
         figures = {name: np.array([shown.figures.get(name, math.nan)]) for name in METRICS}
@@ -79,7 +79,7 @@ def test_a_burst_that_was_worked_off_is_no_stall() -> None:
 def test_it_finds_out_how_often_depths_are_told(every_s: float, found: int) -> None:
     acts = {phase: [Act(400, 20, 10, 1, 20)] for phase in (0.3, 1.9, 3.4, 11.0, 27.0)}
     told = [list(played(act, Beats(phase, queue_every_s=every_s))) for phase, act in acts.items()]
-    interval, slots = Interval(), np.arange(len(told), dtype=np.uint32)
+    interval, slots = DepthInterval(), np.arange(len(told), dtype=np.uint32)
     for shown in zip(*told, strict=False):
         depth = np.array([one.figures["ready"] + one.figures["unacked"] for one in shown])
         interval.note(shown[0].at_ms, slots, depth)
@@ -87,7 +87,7 @@ def test_it_finds_out_how_often_depths_are_told(every_s: float, found: int) -> N
 
 
 def test_it_holds_to_what_was_known_where_nothing_moves() -> None:
-    interval = Interval()
+    interval = DepthInterval()
     for place in range(50):
         interval.note(1_000_000 + place * 5_000, SLOTS, np.array([9.0]))
     assert interval.told_every_ms() == 5_000

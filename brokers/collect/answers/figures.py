@@ -8,16 +8,16 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.collect.answers.types import Figures, NodeSeen
+from brokers.collect.answers.types import Figures, NodeReport
 from brokers.rabbitmq.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost
 
 
-def nodes_seen(nodes: list[Node] | None) -> tuple[NodeSeen, ...] | None:
+def node_reports(nodes: list[Node] | None) -> tuple[NodeReport, ...] | None:
     """Return the nodes; None where they were not told."""
     if nodes is None:
         return None
     return tuple(
-        NodeSeen(
+        NodeReport(
             name=node.name,
             running=node.running,
             memory_used=_number(node.mem_used),
@@ -81,7 +81,7 @@ def of_exchanges(exchanges: list[Exchange] | None, *, counted: bool) -> Figures 
     published = _column(exchange.stats.publish_in for exchange in exchanges)
     return Figures(
         [(exchange.vhost, exchange.name) for exchange in exchanges],
-        {"published": _zeroed(published) if counted else published},
+        {"published": np.nan_to_num(published) if counted else published},
     )
 
 
@@ -95,7 +95,7 @@ def of_vhosts(vhosts: list[Vhost] | None, *, counted: bool) -> Figures | None:
         "returned": _column(counts.return_unroutable for counts in stats),
         "dropped": _column(counts.drop_unroutable for counts in stats),
     }
-    columns = {name: _zeroed(values) if counted else values for name, values in publishers.items()}
+    columns = {name: np.nan_to_num(values) if counted else values for name, values in publishers.items()}
     return Figures([("", vhost.name) for vhost in vhosts], _flow(stats, counted=counted) | columns)
 
 
@@ -140,15 +140,11 @@ def _flow(stats: list[MessageStats], *, counted: bool) -> dict[str, NDArray[np.f
         "acknowledged": _column(counts.ack for counts in stats),
         "redelivered": _column(counts.redeliver for counts in stats),
     }
-    return {name: _zeroed(values) if counted else values for name, values in columns.items()}
+    return {name: np.nan_to_num(values) if counted else values for name, values in columns.items()}
 
 
 def _column(values: Iterable[float | None]) -> NDArray[np.float64]:
     return np.array([math.nan if value is None else value for value in values], dtype=np.float64)
-
-
-def _zeroed(values: NDArray[np.float64]) -> NDArray[np.float64]:
-    return np.where(np.isnan(values), 0.0, values)
 
 
 def _number(value: float | None) -> float:

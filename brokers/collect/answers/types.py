@@ -21,7 +21,7 @@ NO_SAMPLES: Samples = ([], np.empty(0))
 
 
 @dataclass(frozen=True, slots=True)
-class NodeSeen:
+class NodeReport:
     """One node as the management API tells it; NaN and None are *unknown*. `uptime_s` in seconds."""
 
     name: str
@@ -70,7 +70,7 @@ class Scrape:
     """
 
     at_ms: int
-    nodes: tuple[NodeSeen, ...] | None = None
+    nodes: tuple[NodeReport, ...] | None = None
     exposed: Mapping[str, Mapping[str, Samples]] | None = None
     silent: tuple[str, ...] = ()
     # Why they did not.

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from brokers.collect.answers.costs import CallMeasure
+from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 
 T = TypeVar("T")
@@ -51,7 +52,7 @@ class AskingJob(Generic[T]):
             self.fault = error
         self.measures = taken
         self.cpu_s = time.thread_time() - cpu
-        self.ended_ms = time.time_ns() // 1_000_000
+        self.ended_ms = now_ms()
         with wake:
             self.done.set()
             wake.notify_all()

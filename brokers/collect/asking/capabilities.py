@@ -30,7 +30,7 @@ class CapabilityCheck:
     `looked_ms` is when its overview was asked for last, `before` what was known before.
     """
 
-    known: KnownBroker
+    capabilities: KnownBroker
     before: KnownBroker | None
     abilities: Abilities
     looked_ms: int

@@ -14,7 +14,7 @@ from types import MappingProxyType
 import msgspec
 
 from brokers.collect.answers.costs import CallMeasure
-from brokers.collect.answers.types import NodeSeen
+from brokers.collect.answers.types import NodeReport
 from brokers.collect.pacing.plan import Abilities
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.identity import Identity
@@ -125,7 +125,7 @@ def after_answers(
     cached: KnownBroker,
     looked_ms: int,
     at_ms: int,
-    nodes: Iterable[NodeSeen] | None,
+    nodes: Iterable[NodeReport] | None,
     silent: Mapping[str, str],
     untold: Mapping[str, BrokerError],
     unfit: Mapping[str, str] = MappingProxyType({}),
@@ -165,7 +165,7 @@ def astray(cached: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
     for call in calls:
         address = cached.prometheus.get(call.node, "")
         if address and call.kind == ErrorKind.WRONG_NODE:
-            reasons[address] = said(by_turns(address))
+            reasons[address] = with_remedy(by_turns(address))
         elif address and call.kind == ErrorKind.WRONG_CLUSTER:
             reasons[address] = call.error
     return reasons
@@ -184,7 +184,7 @@ def _without(cached: KnownBroker, unfit: Mapping[str, str]) -> KnownBroker:
     )
 
 
-def _after_silence(cached: KnownBroker, nodes: Mapping[str, NodeSeen], silent: Mapping[str, str]) -> KnownBroker:
+def _after_silence(cached: KnownBroker, nodes: Mapping[str, NodeReport], silent: Mapping[str, str]) -> KnownBroker:
     """Count how often nodes did not answer; those whose Prometheus is not there are told by the management API.
 
     A node is given some time, since it may be busy; one that runs without the plugin is not.
@@ -208,7 +208,7 @@ def _after_silence(cached: KnownBroker, nodes: Mapping[str, NodeSeen], silent: M
     )
 
 
-def said(error: BrokerError) -> str:
+def with_remedy(error: BrokerError) -> str:
     """Return an error with its remedy."""
     return f"{error.sentence} {error.remedy}"
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from brokers.collect.asking.capability_cache import PATIENCE, KnownBroker, plugin_off, said
+from brokers.collect.asking.capability_cache import PATIENCE, KnownBroker, plugin_off, with_remedy
 from brokers.rabbitmq.capabilities import Answers, located, of_one_broker
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import Client, Limits
@@ -46,7 +46,7 @@ def locate_nodes(
     if len(cached.members) > 1:
         answers = {**answers, **_by_turns(clients, _shared(addresses), answers, measured)}
     unfit = cached.unfit | {
-        address: said(error)
+        address: with_remedy(error)
         for address, error in answers.items()
         if isinstance(error, BrokerError) and error.kind is ErrorKind.WRONG_NODE
     }
@@ -114,7 +114,7 @@ def _unexposed(
         if node in reached or node in reasons:
             continue
         if node in failed:
-            reasons[node] = said(failed[node])
+            reasons[node] = with_remedy(failed[node])
         elif "" in cached.addresses:
             reasons[node] = f"None of the entered Prometheus addresses is that of {node}. Add it."
         else:
@@ -152,5 +152,5 @@ def _why_missing(
     cached: KnownBroker, failed: Mapping[str, BrokerError], unfit: Mapping[str, str], unexposed: Mapping[str, str]
 ) -> str:
     """Say why no node's Prometheus can be asked, and what to do."""
-    reasons = [*unfit.values(), *map(said, failed.values()), *unexposed.values()]
+    reasons = [*unfit.values(), *map(with_remedy, failed.values()), *unexposed.values()]
     return next(iter(reasons), cached.prometheus_missing)

@@ -11,12 +11,13 @@ from typing import Any
 from brokers.collect.answers import figures
 from brokers.collect.answers.costs import CallMeasure
 from brokers.collect.answers.families import DETAILED_NAMES, PLAIN_NAMES
-from brokers.collect.answers.types import NodeSeen, Samples, Scrape
+from brokers.collect.answers.types import NodeReport, Samples, Scrape
 from brokers.collect.asking.calls import AskingJob, run_all, too_slow
 from brokers.collect.claims import TICK_DEADLINE_S
 from brokers.collect.pacing.plan import PollPlan
 from brokers.collect.pacing.poll_schedule import Tier
 from brokers.collect.pacing.reasons import EXCHANGES, NODES, OVERVIEW, QUEUES, VHOSTS
+from brokers.leases import now_ms
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnauthorisedError
 from brokers.rabbitmq.http import Client
@@ -31,7 +32,6 @@ _COLUMNS = (
     "message_stats.publish,message_stats.deliver_get,message_stats.ack,message_stats.redeliver"
 )
 _RATE_COLUMNS = "name,vhost,message_stats.publish,message_stats.deliver_get,message_stats.ack,message_stats.redeliver"
-_NODES, _OVERVIEW, _QUEUES, _EXCHANGES, _VHOSTS = NODES, OVERVIEW, QUEUES, EXCHANGES, VHOSTS
 
 
 # What a node is asked in jobs of their own, behind depth: an answer that is long must not cost the tick its depth.
@@ -80,7 +80,7 @@ def scrape(
     except BrokerError as error:
         error.measures = measures  # type: ignore[attr-defined]
         raise
-    listed = figures.nodes_seen(_answer(api_jobs, _NODES))
+    listed = figures.node_reports(_answer(api_jobs, NODES))
     running = _expected(chosen, nodes, listed)
     answered = {name: job.answer for name, job in nodes.items() if job.answer is not None}
     counts = {name: counting[name].answer for name in answered if name in counting and counting[name].done.is_set()}
@@ -89,7 +89,7 @@ def scrape(
         [*nodes.values(), *counting.values()] if chosen.prometheus else list(api_jobs.values())
     )
     return Scrape(
-        at_ms=max((job.ended_ms for job in depth_jobs if job.answer is not None), default=time.time_ns() // 1_000_000),
+        at_ms=max((job.ended_ms for job in depth_jobs if job.answer is not None), default=now_ms()),
         nodes=listed,
         exposed={name: depths | (counts.get(name) or {}) | _more(behind.get(name)) for name, depths in answered.items()}
         if chosen.prometheus
@@ -97,10 +97,10 @@ def scrape(
         silent=tuple(sorted(running - answered.keys())),
         unanswered={name: _why_silent(name, nodes.get(name)) for name in running - answered.keys()},
         partial=bool(chosen.unexposed),
-        queues=figures.of_queues(_answer(api_jobs, _QUEUES), counted=chosen.reading.counted),
-        exchanges=figures.of_exchanges(_answer(api_jobs, _EXCHANGES), counted=chosen.reading.counted),
-        vhosts=figures.of_vhosts(_answer(api_jobs, _VHOSTS), counted=chosen.reading.counted),
-        overview=figures.of_overview(_answer(api_jobs, _OVERVIEW), counted=chosen.reading.counted),
+        queues=figures.of_queues(_answer(api_jobs, QUEUES), counted=chosen.reading.counted),
+        exchanges=figures.of_exchanges(_answer(api_jobs, EXCHANGES), counted=chosen.reading.counted),
+        vhosts=figures.of_vhosts(_answer(api_jobs, VHOSTS), counted=chosen.reading.counted),
+        overview=figures.of_overview(_answer(api_jobs, OVERVIEW), counted=chosen.reading.counted),
         asked_counters=Tier.COUNTERS in now
         and (not chosen.prometheus or all(counts.get(name) is not None for name in answered)),
         untold=_untold(clients, api_jobs),
@@ -110,7 +110,7 @@ def scrape(
 
 
 def _expected(
-    chosen: PollPlan, nodes: Mapping[str, AskingJob[dict[str, Samples]]], listed: tuple[NodeSeen, ...] | None
+    chosen: PollPlan, nodes: Mapping[str, AskingJob[dict[str, Samples]]], listed: tuple[NodeReport, ...] | None
 ) -> set[str]:
     """Return the nodes whose Prometheus should have answered: those that run, and did not start just now."""
     if not chosen.prometheus:
@@ -158,11 +158,11 @@ def _management_jobs(
 ) -> dict[str, AskingJob[Any]]:
     columns = _RATE_COLUMNS if chosen.prometheus and not chosen.unexposed else _COLUMNS
     calls: dict[str, tuple[Tier | None, Callable[[Management], object]]] = {
-        _NODES: (Tier.DEPTH if chosen.nodes else None, Management.nodes),
-        _OVERVIEW: (chosen.overview, Management.overview),
-        _VHOSTS: (chosen.vhosts, Management.vhosts),
-        _QUEUES: (chosen.queues, lambda api: api.queues(columns=columns)),
-        _EXCHANGES: (chosen.exchanges, Management.exchanges),
+        NODES: (Tier.DEPTH if chosen.nodes else None, Management.nodes),
+        OVERVIEW: (chosen.overview, Management.overview),
+        VHOSTS: (chosen.vhosts, Management.vhosts),
+        QUEUES: (chosen.queues, lambda api: api.queues(columns=columns)),
+        EXCHANGES: (chosen.exchanges, Management.exchanges),
     }
     return {
         what: AskingJob(what, "", _ask_management(clients, _client(clients, what), call, tier, ends), tier=str(tier))
@@ -172,7 +172,7 @@ def _management_jobs(
 
 
 def _client(clients: Clients, what: str) -> Client:
-    return clients.patient if what in {_QUEUES, _EXCHANGES} else clients.management
+    return clients.patient if what in {QUEUES, EXCHANGES} else clients.management
 
 
 def _ask_management(
@@ -201,7 +201,7 @@ def _adding(
 
 def _only_dead_left(api_jobs: Mapping[str, AskingJob[Any]], of_nodes: Sequence[AskingJob[Any]]) -> bool:
     """Tell whether all that is not done yet are nodes that the management API says are down or gone."""
-    listed = _answer(api_jobs, _NODES)
+    listed = _answer(api_jobs, NODES)
     if listed is None or not all(job.done.is_set() for job in api_jobs.values()):
         return False
     # One that is in the list no more was taken out of the cluster.
@@ -222,13 +222,13 @@ def _refuse_useless(
     if chosen.prometheus:
         if any(job.answer is not None for job in nodes.values()):
             return
-        listed = _answer(api_jobs, _NODES)
+        listed = _answer(api_jobs, NODES)
         if listed is not None and not nodes.keys() & {node.name for node in listed}:
             return  # another cluster answers: whoever asked knows what that means
         # Management first: it is the address that a person entered.
-        source = [*([api_jobs[_NODES]] if listed is None and _NODES in api_jobs else []), *nodes.values()]
+        source = [*([api_jobs[NODES]] if listed is None and NODES in api_jobs else []), *nodes.values()]
     else:
-        source = [api_jobs[what] for what in (_QUEUES, _OVERVIEW, _NODES) if what in api_jobs]
+        source = [api_jobs[what] for what in (QUEUES, OVERVIEW, NODES) if what in api_jobs]
         if not source or any(job.answer is not None for job in source):
             return
     for job in source:
@@ -273,7 +273,7 @@ def _ask_counters(
     """Ask what a node counted once its depth is told; None where it does not tell."""
 
     def ask(taken: list[CallMeasure]) -> dict[str, Samples] | None:
-        if not _told(front, ends):
+        if not _has_depth(front, ends):
             return None
         counting = _endpoint(clients, clients.patient_prometheus, address, front.node, taken, Tier.COUNTERS, chosen)
         families = chosen.families.get(Tier.COUNTERS, ())
@@ -300,7 +300,7 @@ def _ask_behind(
 
     def ask(taken: list[CallMeasure]) -> dict[str, Samples]:
         samples: dict[str, Samples] = {}
-        if not _told(front, ends):
+        if not _has_depth(front, ends):
             return samples
         if counting is not None:
             counting.done.wait(max(0.0, ends - time.monotonic()))
@@ -318,7 +318,7 @@ def _ask_behind(
     return ask
 
 
-def _told(front: AskingJob[dict[str, Samples]], ends: float) -> bool:
+def _has_depth(front: AskingJob[dict[str, Samples]], ends: float) -> bool:
     """Wait for a node's depth, and tell whether it came."""
     front.done.wait(min(TICK_DEADLINE_S, max(0.0, ends - time.monotonic())))
     return front.answer is not None

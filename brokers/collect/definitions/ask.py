@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Declared:
-    """What one reading brought. None: not told; then `said` has a sentence that tells why."""
+    """What one reading brought. None: not told; then `remarks` has a sentence that tells why."""
 
     overview: Overview | None = None
     nodes: list[Node] | None = None
@@ -47,21 +47,21 @@ class Declared:
     operator_policies: list[Policy] | None = None
     exchanges: list[Exchange] | None = None
     queues: list[Queue] | None = None
-    # Asked for only where a queue has a dead-letter exchange: `bindings_wanted`.
+    # Responses for only where a queue has a dead-letter exchange: `bindings_wanted`.
     bindings: list[Binding] | None = None
     bindings_wanted: bool = False
     # Not asked for where there are too many.
     consumers: list[Consumer] | None = None
     channels: list[ChannelInfo] | None = None
     channels_missing: str = ""
-    # Asked for only where there is a stream.
+    # Responses for only where there is a stream.
     stream_consumers: list[StreamConsumer] | None = None
     streams_missing: str = ""
     # Vhosts into which the watching user may not look; None where that is not known.
     closed: frozenset[str] | None = None
     # Vhosts that show nothing, and did not tell why.
     unsure: frozenset[str] = frozenset()
-    said: list[str] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)
     measures: list[CallMeasure] = field(default_factory=list)
 
     @property
@@ -129,7 +129,7 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
 
 @dataclass(slots=True)
 class _Asking:
-    found: Declared
+    declared: Declared
     api: Management
     answered: int = 0
     error: BrokerError | None = None
@@ -147,8 +147,8 @@ class _Asking:
             # A user who was let in before may not see this one thing; one who never was will not be.
             refused = isinstance(error, UnauthorisedError) and not self.answered
             self.ended = refused or isinstance(error, UnreachableError | _SpentError)
-            self.found.said.append(f"The broker did not tell {what}: {error.sentence}")
-            self.found.measures.append(CallMeasure(what, "", time.perf_counter() - began, 0, 0, error.sentence))
+            self.declared.remarks.append(f"The broker did not tell {what}: {error.sentence}")
+            self.declared.measures.append(CallMeasure(what, "", time.perf_counter() - began, 0, 0, error.sentence))
             return None
         self.answered += 1
         return answer
@@ -160,17 +160,17 @@ def _ask_channels(declared: Declared, asking: _Asking, channels: int) -> None:
             f"The broker has {channels:,} channels; more than {MOST_CHANNELS:,} aren't listed, to spare it."
         )
         return
-    before = len(declared.said)
+    before = len(declared.remarks)
     declared.channels = asking.ask("its channels", asking.api.channels)
     if declared.channels is None:
-        declared.channels_missing = " ".join(declared.said[before:])
+        declared.channels_missing = " ".join(declared.remarks[before:])
 
 
 def _ask_streams(declared: Declared, asking: _Asking) -> None:
     if not any(queue.type == "stream" for queue in declared.queues or ()):
         return
 
-    def told() -> list[StreamConsumer] | None:
+    def stream_consumers() -> list[StreamConsumer] | None:
         try:
             return asking.api.stream_consumers()
         except AnswerError as error:
@@ -183,9 +183,9 @@ def _ask_streams(declared: Declared, asking: _Asking) -> None:
             )
             return None
 
-    before = len(declared.said)
-    declared.stream_consumers = asking.ask("the consumers of its streams", told)
-    declared.streams_missing = declared.streams_missing or " ".join(declared.said[before:])
+    before = len(declared.remarks)
+    declared.stream_consumers = asking.ask("the consumers of its streams", stream_consumers)
+    declared.streams_missing = declared.streams_missing or " ".join(declared.remarks[before:])
 
 
 def _letters_go(declared: Declared) -> bool:

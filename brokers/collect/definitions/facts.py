@@ -34,30 +34,30 @@ class Declarations:
 
     details: dict[Kind, dict[ObjectName, bytes]] = field(default_factory=dict)
     # Kinds whose list came whole, as far as vhosts are open.
-    whole: frozenset[Kind] = frozenset()
+    complete: frozenset[Kind] = frozenset()
     listed: frozenset[str] = frozenset()
     closed: frozenset[str] = frozenset()
     # The queues came in several pages, which may lack some.
     paged: bool = False
-    said: list[str] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)
 
     def departed(self, kind: Kind, name: ObjectName) -> bool:
         """Tell whether an object that was seen before is not there any more."""
         if name in self.details.get(kind, {}):
             return False
         if kind in {Kind.VHOST, Kind.NODE}:
-            return kind in self.whole
-        return self.homeless(name) or (kind in self.whole and name.vhost not in self.closed)
+            return kind in self.complete
+        return self.homeless(name) or (kind in self.complete and name.vhost not in self.closed)
 
     def homeless(self, name: ObjectName) -> bool:
         """Tell whether the vhost of a queue or exchange was deleted."""
-        return Kind.VHOST in self.whole and name.vhost not in self.listed
+        return Kind.VHOST in self.complete and name.vhost not in self.listed
 
 
-def told(declared: Declared, registered: Mapping[Kind, Mapping[ObjectName, KnownObject]]) -> Declarations:
+def declarations_of(declared: Declared, registered: Mapping[Kind, Mapping[ObjectName, KnownObject]]) -> Declarations:
     """Return the details of everything that was told. `registered`: the objects as they are in the registry now."""
-    declarations = Declarations(said=list(declared.said), paged=declared.paged)
-    declarations.whole = frozenset(
+    declarations = Declarations(remarks=list(declared.remarks), paged=declared.paged)
+    declarations.complete = frozenset(
         kind
         for kind, answer in (
             (Kind.NODE, declared.nodes),
@@ -82,7 +82,7 @@ def told(declared: Declared, registered: Mapping[Kind, Mapping[ObjectName, Known
         }
     if declared.queues is not None:
         before = registered.get(Kind.QUEUE, {})
-        declarations.details[Kind.QUEUE] = _queues(declared, before, declarations.said)
+        declarations.details[Kind.QUEUE] = _queues(declared, before, declarations.remarks)
     return declarations
 
 

@@ -19,7 +19,7 @@ from brokers.collect.answers.costs import CallMeasure, TickMeasures
 from brokers.collect.asking import same_cluster
 from brokers.collect.claims import PollType, holds, release
 from brokers.collect.definitions.ask import Declared, read
-from brokers.collect.definitions.facts import Declarations, told
+from brokers.collect.definitions.facts import Declarations, declarations_of
 from brokers.collect.frame.labels import cache_of, objects_in
 from brokers.collect.models import PollState
 from brokers.collect.outcome import PollOutcome
@@ -82,7 +82,7 @@ def _read(broker: Broker, token: str, began_ms: int) -> PollOutcome:
     # A tick mostly knows the objects already.
     directory = cache_of(broker.id).directory.copy()
     directory.refresh()
-    declarations = told(declared, _known(directory))
+    declarations = declarations_of(declared, _known(directory))
     _check(broker, token)
     _give_slots(broker, declarations, directory, began_ms)
     changed = _store(broker, token, declarations, directory, began_ms)
@@ -94,14 +94,14 @@ def _read(broker: Broker, token: str, began_ms: int) -> PollOutcome:
         cpu_s=time.thread_time() - cpu_started,
         answer_to_row_ms=None,
         rows={str(kind): len(details) for kind, details in declarations.details.items()} | {"changed": changed},
-        complete=not declarations.said,
+        complete=not declarations.remarks,
     )
     return _end(
         broker,
         token,
         definitions_ms=ended_ms,
         definitions_due_ms=ended_ms + _every_ms(broker, directory),
-        definitions_error=" ".join(declarations.said),
+        definitions_error=" ".join(declarations.remarks),
         definitions_measures=costs.encode(cost),
         publishers=channels.encode(publishers),
         stream_readers=streams.encode(_readers(declared, directory)),
@@ -140,7 +140,7 @@ def _give_slots(broker: Broker, declarations: Declarations, directory: Directory
     if left_out:
         single = left_out == 1
         what = "One object has a name that is" if single else f"{left_out:,} objects have names that are"
-        declarations.said.append(f"{what} too long to be kept, and {'is' if single else 'are'} not watched.")
+        declarations.remarks.append(f"{what} too long to be kept, and {'is' if single else 'are'} not watched.")
     if fresh:
         directory.refresh()
 

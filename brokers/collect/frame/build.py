@@ -11,25 +11,27 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 import numpy as np
+from numpy.typing import NDArray
 
 from brokers.collect.answers.families import (
     CHANNELS,
     DEAD_LETTERED,
+    EXCHANGE_COUNTERS,
     GLOBAL_COUNTERS,
     NODE_GAUGES,
     UNCONFIRMED,
     VHOST_COUNTERS,
 )
-from brokers.collect.answers.types import NO_SAMPLES, NodeSeen, Samples, Scrape
+from brokers.collect.answers.types import NO_SAMPLES, NodeReport, Samples, Scrape
 from brokers.collect.frame import counters
 from brokers.collect.frame.counter_source import Base, CounterSource
 from brokers.collect.frame.counters import Parts
 from brokers.collect.frame.events import PolledBroker, PolledNode
-from brokers.collect.frame.exchanges import exchange_table
 from brokers.collect.frame.labels import LabelCache
-from brokers.collect.frame.queues import head_timestamps, queue_table
+from brokers.collect.frame.placing import summed
+from brokers.collect.frame.queues import figure_slots, head_timestamps, node_sum, queue_table
 from brokers.collect.frame.vhosts import vhost_table
-from brokers.lag.queue_roles import natures
+from brokers.lag.queue_roles import roles_of
 from brokers.rabbitmq.capabilities import release_of
 from brokers.registry.slots import UNDEFINED
 from brokers.series.codec import Frame, Table
@@ -45,7 +47,7 @@ _STATISTICS_AGE_S = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Built:
+class BuiltSnapshot:
     """A snapshot, what its parts counted by themselves, what was seen of the broker as a whole.
 
     `contested`: queues that more than one node claims to lead. `heads`: by queue slot, what the publisher of the
@@ -61,7 +63,7 @@ class Built:
     missing: bool = False
 
 
-def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource, version: str = "") -> Built:
+def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource, version: str = "") -> BuiltSnapshot:
     """Compute one snapshot. Every name in the answers must have its slot already."""
     scrape = replace(scrape, exposed=_possible(scrape.exposed))
     nodes = _nodes(scrape)
@@ -94,7 +96,7 @@ def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource
     facts = _facts(nodes, node_table, labels, version, scrape.at_ms, listed=scrape.nodes is not None)
     heads = head_timestamps(scrape, labels)
     labels.let_go(scrape.at_ms)
-    return Built(frame, parts, facts, queues.contested, heads, queues.missing)
+    return BuiltSnapshot(frame, parts, facts, queues.contested, heads, queues.missing)
 
 
 def _possible(
@@ -123,16 +125,16 @@ def value(families: Mapping[str, Samples], name: str) -> float:
     return float(values.sum())
 
 
-def _nodes(scrape: Scrape) -> list[NodeSeen]:
+def _nodes(scrape: Scrape) -> list[NodeReport]:
     """Return the cluster's nodes; without the management API's list those whose Prometheus was asked."""
     if scrape.nodes is not None:
         return list(scrape.nodes)
-    answered = [NodeSeen(name, running=True) for name in scrape.exposed or {}]
-    return answered + [NodeSeen(name) for name in scrape.silent]
+    answered = [NodeReport(name, running=True) for name in scrape.exposed or {}]
+    return answered + [NodeReport(name) for name in scrape.silent]
 
 
 def _node_table(
-    scrape: Scrape, labels: LabelCache, nodes: list[NodeSeen], leaders: Mapping[str, int]
+    scrape: Scrape, labels: LabelCache, nodes: list[NodeReport], leaders: Mapping[str, int]
 ) -> tuple[Table, dict[str, dict[str, float]]]:
     rows: dict[int, dict[str, float]] = {}
     parts: dict[str, dict[str, float]] = {}
@@ -168,7 +170,7 @@ def _comparable(scrape: Scrape, nodes: Table, base: Base) -> Base:
     return replace(base, parts=Parts()) if others.any() else base
 
 
-def _restarted(scrape: Scrape, nodes: list[NodeSeen], table: Table, labels: LabelCache, base: Base) -> frozenset[str]:
+def _restarted(scrape: Scrape, nodes: list[NodeReport], table: Table, labels: LabelCache, base: Base) -> frozenset[str]:
     """Return the nodes that started anew since they were last there: what they had counted is lost.
 
     Such a node runs for a shorter time than it did then, or than has passed since.
@@ -192,7 +194,7 @@ def _restarted(scrape: Scrape, nodes: list[NodeSeen], table: Table, labels: Labe
     return frozenset(restarted)
 
 
-def _told_by_management(node: NodeSeen) -> dict[str, float]:
+def _told_by_management(node: NodeReport) -> dict[str, float]:
     row = {
         "running": _flag(node.running),
         "memory_used": node.memory_used,
@@ -230,7 +232,7 @@ def _parts(scrape: Scrape, reading: CounterSource, node_parts: dict[str, dict[st
 def _broker_table(
     scrape: Scrape,
     labels: LabelCache,
-    nodes: list[NodeSeen],
+    nodes: list[NodeReport],
     vhosts_told: Table,
     queues: Table,
     base: Base,
@@ -255,7 +257,7 @@ def _broker_table(
         row["channels"] = _over_nodes(scrape, CHANNELS)
         row["unconfirmed"], row["unconfirmed_highest"] = _unconfirmed(scrape)
     from_overview = ["connections", "channels", "exchanges", "queues", "consumers"]
-    if not natures(labels.directory, queues.slots).streams.any():
+    if not roles_of(labels.directory, queues.slots).streams.any():
         from_overview += ["ready", "unacked"]  # it counts what streams hold, too, which waits for nobody
     for name in from_overview:
         if math.isnan(row.get(name, math.nan)) and scrape.by_overview:
@@ -296,7 +298,7 @@ def _unconfirmed(scrape: Scrape) -> tuple[float, float]:
 
 
 def _facts(
-    nodes: list[NodeSeen], table: Table, labels: LabelCache, version: str, at_ms: int, *, listed: bool
+    nodes: list[NodeReport], table: Table, labels: LabelCache, version: str, at_ms: int, *, listed: bool
 ) -> PolledBroker:
     polled: dict[str, PolledNode] = {}
     for node in nodes:
@@ -337,3 +339,23 @@ def _flag(truth: bool | None) -> float:
 
 def _truth(flag: float) -> bool | None:
     return None if math.isnan(flag) else flag > 0
+
+
+def exchange_table(scrape: Scrape, labels: LabelCache, reading: CounterSource) -> Table:
+    """Return the table of exchanges that are there; counters as the broker counts them, so that they may fall."""
+    exchanges = labels.directory.by_slot.get(Kind.EXCHANGE, {})
+    slots = labels.placing.ascending(
+        frozenset(slot for slot, exchange in exchanges.items() if exchange.gone_ms is None)
+    )
+    columns: dict[str, NDArray[np.float64]] = {}
+    if reading.counters_exposed and scrape.exposed is not None and scrape.asked_counters:
+        for name, family in EXCHANGE_COUNTERS.items():
+            sums = node_sum(scrape.exposed, labels, Kind.EXCHANGE, (family,), slots)
+            if reading.counted:
+                sums = np.where(np.isnan(sums), 0.0, sums)
+            columns[name] = np.full(len(slots), np.nan) if scrape.silent else sums
+    elif scrape.exchanges is not None:
+        where = figure_slots(scrape.exchanges, labels, Kind.EXCHANGE)
+        for name, values in scrape.exchanges.columns.items():
+            columns[name] = summed(slots, [(where, values)], labels.placing)
+    return Table(labels.placing.narrow(slots), columns)

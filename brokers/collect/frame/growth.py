@@ -19,7 +19,8 @@ from brokers.collect.frame import counters
 from brokers.collect.frame.counter_source import Base, CounterSource, Tallies
 from brokers.collect.frame.labels import LabelCache
 from brokers.collect.frame.queues import node_sum
-from brokers.series.codec import Table
+from brokers.series.codec import EMPTY, Table
+from brokers.series.current import aligned
 from brokers.series.metrics import Kind
 
 _Exposed = Mapping[str, Mapping[str, Samples]]
@@ -42,7 +43,7 @@ def tallies(scrape: Scrape, before: Tallies) -> Tallies:
 
 
 @dataclass(frozen=True, slots=True)
-class Nodes:
+class NodeChanges:
     """The nodes that told their counts, by what became of them since the base."""
 
     # They were there then, and went on counting.
@@ -53,7 +54,7 @@ class Nodes:
     lost: bool
 
     @classmethod
-    def since(cls, base: Base, scrape: Scrape, restarted: frozenset[str]) -> Nodes | None:
+    def since(cls, base: Base, scrape: Scrape, restarted: frozenset[str]) -> NodeChanges | None:
         """Compare with the base; None where the nodes are those of then."""
         if base.parts is None or scrape.exposed is None:
             return None
@@ -83,7 +84,7 @@ def grown(
     if base.parts is None or base.parts.source != reading.source:
         # One after a change of source starts with nothing.
         return {name: np.where(np.isnan(values), np.nan, 0.0) for name, values in now.items()}
-    changed = Nodes.since(base, scrape, restarted)
+    changed = NodeChanges.since(base, scrape, restarted)
     if changed is not None and reading.counted:
         return {name: _apart(table, kind, name, base, changed, scrape, labels) for name in names}
     since = {name: counters.grown(now[name], *_at_base(table, kind, name, base)) for name in names}
@@ -96,7 +97,7 @@ def _apart(
     kind: Kind,
     name: str,
     base: Base,
-    nodes: Nodes,
+    nodes: NodeChanges,
     scrape: Scrape,
     labels: LabelCache,
 ) -> NDArray[np.float64]:
@@ -108,25 +109,17 @@ def _apart(
         chosen = {node: by_node[node] for node in which if node in by_node}
         return np.nan_to_num(node_sum(chosen, labels, kind, families, slots))
 
-    if not nodes.lost:
-        before = np.nan_to_num(_at_base(table, kind, name, base)[0])
-    elif base.frame is not None and base.tallies.at_ms == base.frame.at_ms:
+    if nodes.lost and base.frame is not None and base.tallies.at_ms == base.frame.at_ms:
         before = counted(base.tallies.exposed, nodes.steady)
     else:
-        # It has the share of a node that is away: what goes beyond it was counted since for sure.
+        # It may include the share of a node that is away: what goes beyond it was counted since for sure.
         before = np.nan_to_num(_at_base(table, kind, name, base)[0])
     return np.maximum(counted(exposed, nodes.steady) - before, 0.0) + counted(exposed, nodes.anew)
 
 
 def _at_base(table: Table, kind: Kind, name: str, base: Base) -> tuple[NDArray[np.float64], NDArray[np.bool_]]:
     """Return what each object had counted at the base, and whether that has it."""
-    counts = np.full(len(table.slots), np.nan)
-    before = base.frame.table(kind) if base.frame is not None else None
-    if before is None or not len(before.slots):
-        return counts, np.zeros(len(table.slots), dtype=np.bool_)
+    before = base.frame.table(kind) if base.frame is not None else EMPTY
     if before.slots is table.slots:
         return before.column(name), np.ones(len(table.slots), dtype=np.bool_)
-    position = np.minimum(np.searchsorted(before.slots, table.slots), len(before.slots) - 1)
-    in_base = before.slots[position] == table.slots
-    counts[in_base] = before.column(name)[position[in_base]]
-    return counts, in_base
+    return aligned(before, table.slots, name), np.isin(table.slots, before.slots)

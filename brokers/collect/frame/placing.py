@@ -13,6 +13,8 @@ from typing import Any, TypeVar, cast
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.series.current import aligner
+
 T = TypeVar("T")
 Slots = NDArray[np.int64]
 Floats = NDArray[np.float64]
@@ -26,20 +28,20 @@ _UNASKED, _UNASKED_YET = 4, 1
 class Place:
     """Where given slots stand among wanted ones: `position` of those at `which` (None: of all of them).
 
-    `said`: of each wanted slot, how often it was given; `once`: none of them was given twice.
+    `mentions`: of each wanted slot, how often it was given; `once`: none of them was given twice.
     """
 
     position: NDArray[np.intp]
     which: NDArray[np.bool_] | None
-    said: NDArray[np.intp]
+    mentions: NDArray[np.intp]
     once: bool
 
 
 @dataclass(slots=True)
 class _Kept:
     # The arrays themselves, so that none gets the id of another that was let go.
-    asked: tuple[object, ...]
-    found: object
+    arrays: tuple[object, ...]
+    answer: object
     unasked: int = 0
     asked_again: bool = False
 
@@ -54,9 +56,9 @@ class Placing:
         """Return where `slots` (-1: none) stand among `among`, which ascend."""
         return self._of("place", (slots, among), lambda: _place(slots, among))
 
-    def told(self, arrays: Sequence[Slots]) -> tuple[Slots, Slots]:
+    def union(self, arrays: Sequence[Slots]) -> tuple[Slots, Slots]:
         """Return the slots that any of several arrays has, ascending, and those that more than one has."""
-        return self._of("told", tuple(arrays), lambda: _told(arrays))
+        return self._of("union", tuple(arrays), lambda: _union(arrays))
 
     def either(self, first: Slots, other: Slots) -> Slots:
         """Return the slots that are in one array or the other, both ascending; `first` itself where it has them all."""
@@ -97,7 +99,7 @@ class Placing:
             kept = self._kept[key] = _Kept(arrays, compute())
         else:
             kept.unasked, kept.asked_again = 0, True
-        return cast("T", kept.found)
+        return cast("T", kept.answer)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -118,12 +120,7 @@ class BySlot:
         """Return the values of some slots, `missing` where there is none. Not to be written into."""
         if np.array_equal(slots, self.slots):
             return self.values
-        values = np.full(len(slots), missing)
-        if len(self.slots):
-            place = np.minimum(np.searchsorted(self.slots, slots), len(self.slots) - 1)
-            is_present = self.slots[place] == slots
-            values[is_present] = self.values[place[is_present]]
-        return values
+        return aligner(self.slots, slots)(self.values, missing).astype(type(missing))
 
 
 NOBODY = BySlot(np.empty(0, dtype=np.int64), np.empty(0))
@@ -142,7 +139,7 @@ def summed(slots: Slots, parts: Iterable[tuple[Slots, Floats]], placing: Placing
             total[place.position] += values
         else:
             total += np.bincount(place.position, weights=values, minlength=len(slots))
-        mentions += place.said
+        mentions += place.mentions
     return np.where(mentions > 0, total, unsaid)
 
 
@@ -162,7 +159,7 @@ def _either(first: Slots, other: Slots) -> Slots:
     return first if len(union) == len(first) else union
 
 
-def _told(arrays: Sequence[Slots]) -> tuple[Slots, Slots]:
+def _union(arrays: Sequence[Slots]) -> tuple[Slots, Slots]:
     everyone = np.concatenate(arrays) if arrays else np.empty(0, dtype=np.int64)
     distinct, claims = np.unique(everyone[everyone >= 0], return_counts=True)
     return distinct, distinct[claims > 1]

@@ -25,7 +25,7 @@ from brokers.collect.frame.placing import summed
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectName
 from brokers.series.codec import Frame, Table
-from brokers.series.current import aligned
+from brokers.series.current import aligned, aligner
 from brokers.series.metrics import Kind
 
 # From this release on quorum queues don't measure their consumers' capacity, and tell 0 [measured on 4.3.6].
@@ -42,7 +42,7 @@ class QueueTable:
     """
 
     table: Table
-    seen: NDArray[np.bool_]
+    reported: NDArray[np.bool_]
     contested: tuple[int, ...] = ()
     missing: bool = False
     leaders: Mapping[str, int] = field(default_factory=dict)
@@ -64,7 +64,9 @@ def queue_table(
     `counted`: the broker counts per queue, so a queue without a count has none, and zero is true.
     `counters_exposed`: counters come from Prometheus; else from the management API, where it was asked.
     """
-    queues = _told(scrape, labels, last, all_answered=all_answered, counted=counted, counters_exposed=counters_exposed)
+    queues = _from_answers(
+        scrape, labels, last, all_answered=all_answered, counted=counted, counters_exposed=counters_exposed
+    )
     slots, columns = queues.table.slots, dict(queues.table.columns)
     if release >= _NO_CAPACITY and "capacity" in columns:
         nothing = (columns["capacity"] == 0) & np.isin(slots, labels.quorum_queues())
@@ -73,12 +75,12 @@ def queue_table(
 
 
 def _missing(queues: QueueTable, last: Frame | None) -> bool:
-    if last is None or queues.seen.all():
+    if last is None or queues.reported.all():
         return False
-    return not np.isnan(aligned(last.table(Kind.QUEUE), queues.table.slots[~queues.seen], "ready")).all()
+    return not np.isnan(aligned(last.table(Kind.QUEUE), queues.table.slots[~queues.reported], "ready")).all()
 
 
-def _told(
+def _from_answers(
     scrape: Scrape, labels: LabelCache, last: Frame | None, *, all_answered: bool, counted: bool, counters_exposed: bool
 ) -> QueueTable:
     if scrape.exposed is None:
@@ -98,7 +100,7 @@ def _told(
     if len(deleted):
         slots = np.setdiff1d(slots, deleted)
     columns = {name: _spread(reported, values, slots) for name, values in gauges.items()}
-    if _asked(scrape.exposed, STREAM_LAG):
+    if _has_family(scrape.exposed, STREAM_LAG):
         columns["stream_lag"] = _highest(slots, scrape.exposed, labels, STREAM_LAG)
     is_reported = np.ones(len(slots), dtype=np.bool_) if slots is reported else np.isin(slots, reported)
     if counters_exposed and scrape.asked_counters:
@@ -148,11 +150,11 @@ def _gauges(
 ) -> tuple[dict[str, NDArray[np.float64]], NDArray[np.int64], tuple[int, ...], dict[str, NDArray[np.int64]]]:
     """Return gauges by name, the slots that they are of, those that several nodes claim, and those that each leads."""
     by_node = {node: labels.slots(Kind.QUEUE, families.get(READY, NO_SAMPLES)[0]) for node, families in exposed.items()}
-    reported, contested = labels.placing.told(list(by_node.values()))
+    reported, contested = labels.placing.union(list(by_node.values()))
     columns: dict[str, NDArray[np.float64]] = {}
     owners = _owners(labels, contested, by_node)
     gauges = {**QUEUE_GAUGES, "messages": MESSAGES, **QUEUE_SELDOM}
-    present = {name: family for name, family in gauges.items() if _asked(exposed, family)}
+    present = {name: family for name, family in gauges.items() if _has_family(exposed, family)}
     for metric, family in present.items():
         parts = []
         for node, families in exposed.items():
@@ -171,7 +173,7 @@ def _gauges(
     return columns, reported, tuple(contested.tolist()), led
 
 
-def _asked(exposed: Mapping[str, Mapping[str, Samples]], family: str) -> bool:
+def _has_family(exposed: Mapping[str, Mapping[str, Samples]], family: str) -> bool:
     """Tell whether any node told of a family: one that this tick did not ask for has no column in it."""
     return any(family in families for families in exposed.values())
 
@@ -284,9 +286,4 @@ def figure_slots(figures: Figures, labels: LabelCache, kind: Kind) -> NDArray[np
 def _spread(reported: NDArray[np.int64], values: NDArray[np.float64], slots: NDArray[np.int64]) -> NDArray[np.float64]:
     if reported is slots or np.array_equal(reported, slots):
         return values
-    spread = np.full(len(slots), np.nan)
-    if len(slots):
-        position = np.minimum(np.searchsorted(slots, reported), len(slots) - 1)
-        is_present = slots[position] == reported
-        spread[position[is_present]] = values[is_present]
-    return spread
+    return aligner(reported, slots)(values, np.nan)

@@ -20,7 +20,7 @@ from brokers.collect.frame.counters import Parts
 from brokers.collect.frame.labels import LabelCache
 from brokers.collect.frame.placing import Placing, summed
 from brokers.collect.frame.queues import QueueTable
-from brokers.lag.queue_roles import natures
+from brokers.lag.queue_roles import roles_of
 from brokers.registry.details import VhostDetail
 from brokers.series.codec import Table
 from brokers.series.metrics import Kind
@@ -44,8 +44,8 @@ def vhost_table(
     slots = placing.ascending(frozenset(existing))
     columns = {"queues": _counted(slots, home, scrape, placing)}
     # What only the management API tells, and did not now, may be served all the same.
-    served = home if queues.seen.all() or scrape.partial else np.where(queues.seen, home, -1)
-    streams = natures(labels.directory, queues.table.slots).streams
+    served = home if queues.reported.all() or scrape.partial else np.where(queues.reported, home, -1)
+    streams = roles_of(labels.directory, queues.table.slots).streams
     # What a stream holds waits for nobody.
     backlog = np.where(streams, -1, served) if streams.any() else served
     for name, where in (("ready", backlog), ("unacked", backlog), ("held_back", backlog), ("consumers", served)):
@@ -76,7 +76,9 @@ def vhost_table(
             before = _before(slots, base, name)
             columns[name] = np.array(
                 [
-                    _told(vhosts[slot].name, name, parts, base.parts, before[i], labels.nodes, anew=bool(restarted))
+                    _by_management(
+                        vhosts[slot].name, name, parts, base.parts, before[i], labels.nodes, anew=bool(restarted)
+                    )
                     for i, slot in enumerate(slots.tolist())
                 ],
                 dtype=np.float64,
@@ -93,7 +95,7 @@ def _before(slots: NDArray[np.int64], base: Base, name: str) -> NDArray[np.float
     return np.where(np.isnan(before), 0.0, before)
 
 
-def _told(
+def _by_management(
     vhost: str, counter: str, parts: Parts, base: Parts | None, before: float, nodes: int, *, anew: bool
 ) -> float:
     """Return a counter that the management API counts by vhost, accumulated since the base.
@@ -104,9 +106,8 @@ def _told(
     if base is not None and base.source != parts.source:
         return math.nan if math.isnan(now) else before
     at_base = base.counts.get(f"{counters.VHOST}{vhost}") if base else None
-    if anew and nodes == 1 and at_base is not None:
-        return before + now
-    if at_base is None:  # first seen: its past is as long as its count
+    # A vhost that is seen for the first time adds all that it has counted.
+    if at_base is None or (anew and nodes == 1):
         return before + now
     return before + counters.growth(now, at_base.get(counter), shared=nodes > 1)
 
@@ -116,7 +117,7 @@ def _counted(
 ) -> NDArray[np.float64]:
     if scrape.silent or scrape.told_nothing:
         return np.full(len(slots), np.nan)
-    return placing.place(home, slots).said.astype(np.float64)
+    return placing.place(home, slots).mentions.astype(np.float64)
 
 
 def _added(

@@ -10,7 +10,7 @@ import numpy as np
 from brokers.by_broker import ByBroker
 from brokers.collect.answers.families import VHOST_STATUS
 from brokers.collect.answers.types import Scrape
-from brokers.collect.frame.build import Built
+from brokers.collect.frame.build import BuiltSnapshot
 from brokers.collect.frame.labels import LabelCache
 from brokers.series.metrics import Kind
 
@@ -21,7 +21,7 @@ _FREE, _FREE_EVERY_MS = 3, 300_000
 
 
 @dataclass(frozen=True, slots=True)
-class Signs:
+class DefinitionSigns:
     """What of a tick hangs on definitions: where it changed, they are other ones.
 
     Nodes that run, queues that several nodes tell of, those that nobody does, and vhosts that were deleted.
@@ -33,12 +33,12 @@ class Signs:
     deleted: tuple[int, ...]
 
 
-def signs(built: Built, answers: Scrape, labels: LabelCache) -> Signs:
+def signs(built: BuiltSnapshot, answers: Scrape, labels: LabelCache) -> DefinitionSigns:
     """Return the signs of a tick."""
     queues = built.frame.table(Kind.QUEUE)
     untold = queues.slots[np.isnan(queues.column("ready"))]
     running = frozenset(name for name, node in built.facts.nodes.items() if node.running)
-    return Signs(running, built.contested, untold.tobytes(), _deleted(answers, labels))
+    return DefinitionSigns(running, built.contested, untold.tobytes(), _deleted(answers, labels))
 
 
 def _deleted(answers: Scrape, labels: LabelCache) -> tuple[int, ...]:
@@ -62,24 +62,24 @@ class RefreshUrgency(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _Restlessness:
     """The signs of a broker's last tick in this process, until when it is restless, and how many readings are free."""
 
-    signs: Signs
+    signs: DefinitionSigns
     until_ms: int = 0
     free: float = _FREE
     free_ms: int = 0
 
 
-_held: ByBroker[_Held] = ByBroker()
+_by_broker: ByBroker[_Restlessness] = ByBroker()
 
 
-def refresh_urgency(broker_id: int, now: Signs, at_ms: int) -> RefreshUrgency:
+def refresh_urgency(broker_id: int, now: DefinitionSigns, at_ms: int) -> RefreshUrgency:
     """Tell how soon the definitions are to be read: the signs changed, in this tick or a moment ago."""
-    before = _held.get(broker_id, _Held(now))
+    before = _by_broker.get(broker_id, _Restlessness(now))
     if before.signs == now:
-        _held[broker_id] = before
+        _by_broker[broker_id] = before
         return RefreshUrgency.SOON if 0 < before.until_ms - at_ms <= RESTLESS_MS else RefreshUrgency.NONE
     free = min(_FREE, before.free + max(0, at_ms - before.free_ms) / _FREE_EVERY_MS)
-    _held[broker_id] = _Held(now, at_ms + RESTLESS_MS, free - 1 if free >= 1 else free, at_ms)
+    _by_broker[broker_id] = _Restlessness(now, at_ms + RESTLESS_MS, free - 1 if free >= 1 else free, at_ms)
     return RefreshUrgency.AT_ONCE if free >= 1 else RefreshUrgency.SOON

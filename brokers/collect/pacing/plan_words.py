@@ -55,7 +55,7 @@ def explained(chosen: PollPlan, abilities: Abilities, *, streams: bool | None = 
     if streams is False:
         unknown[f"{Kind.QUEUE}.stream_lag"] = "The broker has no streams."
     sentences = [
-        *_asked(chosen, abilities),
+        *_sentences(chosen, abilities),
         *(abilities.unexposed.values() if chosen.unexposed else ()),
         *abilities.remarks,
     ]
@@ -118,13 +118,14 @@ def _seldom(chosen: PollPlan) -> list[Tier]:
     return [tier for tier in chosen.tiers if chosen.every_ms[tier] > depth_ms]
 
 
-def _asked(chosen: PollPlan, abilities: Abilities) -> Iterable[str]:
+def _sentences(chosen: PollPlan, abilities: Abilities) -> Iterable[str]:
     depth = _often(chosen, Tier.DEPTH)
     if chosen.prometheus:
         nodes = len(chosen.prometheus)
         where = "the node's Prometheus endpoint" if nodes == 1 else f"the Prometheus endpoints of {nodes} nodes"
         yield f"Messages in each queue from {where}, {depth}."
-        what = "of the broker, its nodes, each queue and exchange" if _counts_all(chosen) else "of the broker and nodes"
+        by_queue = chosen.source is CountedBy.PROMETHEUS
+        what = "of the broker, its nodes, each queue and exchange" if by_queue else "of the broker and nodes"
         yield f"Counters {what} from there, {_often(chosen, Tier.COUNTERS)}."
         yield f"Consumers of each queue from there, {_often(chosen, Tier.CONSUMERS)}."
         yield f"Capacity, bytes and memory of each queue from there, {_often(chosen, Tier.DETAILS)}."
@@ -138,10 +139,6 @@ def _asked(chosen: PollPlan, abilities: Abilities) -> Iterable[str]:
     if chosen.source is CountedBy.MIXED:
         how = _often(chosen, Tier.LISTS) if chosen.queues else "which it refuses"
         yield f"Counters of each queue from the management API, {how}."
-
-
-def _counts_all(chosen: PollPlan) -> bool:
-    return chosen.source is CountedBy.PROMETHEUS
 
 
 def _often(chosen: PollPlan, tier: Tier) -> str:

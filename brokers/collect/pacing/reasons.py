@@ -44,8 +44,6 @@ def now(untold: Mapping[str, str], silent: Iterable[str], *, exposed: bool) -> d
     if missing:
         who = missing[0] if len(missing) == 1 else f"{', '.join(missing[:-1])} and {missing[-1]}"
         sentence = f"{who} didn't respond, so cluster totals are incomplete."
-        if len(missing) > 1:
-            sentence = f"{who} didn't respond, so cluster totals are incomplete."
         sums = {f"{kind}.{metric.name}" for kind in (Kind.BROKER, Kind.VHOST) for metric in METRICS[kind]}
         unaffected = {f"{Kind.BROKER}.{name}" for name in ("vhosts", "exchanges", "nodes", "nodes_running")}
         sentences |= dict.fromkeys(sums - unaffected, sentence)

@@ -22,15 +22,15 @@ from brokers.series.metrics import Kind
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class Responses:
     """What was asked, and what came."""
 
-    found: CapabilityCheck
+    check: CapabilityCheck
     plan: PollPlan
     answers: Scrape
 
 
-def ask(tick: PollContext) -> Asked:
+def ask(tick: PollContext) -> Responses:
     """Ask the broker; where the node that is asked does not answer, ask another one of its cluster at once.
 
     Raises BrokerError, SealedError and LostError.
@@ -65,7 +65,7 @@ def _moved(tick: PollContext, error: BrokerError | None) -> bool:
     return failover.moved(tick.broker, error, tick.hold, tick.began_ms)
 
 
-def _ask_node(tick: PollContext) -> Asked:
+def _ask_node(tick: PollContext) -> Responses:
     clients = clients_of(tick.broker)
     check = _find_out(tick, clients)
     cache_of(tick.broker.id).directory.refresh()
@@ -74,13 +74,13 @@ def _ask_node(tick: PollContext) -> Asked:
     answers = scrape(clients, chosen, tick.due, lambda: tick.hold(int(SLOW_DEADLINE_S * 1000) + 5000 - TICK_SPAN_MS))
     tick.calls += answers.measures
     tick.cpu_elsewhere_s += answers.cpu_s
-    return Asked(check, chosen, answers)
+    return Responses(check, chosen, answers)
 
 
 def _find_out(tick: PollContext, clients: Clients) -> CapabilityCheck:
     """Return what the broker can be asked: as it is remembered, or asked anew where that is due."""
     asking_ms = int(LONGEST_S * 1000)
-    tick.found = check = find(clients, tick.broker, tick.broker.poll_state, tick.began_ms, lambda: tick.hold(asking_ms))
+    tick.check = check = find(clients, tick.broker, tick.broker.poll_state, tick.began_ms, lambda: tick.hold(asking_ms))
     tick.calls += check.measures
     if check.measures:
         tick.hold()

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.lag.history import SPACING, Arrivals, wrapped
+from brokers.lag.arrivals import SPACING, Arrivals, wrapped
 from tests.support.cases import all_cases
 
 SLOTS = np.array([3, 8], dtype=np.uint32)
@@ -114,4 +114,4 @@ def test_a_hundred_thousand_queues_take_a_bounded_amount() -> None:
     for _ in range(700):
         at = int(at * 1.02) + 5_000
         history.append(at, wrapped(np.full(len(slots), float(at))))
-    assert history.nbytes <= 200e6
+    assert history._counts.nbytes <= 200e6

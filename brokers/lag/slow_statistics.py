@@ -6,7 +6,6 @@ between name nothing new: states stay, and what only such a tick told is kept fo
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -14,13 +13,14 @@ import numpy as np
 from brokers.lag.queue_trends import METRICS, Floats, QueueTick, QueueTrends
 from brokers.lag.state import step
 from brokers.lag.statistics_interval import BEAT_MS
+from brokers.series.current import aligner
 
 # Polls come early now and then.
 _EARLY = 0.9
 
 
 @dataclass(frozen=True, slots=True)
-class Paced:
+class StateMemory:
     """What is remembered, and the ticks since that told more than the next one may: figures by name."""
 
     memory: QueueTrends = field(default_factory=QueueTrends)
@@ -29,7 +29,7 @@ class Paced:
     at_ms: int = 0
 
 
-def take(paced: Paced, tick: QueueTick, every_ms: int = BEAT_MS) -> tuple[Paced, Floats]:
+def take(paced: StateMemory, tick: QueueTick, every_ms: int = BEAT_MS) -> tuple[StateMemory, Floats]:
     """Take one tick in, of queues that tell their depth so often; return what is remembered, and the states."""
     if paced.since is not None:
         tick = _with(tick, paced.since)
@@ -37,25 +37,17 @@ def take(paced: Paced, tick: QueueTick, every_ms: int = BEAT_MS) -> tuple[Paced,
     if every_ms > BEAT_MS and paced.memory.at_ms and 0 < apart_ms < _EARLY * every_ms:
         has_depth = ~np.isnan(tick.figures.get("ready", np.full(len(tick.slots), np.nan)))
         last_states = paced.memory.over(tick.slots).get("state", np.full(len(tick.slots), np.nan))
-        return Paced(paced.memory, tick, tick.at_ms), np.where(has_depth, last_states, np.nan)
+        return StateMemory(paced.memory, tick, tick.at_ms), np.where(has_depth, last_states, np.nan)
     memory, states = step(paced.memory, tick)
-    return Paced(memory, None, tick.at_ms), states
+    return StateMemory(memory, None, tick.at_ms), states
 
 
 def _with(tick: QueueTick, before: QueueTick) -> QueueTick:
     """Return a tick with what only the one before it told."""
-    missing = {name: before.figures[name] for name in METRICS if name in before.figures}
-    stays = np.isin(tick.slots, before.slots)
-    place = np.searchsorted(before.slots, tick.slots[stays])
-    figures: dict[str, Floats] = dict(_known(tick.figures))
-    for name, values in missing.items():
+    align = aligner(before.slots, tick.slots)
+    figures = {name: tick.figures[name] for name in METRICS if name in tick.figures}
+    for name in (before.figures.keys() & METRICS) - {"ready", "unacked"}:
         now = figures.get(name, np.full(len(tick.slots), np.nan))
-        if np.isnan(now).any() and name not in {"ready", "unacked"}:
-            then = np.full(len(tick.slots), np.nan)
-            then[stays] = values[place]
-            figures[name] = np.where(np.isnan(now), then, now)
+        if np.isnan(now).any():
+            figures[name] = np.where(np.isnan(now), align(before.figures[name], np.nan), now)
     return replace(tick, figures=figures)
-
-
-def _known(figures: Mapping[str, Floats]) -> Mapping[str, Floats]:
-    return {name: figures[name] for name in METRICS if name in figures}

@@ -11,6 +11,8 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.series.current import common
+
 Floats = NDArray[np.float64]
 Counts = NDArray[np.uint32]
 
@@ -44,11 +46,6 @@ class Arrivals:
     def __len__(self) -> int:
         return len(self.times_ms)
 
-    @property
-    def nbytes(self) -> int:
-        """Bytes of memory that the counts take."""
-        return self._counts.nbytes
-
     def append(self, at_ms: int, counts: Counts) -> None:
         """Add the newest moment, later than all others, and thin the older ones out."""
         if self.times_ms and at_ms <= self.times_ms[-1]:
@@ -66,11 +63,9 @@ class Arrivals:
         """Take these slots from now on; `before` is what those that are new had taken in at every moment so far."""
         if np.array_equal(slots, self.slots):
             return
-        place = np.minimum(np.searchsorted(self.slots, slots), max(0, len(self.slots) - 1))
-        stays = self.slots[place] == slots if len(self.slots) else np.zeros(len(slots), dtype=np.bool_)
-        counts = np.empty((len(self._counts), len(slots)), dtype=np.uint32)
-        counts[:, stays] = self._counts[:, place[stays]]
-        counts[:, ~stays] = before[~stays]
+        old, new = common(self.slots, slots)
+        counts = np.tile(before, (len(self._counts), 1))
+        counts[:, new] = self._counts[:, old]
         self._counts, self.slots = counts, slots
 
     def restate(

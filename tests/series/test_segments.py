@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from brokers.series.codec import Packed
-from brokers.series.history_segment import Piece, ticks_of
+from brokers.series.history_segment import Segment, ticks_of
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.samples import FIELDS, reduce_cells, steps_of
@@ -41,15 +41,15 @@ def test_those_that_stand_still_are_as_if_each_was_worked_out_by_itself(
     matrices = {name: np.array([data.draw(rows) for _ in range(objects)]) for name in METRICS[:-1]}
     away = data.draw(st.sets(st.tuples(st.integers(0, objects - 1), st.integers(0, POLLS - 1)), max_size=6))
     snapshots = [SnapshotRow(place, BEGIN + place * PACE_MS, 0, PACE_MS, True) for place in range(POLLS)]
-    piece = Piece(Level.RAW, ticks_of(snapshots), first, [], snapshots, np.arange(POLLS))
+    segment = Segment(Level.RAW, ticks_of(snapshots), first, [], snapshots, np.arange(POLLS))
     slots = np.arange(objects, dtype=np.uint32)
     tables = [
         _table(place, matrices, [slot for slot in range(objects) if (slot, place) not in away])
         for place in range(POLLS)
     ]
-    there, plain = piece.read(Kind.QUEUE, slots, METRICS, {}, tables)
-    there_then, stepped = piece.read(Kind.QUEUE, slots, METRICS, {}, tables, step_ms=60_000)
-    begins = steps_of(piece.inside, 0, 60_000)
+    there, plain = segment.read(Kind.QUEUE, slots, METRICS, {}, tables)
+    there_then, stepped = segment.read(Kind.QUEUE, slots, METRICS, {}, tables, step_ms=60_000)
+    begins = steps_of(segment.inside, 0, 60_000)
     np.testing.assert_array_equal(there_then, np.add.reduceat(there, begins, axis=1))
     for name in METRICS:
         expected = reduce_cells(plain[name], begins)

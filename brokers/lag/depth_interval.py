@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.lag.statistics_interval import BEAT_MS
+from brokers.series.current import aligner
 
 Floats = NDArray[np.float64]
 Slots = NDArray[np.uint32]
@@ -26,7 +27,7 @@ _WINDOW_MS, _LEAST = 600_000, 3
 
 
 @dataclass(slots=True)
-class Interval:
+class DepthInterval:
     """What is remembered: of each queue its depth and when that changed last.
 
     `spans`: of each poll its moment, the shortest time between two changes of one queue, and how many queues changed.
@@ -67,8 +68,5 @@ class Interval:
     def _aligned(self, slots: Slots) -> tuple[Floats, Floats]:
         if slots is self.slots or np.array_equal(slots, self.slots):
             return self.depth, self.changed_ms
-        depth, changed_ms = np.full(len(slots), np.nan), np.full(len(slots), -np.inf)
-        stays = np.isin(slots, self.slots)
-        place = np.searchsorted(self.slots, slots[stays])
-        depth[stays], changed_ms[stays] = self.depth[place], self.changed_ms[place]
-        return depth, changed_ms
+        align = aligner(self.slots, slots)
+        return align(self.depth, np.nan), align(self.changed_ms, -np.inf)
