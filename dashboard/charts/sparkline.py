@@ -35,6 +35,9 @@ def sparkline(values: Values, second: Values | None = None, floor: float = 0, ar
     place, however many it has. The dot marks the last point, where that is known. Negative values are drawn as zero.
     """
     values, second = _trimmed(values, second)
+    if len(values) == 1:
+        # The first reading is a level line: a dot at the edge would look like a fault.
+        values, second = [*values] * 2, second and [*second] * 2
     finite = [value for value in values if value is not None and isfinite(value)]
     other = [value for value in second or () if value is not None and isfinite(value)]
     top = max(max(finite, default=0.0), max(other, default=0.0), floor)

@@ -27,7 +27,7 @@ MAX_POINTS = 720
 _STEPS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 21_600, 43_200, 86_400)
 SHORTEST_MS = 10_000
 # A chart that follows is at least so long, however new its broker is.
-_NEWEST_MS = 120_000
+_NEWEST_MS = 15_000
 _LONGEST_MS = 400 * 86_400_000
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -83,7 +83,8 @@ def _texts(get: Callable[[ExchangeLine], str]) -> Callable[[Lines], Floats]:
     return lambda lines: ranks_of([get(line).casefold() for line in lines])
 
 
-_by_name = _texts(lambda line: line.exchange.name)
+# Each vhost has six exchanges of RabbitMQ's own, which would fill the first page.
+_by_name = _texts(lambda line: f"{line.exchange.name.startswith(_BUILT_IN):d}{line.exchange.name}")
 _by_vhost = _texts(lambda line: line.exchange.vhost)
 
 
@@ -119,6 +120,7 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
     Column(
         key="name",
         head="Exchange",
+        says="Its name. RabbitMQ’s own exchanges are sorted last",
         order=_by_name,
         value=lambda line: line.exchange.name,
     ),
@@ -221,6 +223,15 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
             broker=line.broker if several else "",
             stale=not line.facts.fresh,
         )
+
+    def empty_columns(self, rows: Lines) -> Collection[str]:
+        """Return what no exchange has, and the rates that a version of RabbitMQ doesn't count."""
+        has_value = {
+            "features": any(_features(line).tags for line in rows),
+            "policy": any(line.detail.policy for line in rows),
+            **{name: any(not math.isnan(line.figures[name]) for line in rows) for name in _RATES[1:]},
+        }
+        return [key for key, has in has_value.items() if not has]
 
     def options(self, rows: Lines) -> Mapping[str, Mapping[str, str]]:
         """Return the vhosts and types that there are."""

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from dashboard.accounts.rights import Rights
-from dashboard.charts.table import iso, safe, written
+from dashboard.charts.table import csv_line, iso, safe, written
 from dashboard.lists.listing import L, Listing, Q, R
 from dashboard.queries.figures.facts import facts_of
 
@@ -31,11 +29,11 @@ def lines_of(
     columns = [column for column in listing.columns if column.measure or column.value]
 
     def made() -> Iterator[str]:
-        yield "\ufeff" + _line(["at", "broker", *(column.measure or column.key for column in columns)])
+        yield "\ufeff" + csv_line(["at", "broker", *(column.measure or column.key for column in columns)])
         for start in range(0, len(ordered), _AT_ONCE):
             for line in listing.lines(rows, ordered[start : start + _AT_ONCE]):
                 values = (column.value(line) if column.value else line.told(column.measure) for column in columns)
-                yield _line([iso(line.at_ms) if line.at_ms else "", safe(line.broker), *map(_field, values)])
+                yield csv_line([iso(line.at_ms) if line.at_ms else "", safe(line.broker), *map(_field, values)])
 
     return made()
 
@@ -50,9 +48,3 @@ def _field(value: object) -> str:
     if isinstance(value, list | tuple):
         return safe("; ".join(map(str, value)))
     return safe(str(value))
-
-
-def _line(cells: Iterable[str]) -> str:
-    out = io.StringIO()
-    csv.writer(out).writerow(cells)
-    return out.getvalue()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
@@ -190,6 +190,10 @@ class Listing(ABC, Generic[Q, R, L]):
     def with_past(self, rows: R, lines: Sequence[L], *, live: bool) -> Sequence[L]:
         """Add what is drawn of the past. `live`: for a live frame, which has more time than a first paint."""
         return lines
+
+    def empty_columns(self, rows: R) -> Collection[str]:
+        """Return the keys of columns in which no row has a value. The page leaves them out, unless they are chosen."""
+        return ()
 
     def why_unknown(self, rows: R) -> str:
         """Say why it is not known whether there are rows, where it is not: an empty list then claims nothing."""

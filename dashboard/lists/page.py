@@ -195,6 +195,7 @@ class ListPage(Generic[Q]):
         shape = shape_of(
             self.blank,
             self.why_unknown if self.blank else "",
+            [column.key for column in self.columns],
             self.pages,
             self.page,
             self.selection.name_error,
@@ -231,6 +232,8 @@ def list_page(
     columns, cols = shown_columns(listing.columns, query.cols or kept, several=several)
     query = replace(query, cols=cols)
     rows = listing.rows(rights, all_facts) if live else listing.first_rows(rights, all_facts)
+    empty = () if cols else listing.empty_columns(rows)
+    columns = tuple(column for column in columns if column.key not in empty)
     selection = listing.select(rows, query)
     page, pages = page_of(len(selection.ordered), query)
     chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]

@@ -10,9 +10,9 @@ from typing import Any
 import numpy as np
 
 from brokers import leases
-from brokers.rabbitmq.errors import AnswerError, NotFoundError
+from brokers.rabbitmq.errors import AnswerError
 from brokers.rabbitmq.links import Link, LinkKind, LinkState, federation_links, shovels
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management import NO_SUCH_ADDRESS, Management
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
@@ -54,11 +54,15 @@ def _read(api: Management, _: Broker) -> LinkReading:
         except AnswerError:
             declared = []  # Warren's user may not see them: only those that run or failed are told
         links += shovels(running, declared)
-    except NotFoundError:
+    except AnswerError as error:
+        if error.status not in NO_SUCH_ADDRESS:
+            raise
         missing.append("rabbitmq_shovel_management")
     try:
         links += federation_links(api.federation_links())
-    except NotFoundError:
+    except AnswerError as error:
+        if error.status not in NO_SUCH_ADDRESS:
+            raise
         missing.append("rabbitmq_federation_management")
     return LinkReading(at_ms=leases.now_ms(), links=tuple(links), missing=tuple(missing))
 

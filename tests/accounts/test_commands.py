@@ -55,7 +55,7 @@ def test_it_revokes_a_token_by_what_it_begins_with_or_whole() -> None:
     assert tokens.user_of(first) is None
     run("token", "revoke", second)
     assert tokens.user_of(second) is None
-    with pytest.raises(CommandError, match="No token begins so"):
+    with pytest.raises(CommandError, match="No token matches"):
         run("token", "revoke", second)
 
 
@@ -148,7 +148,7 @@ def test_it_encrypts_anew_under_the_first_key(settings: Any) -> None:
     bare = make_broker("bare")
     Broker.objects.filter(pk=bare.pk).update(sealed=b"")
     settings.WARREN_SECRET_KEYS = [new, old]
-    assert "Credentials of 1 broker stand under the first key." in run("rotate_keys")
+    assert "The credentials of 1 broker are now encrypted with the first key." in run("rotate_keys")
     settings.WARREN_SECRET_KEYS = [new]
     shop.refresh_from_db()
     assert unseal(shop) == Secrets(password="hunter2")
@@ -162,7 +162,7 @@ def test_it_names_the_brokers_whose_key_is_lost_and_rotates_the_others(settings:
     shop, mill = make_broker("shop"), make_broker("mill")
     Broker.objects.filter(pk=mill.pk).update(sealed=seal(Secrets(password="x"), [lost]))
     Broker.objects.filter(pk=shop.pk).update(sealed=seal(Secrets(password="y"), [old]))
-    with pytest.raises(CommandError, match="The credentials of mill open under no key"):
+    with pytest.raises(CommandError, match="No key in the list decrypts the credentials of mill"):
         run("rotate_keys")
     settings.WARREN_SECRET_KEYS = [new]
     shop.refresh_from_db()
@@ -269,15 +269,15 @@ def test_it_says_where_a_token_and_a_password_are_good(settings: Any, tmp_path: 
     call_command("token", "create", "--user", "mara", stdout=out, stderr=said)
     assert out.getvalue().count("\n") == 1
     if connection.vendor != "sqlite":
-        assert "It is good where Warren runs on the database" in said.getvalue()
+        assert "It works only in the Warren installation that uses the database" in said.getvalue()
         return
-    assert "no `manage.py up` does now. WARREN_DATA_DIR names another folder." in said.getvalue()
+    assert "No `manage.py up` is running on it now. For another installation, set WARREN_DATA_DIR." in said.getvalue()
     up = {"pid": os.getpid(), "address": "http://127.0.0.1:8000"}
     (tmp_path / "up.json").write_text(json.dumps(up))
     said = io.StringIO()
     call_command("user", "password", "mara", stdout=io.StringIO(), stderr=said)
-    assert f"runs on the database file {connection.settings_dict['NAME']}: at http://127.0.0.1:8000 now." in (
+    assert f"file {connection.settings_dict['NAME']}. That installation is running at http://127.0.0.1:8000." in (
         said.getvalue()
     )
-    with pytest.raises(CommandError, match=r"no person named ines in the database file .*WARREN_DATA_DIR names"):
+    with pytest.raises(CommandError, match=r"no person named ines in the database file .*set WARREN_DATA_DIR"):
         run("token", "list", "--user", "ines")

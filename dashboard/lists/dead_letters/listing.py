@@ -15,6 +15,8 @@ from pydantic import BaseModel, Field
 from brokers.rabbitmq.dead_letter_problems import Code, Fault
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
+from brokers.series.metrics import Kind
+from brokers.series.read import history_starts_ms
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
@@ -36,6 +38,7 @@ from dashboard.queries.queues.for_person import rows_of
 from dashboard.queries.queues.table import BrokerPart, Flags, Floats, Rows
 
 OLD_S = 7 * 86_400
+_HOUR_MS = 3_600_000
 
 
 class Show(StrEnum):
@@ -147,7 +150,7 @@ COLUMNS: tuple[QueueColumn, ...] = (
         cell=lambda line: cell_of.spark(line.past, floor=50),
         field=lambda _: "day.dead.spark",
     ),
-    figure("growth", "a minute", "How fast the queue grew over the last minute", _growth, css="m0"),
+    figure("growth", "Per minute", "How fast the queue grew over the last minute", _growth, css="m0"),
     QueueColumn(
         key="sources",
         head="From",
@@ -263,6 +266,9 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
 
         def days(part: BrokerPart, slots: NDArray[np.uint32], places: Indices) -> Floats:
             at_ms = part.snapshot.at_ms if part.snapshot else 0
+            # In its first hour a broker has too few quarters of an hour for a line.
+            if part.snapshot and (history_starts_ms(part.broker_id) or 0) > at_ms - _HOUR_MS:
+                return part.snapshot.sparklines(Kind.QUEUE, slots, "ready")
             return letters_of_day(part.broker_id, slots.tolist(), at_ms, rows.figure("total")[places], read=live)
 
         return with_past(rows, lines, days)

@@ -56,7 +56,7 @@ def _growing(rows: Rows) -> list[Cell]:
     names, vhosts = rows.text("name"), rows.text("vhost")
     links = [
         Cell(
-            text=f"{formats.isolated(names.at(row))} +{formats.count(growth[row])}/min",
+            text=f"{formats.isolated(names.at(row))} +{formats.count(growth[row])}/min{'' if row == most[-1] else ','}",
             url=letters_url(rows.parts[int(rows.part[row])].broker_id, vhosts.at(row), names.at(row)),
         )
         for row in most

@@ -20,7 +20,7 @@ class QueuesQuery(ListQuery):
     backlog: bool = flag(
         "Only queues with messages ready.",
         "With or without a backlog",
-        Chip(True, "Backlog", "Queues with ready messages.", "behind", "warning"),
+        Chip(True, "With messages", "Queues with ready messages, dead-letter and delay queues too."),
         api="has_backlog",
     )
     no_consumers: bool = flag("Only queues that nobody consumes.", "With or without consumers")

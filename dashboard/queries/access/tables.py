@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import csv
-import io
 from collections.abc import Iterable, Iterator, Sequence
 
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
-from dashboard.charts.table import iso, safe
+from dashboard.charts.table import csv_line, iso, safe
 from dashboard.queries.access.findings import WHY
 from dashboard.queries.access.queue_or_exchange import ObjectAccess
 from dashboard.queries.access.user_in_vhost import PermittedObjects
@@ -21,9 +19,9 @@ def lines(visible: SeenAccess, table: Table) -> Iterator[str]:
     """Return the lines of a file. What a spreadsheet would take for a formula begins with an apostrophe."""
     headings, rows = table
     origin = (iso(visible.at_ms), safe(visible.broker.name), visible.index.access.rabbitmq)
-    yield _line(["read_at", "broker", "rabbitmq", *headings])
+    yield csv_line(["read_at", "broker", "rabbitmq", *headings])
     for row in rows:
-        yield _line([*origin, *map(safe, row)])
+        yield csv_line([*origin, *map(safe, row)])
 
 
 def permissions(visible: SeenAccess, rows: Iterable[PermissionRow], topics: Iterable[TopicRow] = ()) -> Table:
@@ -70,9 +68,3 @@ def of_findings(findings: Iterable[AccessFinding]) -> Table:
         for finding in findings
     )
     return ("severity", *fields, "finding", "why"), rows
-
-
-def _line(cells: Sequence[str]) -> str:
-    out = io.StringIO()
-    csv.writer(out).writerow(cells)
-    return out.getvalue()

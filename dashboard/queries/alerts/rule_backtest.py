@@ -17,6 +17,7 @@ from brokers.by_broker import ByBroker
 from brokers.registry.models import Broker
 from brokers.registry.slots import Directory
 from brokers.series.metrics import Kind
+from brokers.series.read import history_starts_ms
 from dashboard import formats
 from dashboard.formats import visible
 from dashboard.queries.alerts.firing import value_text
@@ -60,7 +61,7 @@ class OtherThreshold:
 class BacktestSummary:
     """The result of a backtest. `subject` is what the chart is of; None: there is nothing to draw."""
 
-    span: str
+    period: str
     times: int
     fired: tuple[FiringPeriod, ...]
     watched: str
@@ -80,11 +81,6 @@ class BacktestSummary:
         """Say it in a sentence."""
         fired = f"would have fired {self.says}" if self.times else "would not have fired"
         return f"It {fired} in {self.period}."
-
-    @property
-    def period(self) -> str:
-        """The time that was looked at."""
-        return SPANS[self.span][1]
 
 
 def times(number: int) -> str:
@@ -113,8 +109,12 @@ def past(
 def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int) -> BacktestSummary:
     began, worked = time.perf_counter(), time.thread_time()
     compiled = evaluated(rule)
-    start_ms = now_ms - SPANS[span][2] * _DAY_MS
     directories = [(broker, _directory(broker.pk)) for broker in brokers if compiled.watches.takes_broker(broker.name)]
+    _, period_words, days = SPANS[span]
+    start_ms = now_ms - days * _DAY_MS
+    first_ms = min((_watched_since_ms(broker) for broker, _ in directories), default=start_ms)
+    if start_ms < first_ms < now_ms:
+        start_ms, period_words = first_ms, f"the {formats.duration((now_ms - first_ms) / 1000)} of history"
     backtests = [(broker, backtest(compiled, broker, directory, start_ms, now_ms)) for broker, directory in directories]
     took_s, worked_s = time.perf_counter() - began, time.thread_time() - worked
     periods = [period for broker, episodes in backtests for period in _periods(broker, episodes, now_ms)]
@@ -124,7 +124,7 @@ def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, 
     subject, chart, known_share = chart_of(rule, compiled, worst, spans, start_ms, now_ms, zone)
     count = sum(len(slots_of(compiled.watches, directory)) for _, directory in directories)
     return BacktestSummary(
-        span=span,
+        period=period_words,
         times=len(periods),
         fired=tuple(_fired(rule, broker, some, ends_ms, now_ms, zone) for broker, some, ends_ms in periods[:_LISTED]),
         watched=plural(compiled.watches.kind, count),
@@ -134,6 +134,12 @@ def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, 
         took=formats.seconds(took_s),
         others=_others(compiled, directories, start_ms, now_ms, periods) if worked_s < _QUICK_S else (),
     )
+
+
+def _watched_since_ms(broker: Broker) -> int:
+    """Return when a broker was added, or when its history begins if that is earlier. Outages count from then on."""
+    added_ms = round(broker.created_at.timestamp() * 1000)
+    return min(added_ms, history_starts_ms(broker.pk) or added_ms)
 
 
 def _directory(broker_id: int) -> Directory:

@@ -120,4 +120,5 @@ def _days(start_ms: int, end_ms: int, zone: dt.tzinfo) -> tuple[str, ...]:
     count = 7 if not short else 6
     moments = [start_ms + (end_ms - start_ms) * place // count for place in range(count + 1)]
     at = [dt.datetime.fromtimestamp(at_ms / 1000, zone) for at_ms in moments]
-    return tuple(f"{moment:%H:%M}" if short else f"{moment:%a} {moment.day}" for moment in at)
+    clock = "%H:%M" if end_ms - start_ms >= count * 60_000 else "%H:%M:%S"
+    return tuple(f"{moment:{clock}}" if short else f"{moment:%a} {moment.day}" for moment in at)
