@@ -237,12 +237,16 @@ def list_page(
     selection = listing.select(rows, query)
     page, pages = page_of(len(selection.ordered), query)
     chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]
+    why_unknown = listing.why_unknown(rows)
     under = [column for column in listing.columns if column.under]
     beside, cells = listing.beside(rights, all_facts, broker, now_ms)
     cells = {
         **cells,
         **listing.sentences(rows, selection, query, broker),
-        **{f"page.{name}": Cell(text=formats.count(number)) for name, number in selection.counts.items()},
+        **{
+            f"page.{name}": Cell(text=formats.UNKNOWN if why_unknown and not len(rows) else formats.count(number))
+            for name, number in selection.counts.items()
+        },
         "page.total": Cell(text=listing.counted(len(rows))),
         "page.range": Cell(text=_range(page, query.page_size, len(selection.ordered))),
         **_ages(all_facts, broker),
@@ -270,7 +274,7 @@ def list_page(
         page=page,
         pages=pages,
         blank="" if drawn else "nothing" if len(rows) else _blank(all_facts),
-        why_unknown=listing.why_unknown(rows),
+        why_unknown=why_unknown,
         offers=_offers(listing.operations, rights, all_facts),
         declares=_offers((listing.declares,) if broker and listing.declares else (), rights, all_facts),
         beside=beside,
