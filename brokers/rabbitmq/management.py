@@ -41,7 +41,7 @@ PAGE_SIZE = 500
 _MOMENTARY = frozenset({500, 502, 503})
 _PAUSE_S = 0.3
 # Up to 4.0 an unknown address gets 406 where JSON is asked for.
-_NO_SUCH_ADDRESS = frozenset({404, 406})
+NO_SUCH_ADDRESS = frozenset({404, 406})
 # Names that a path can't have as a segment.
 UNNAMEABLE = frozenset({".", ".."})
 # Of a queue list with statistics, what a tick wants; fewer columns spare bytes, not the broker's work.
@@ -122,7 +122,7 @@ class Management:
         try:
             return self._list(["deprecated-features", "used"], DeprecatedFeature, tag="administrator")
         except AnswerError as error:
-            if error.status not in _NO_SUCH_ADDRESS:
+            if error.status not in NO_SUCH_ADDRESS:
                 raise
         return None
 
@@ -137,7 +137,7 @@ class Management:
     def health_check(self, address: str) -> HealthCheck | None:
         """Run a check on the node that answers; None where its version has no such check."""
         answer = self.get(["health", "checks", *address.split("/")])
-        if answer.status in _NO_SUCH_ADDRESS:
+        if answer.status in NO_SUCH_ADDRESS:
             return None
         if answer.status not in {200, 503}:
             raise refusals.refusal(answer, self.endpoint, missing_tag="monitoring")
