@@ -35,6 +35,7 @@ COMMANDS: Final = {
         "backup": "write everything that is stored to a file",
         "restore": "read a backup",
         "move-to": "copy everything to a PostgreSQL database",
+        "drop_future_history": "delete what was stored while the clock was ahead",
         "make_key": "print a new key for stored credentials",
         "rotate_keys": "encrypt stored credentials under the first key",
     },

@@ -28,6 +28,7 @@ _NEED_DATABASE = frozenset(
         "backup",
         "move-to",
         "rotate_keys",
+        "drop_future_history",
         "changepassword",
         "createsuperuser",
         "clearsessions",

@@ -87,12 +87,12 @@ def clock() -> Finding:
                 "database's server.",
                 "Let NTP set the clocks of all machines.",
             )
-    last_ms = PollState.objects.order_by("-last_tick_ms").values_list("last_tick_ms", flat=True)
+    last_ms = PollState.objects.order_by("-last_ok_ms").values_list("last_ok_ms", flat=True)
     ahead_s = (next((at_ms for at_ms in last_ms if at_ms), 0) / 1000) - time.time()
     if ahead_s > _MOST_APART_S:
         return Finding(
             "Clock",
             f"The last poll is stored with a time that is {ahead_s:.0f} s from now: a clock was set back, or differs.",
-            "Let NTP set the clocks of all machines. Polling goes on by itself.",
+            "Let NTP set the clocks of all machines. If this clock is right, run drop_future_history.",
         )
     return Finding("Clock", "It agrees with what is stored.")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from brokers.collect import clock
 from brokers.collect.models import PollState
 from brokers.collect.state import BrokerState, Condition, state_of
 from brokers.registry.models import Broker
@@ -105,6 +106,9 @@ def whether_it_runs(states: Sequence[BrokerState], last_ms: int) -> tuple[Cell, 
     full = next((state for state in active if state.no_room), None)
     if full is not None:
         return Cell(text="Disk full", state="critical"), f"{full.reason} {full.remedy}"
+    ahead = next((state for state in states if state.remedy == clock.REMEDY), None)
+    if ahead is not None:
+        return Cell(text="Clock set back", state="critical"), f"{ahead.reason} {ahead.remedy}"
     if stopped == len(active):
         return (
             Cell(text="Stopped", state="critical"),
