@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from dataclasses import replace
-from itertools import pairwise
 
 from django.db import transaction
 from django.db.models import F
@@ -13,7 +12,7 @@ from brokers.alerts import memory, record
 from brokers.alerts.machine import ActiveObjects, Changes, nothing, step
 from brokers.alerts.models import Watch
 from brokers.alerts.reading import Moments, RuleReader
-from brokers.alerts.rule import STALENESS, CompiledRule, needs_earlier_polls, rules_on
+from brokers.alerts.rule import STALENESS, CompiledRule, rules_on
 from brokers.alerts.selection import RemovedObjects, Selections, union, with_missing
 from brokers.by_broker import ByBroker
 from brokers.collect.models import PollState
@@ -21,10 +20,8 @@ from brokers.leases import now_ms
 from brokers.measures.read import UnknownMeasureError
 from brokers.registry.models import Broker
 from brokers.registry.slots import Directory
-from brokers.series.compact import KEEP_MS
-from brokers.series.levels import Level
 from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot, Span
+from brokers.series.models import Snapshot
 
 # What was missed for longer (no worker ran) is not made up for: it would tell of what is over.
 CATCHES_UP_MS = 600_000
@@ -65,8 +62,7 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
         objects.refresh()
     selections = _selections[broker_id]
     chosen = [(rule, selections.of(rule.watches, objects)) for rule in rules]
-    after_id = _last_before_setback(broker_id, until_ms) if any(map(needs_earlier_polls, rules)) else None
-    reader = RuleReader(broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms, after_id=after_id)
+    reader = RuleReader(broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms)
     reader.prepare(chosen)
     remembered = record.remembered(watch)
     ids = {str(rule.id) for rule in enabled}
@@ -76,7 +72,7 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
     errors: dict[int, str] = {}
     for rule, slots in chosen:
         before = remembered.get(rule.key, nothing())
-        if _is_ahead(before, rule, until_ms, is_mixed=after_id is not None):
+        if before.at_ms > until_ms + AHEAD_MS:
             before = replace(before, at_ms=after_ms)
         try:
             moments = reader.moments(rule, slots)
@@ -122,28 +118,6 @@ def _watch(broker: Broker, newest_ms: int) -> Watch:
     if 0 < newest_ms < watch.at_ms - AHEAD_MS:
         watch.at_ms = newest_ms - 1
     return watch
-
-
-def _is_ahead(before: ActiveObjects, rule: CompiledRule, until_ms: int, *, is_mixed: bool) -> bool:
-    """Tell whether a rule was evaluated by a clock that was ahead, and can go on from the newest poll.
-
-    Predictions can't where the log has polls of this time already: their line would go through both. They go on when
-    that time is over.
-    """
-    return before.at_ms > until_ms + AHEAD_MS and not (rule.condition.predict_ms and is_mixed)
-
-
-def _last_before_setback(broker_id: int, until_ms: int) -> int | None:
-    """Return the id of the last snapshot from before our clock was set back; None: the log near now has no such polls.
-
-    0: they are in blocks by now. Of the last ten minutes there are no blocks otherwise.
-    """
-    since_ms, soon_ms = until_ms - KEEP_MS, until_ms + AHEAD_MS
-    near = Snapshot.objects.filter(broker_id=broker_id, at_ms__gt=since_ms, at_ms__lt=soon_ms)
-    polls = list(near.order_by("id").values_list("id", "at_ms"))
-    last = max((row_id for (row_id, at_ms), (_, next_ms) in pairwise(polls) if next_ms <= at_ms), default=None)
-    blocks = Span.objects.filter(broker_id=broker_id, level=Level.RAW, end_ms__gt=since_ms, start_ms__lt=soon_ms)
-    return 0 if last is None and blocks.exists() else last
 
 
 def _silent_until_ms(broker_id: int) -> int:

@@ -69,15 +69,13 @@ class Moments:
 class RuleReader:
     """What one broker's rules see after one moment and up to another.
 
-    `one_poll`: only the last poll is new. Others in between were made before our clock was set back, and are left out.
-    `after_id`: so is what was written up to this snapshot, and all blocks. Predictions need these.
+    `one_poll`: only the last poll is new. Older ones in between are left out.
     """
 
     broker_id: int
     after_ms: int
     until_ms: int
     one_poll: bool = False
-    after_id: int | None = None
     _read: dict[Kind, Many] = field(default_factory=dict)
 
     def prepare(self, rules: Sequence[tuple[CompiledRule, Slots]]) -> None:
@@ -136,17 +134,7 @@ class RuleReader:
     def _later(self, kind: Kind, slots: Slots, names: Sequence[str]) -> Many:
         """The poll at `after_ms` is read too, so that a gap behind it shows."""
         chosen, live = slots.tolist(), self.until_ms - self.after_ms <= LIVE_MS
-        ask = partial(
-            read_each,
-            self.broker_id,
-            kind,
-            chosen,
-            names,
-            self.after_ms,
-            self.until_ms,
-            step_ms=1,
-            after_id=self.after_id,
-        )
+        ask = partial(read_each, self.broker_id, kind, chosen, names, self.after_ms, self.until_ms, step_ms=1)
         series = ask(context_ms=LIVE_MS) if live else ask()
         if live and any(np.isnan(column).all(axis=0).any() for column in series.values.values()):
             # Counters that are read seldom: what was read before that holds.

@@ -12,7 +12,7 @@ from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import RuleScope, watches
 from brokers.measures.registry import measure
-from brokers.series.metrics import RATES, Kind
+from brokers.series.metrics import Kind
 
 # The one measure that exists while a broker tells nothing: how long its last snapshot is ago, in seconds.
 STALENESS = "staleness"
@@ -37,14 +37,6 @@ class CompiledRule:
 def has_measure(kind: Kind, name: str) -> bool:
     """Tell whether rules can be made on a measure of a kind."""
     return measure(kind, name) is not None or (kind, name) in PROBLEMS or (kind is Kind.BROKER and name == STALENESS)
-
-
-def needs_earlier_polls(rule: CompiledRule) -> bool:
-    """Tell whether one poll is not enough for what a rule compares: a rate, a pace or a prediction."""
-    definition = measure(rule.watches.kind, rule.measure)
-    if definition is None:
-        return False
-    return bool(rule.condition.predict_ms or definition.span_s or RATES.keys() & {definition.name, *definition.needs})
 
 
 def evaluated(rule: Rule) -> CompiledRule:

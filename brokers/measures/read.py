@@ -89,11 +89,10 @@ def read_each(
     step_ms: int | None = None,
     points: int = DEFAULT_POINTS,
     context_ms: int | None = None,
-    after_id: int | None = None,
 ) -> Many:
     """Return measures of several objects at once, each by itself: arrays of slots × times. Else like `read`.
 
-    `context_ms` and `after_id` as in brokers.series.read.
+    `context_ms` as in brokers.series.read.
     """
     measures = _measures(kind, names)
     step = step_ms or max(1, (end_ms - start_ms) // points)
@@ -106,7 +105,6 @@ def read_each(
         end_ms,
         step_ms=step,
         context_ms=context_ms,
-        after_id=after_id,
     )
     inside = history.times_ms >= start_ms
     values, low, high = _all(measures, history, (), inside)

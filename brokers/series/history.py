@@ -186,17 +186,13 @@ def open_history(
     step_ms: int = 1,
     *,
     context_ms: int = CONTEXT_MS,
-    after_id: int | None = None,
 ) -> History:
     """Return what is stored between two moments, both inclusive, of the resolution that is fit for a step.
 
-    Polls from `context_ms` before are read too, for the first rates and for what holds on: see `context_of`. With
-    `after_id` only snapshots that were written after that one count: blocks may have been written before.
+    Polls from `context_ms` before are read too, for the first rates and for what holds on: see `context_of`.
     """
     rows = snapshots.rows_between(broker_id, start_ms - context_ms, end_ms)
     spans = spans_between(broker_id, start_ms - context_ms, end_ms + 1)
-    if after_id is not None:
-        rows, spans = [row for row in rows if row.id > after_id], []
     windows = [Window(span.level, span.start_ms, span.end_ms) for span in spans]
     stretches = cover(windows, start_ms, end_ms + 1, preferred(step_ms))
     segments = [segment_of(stretch, spans, rows, context_ms) for stretch in stretches]

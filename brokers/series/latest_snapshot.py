@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from brokers.by_broker import ByBroker
 from brokers.registry.slots import Directory, KnownObject
 from brokers.series.codec import CorruptSnapshotError, Frame, Table, decode
+from brokers.series.compact import KEEP_MS
 from brokers.series.current import aligned, current_rate, total
 from brokers.series.frames import frames
 from brokers.series.metrics import RATES, SELDOM, STOCKS, Kind, stored_names
@@ -175,8 +176,8 @@ def present(broker_id: int) -> LatestSnapshot | None:
 
 
 def _advance(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int) -> LatestSnapshot | None:
-    if cache.newest is not None and at_ms <= cache.newest.at_ms:
-        # History was deleted from its end (`upkeep.drop_after`).
+    if cache.newest is not None and not 0 < at_ms - cache.newest.at_ms < KEEP_MS:
+        # Nobody looked for so long that snapshots since then may be in blocks, or `upkeep.drop_after` deleted some.
         cache.newest, cache.recent, cache.sparks, cache.readings = None, deque(), deque(), {}
     directory = cache.directory
     directory.refresh()

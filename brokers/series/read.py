@@ -138,12 +138,10 @@ def read_each(
     step_ms: int | None = None,
     points: int = DEFAULT_POINTS,
     context_ms: int | None = None,
-    after_id: int | None = None,
 ) -> Many:
     """Return metrics of several objects at once, each by itself; rows as `slots` are given. Else like `read`.
 
     `context_ms`: how far before the range polls are read for its first rates; None: as far as any may need.
-    `after_id` as in brokers.series.history.open_history.
     """
     step = _step(start_ms, end_ms, step_ms, points)
     rows = np.asarray(slots, dtype=np.uint32)
@@ -155,7 +153,7 @@ def read_each(
     context = context if context_ms is None else min(context, context_ms)
 
     def find() -> tuple[History, list[tuple[SampleTimes, dict[str, ShownValues]]]]:
-        history = open_history(broker_id, start_ms, end_ms, step, context_ms=context, after_id=after_id)
+        history = open_history(broker_id, start_ms, end_ms, step, context_ms=context)
         parts = []
         for part in history.parts(kind, slots, _stored(metrics)):
             cells = {name: part.cells[RATES.get(name, name)] for name in metrics}

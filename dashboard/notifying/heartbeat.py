@@ -10,6 +10,7 @@ from django.db import DatabaseError
 
 from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.outgoing import check, post
+from brokers.collect import clock
 from brokers.collect.models import PollState
 from brokers.leases import now_ms
 
@@ -39,4 +40,6 @@ def beat() -> bool:
 def polls(now: int) -> bool:
     """Tell whether a broker was asked lately, answered or not; a Warren without brokers has nothing to ask."""
     watched = PollState.objects.filter(broker__paused=False)
-    return watched.filter(last_tick_ms__gte=now - LATE_MS).exists() or not watched.exists()
+    # While polling waits for the clock, no rule sees any figure.
+    polled = watched.filter(last_tick_ms__gte=now - LATE_MS).exclude(error_kind=clock.ERROR_KIND)
+    return polled.exists() or not watched.exists()

@@ -175,7 +175,7 @@ def _node_changes(name: str, before: PolledNode, after: PolledNode) -> list[Even
             Event(
                 EventKind.PARTITION,
                 EventSeverity.CRITICAL,
-                f"Node {name} has lost sight of {', '.join(lost)}: the cluster is partitioned.",
+                f"Network partition: {name} can't reach {', '.join(lost)}.",
                 name,
             )
         )
