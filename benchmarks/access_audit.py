@@ -51,8 +51,8 @@ def _measure(told: dict[str, Any], erlang: str) -> None:
     from django.test import Client
 
     from dashboard.accounts.rights import Role
-    from dashboard.queries.access.findings_once import findings_within
-    from dashboard.queries.access.permission_cache import held
+    from dashboard.queries.access.findings_cache import findings_within
+    from dashboard.queries.access.permission_cache import cached_access
     from dashboard.queries.access.user_or_vhost import of_vhost
     from tests.support.builders import make_broker, make_user
     from tests.support.played_cluster import played
@@ -61,7 +61,7 @@ def _measure(told: dict[str, Any], erlang: str) -> None:
         cluster.refuses["/api/definitions"] = (200, told)
         cluster.overview = {"erlang_version": erlang}
         broker = make_broker(management_url=cluster.url())
-        found = _timed("read the permissions", lambda: held(broker))
+        found = _timed("read the permissions", lambda: cached_access(broker))
         findings = _timed("find what is wrong", lambda: findings_within(found.index, 600))
         _timed("count what each expression opens", lambda: [of_vhost(found.index, one) for one in found.index.by_vhost])
         print(f"{'findings':34} {len(findings):>9,}")

@@ -23,7 +23,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 import requests
 
-from brokers.rabbitmq.permissions.decide import decide
+from brokers.rabbitmq.permissions.decision import decide
 from brokers.rabbitmq.permissions.expression import find
 from brokers.rabbitmq.permissions.model import Access, Definitions, access_of
 from tests.access.tried import Tried

@@ -105,8 +105,8 @@ def _backtest(queues: int, days: int, cadence_ms: int) -> None:
     from benchmarks.history_of_ours import keep_in_long_windows
     from benchmarks.synthetic import Queues, frames
     from brokers.alerts.backtest import backtest
+    from brokers.alerts.compiled_rule import compile_rule
     from brokers.alerts.document import RuleDocument, rule_of
-    from brokers.alerts.rule import evaluated
     from brokers.registry.slots import Directory
     from brokers.series import store, upkeep
 
@@ -128,7 +128,7 @@ def _backtest(queues: int, days: int, cadence_ms: int) -> None:
     for above in (1_000_000, 495, 300):
         rule = RuleDocument.model_validate({"name": "Backtest", "measure": "ready", "above": above, "for": "5m"})
         began = time.thread_time()
-        found = backtest(evaluated(rule_of(rule)), broker, directory, start_ms, end_ms)
+        found = backtest(compile_rule(rule_of(rule)), broker, directory, start_ms, end_ms)
         took = time.thread_time() - began
         print(f"  backtest over {days} days, above {above:,}: {took:.1f} s, {len(found):,} firings", flush=True)
 

@@ -114,10 +114,10 @@ def main() -> int:
 
 def _watch(broker: TestBroker, vhost: str, seconds: float) -> int:
     from brokers.alerts.backtest import backtest
+    from brokers.alerts.compiled_rule import compile_rule
     from brokers.alerts.document import rule_of
     from brokers.alerts.evaluate import evaluate
     from brokers.alerts.models import Alert, AlertPhase
-    from brokers.alerts.rule import evaluated
     from brokers.alerts.templates import TEMPLATES
     from brokers.registry.slots import Directory
     from tests.support.lag_run import read_definitions, tick
@@ -150,7 +150,7 @@ def _watch(broker: TestBroker, vhost: str, seconds: float) -> int:
     fired = 0
     for rule in rules:
         live = Alert.objects.filter(rule=rule, fired_ms__isnull=False).count()
-        again = len(backtest(evaluated(rule), here, directory, start_ms, end_ms))
+        again = len(backtest(compile_rule(rule), here, directory, start_ms, end_ms))
         fired += live + again
         print(f"  {rule.name:<28} live {live:>3}   on the recording {again:>3}")
     still = Alert.objects.filter(state=AlertPhase.FIRING).count()

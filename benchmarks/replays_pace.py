@@ -58,8 +58,8 @@ def main() -> int:
 
 def _replay(broker: TestBroker, kind: str, letters: int, *, profile: bool) -> tuple[float, float]:
     from brokers.jobs import worker
+    from brokers.messages.replay.replay_job import start
     from brokers.messages.replay.spec import Spec, Target
-    from brokers.messages.replay.starting import start
 
     def run(vhost: str) -> None:
         job = start(_row(broker), Spec(vhost=vhost, queue="dead", target=Target("queue", queue="back")), "")

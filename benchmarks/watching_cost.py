@@ -83,14 +83,14 @@ def _scheduled(broker: TestBroker, queues: int) -> dict[str, int]:
     from brokers.collect.pacing.plan import plan
     from brokers.collect.pacing.poll_schedule import Tier
     from brokers.leases import now_ms
-    from brokers.registry.connections import management_of
+    from brokers.registry.connections import http_clients
     from brokers.registry.credentials import Secrets, seal
     from brokers.registry.models import Broker
 
     row = Broker(
         id=1, management_url=broker.management, username=broker.username, sealed=seal(Secrets(password=broker.password))
     )
-    clients = management_of(row)
+    clients = http_clients(row)
     found = find(clients, row, PollState(broker=row), now_ms())
     chosen = plan(found.abilities, queues, 5000, packed=not clients.local)
     every: dict[str, int] = {}

@@ -11,7 +11,7 @@ from django.urls import register_converter
 from dashboard.ids import IdConverter
 
 if TYPE_CHECKING:
-    from brokers.jobs.running import Running
+    from brokers.jobs.running_job import RunningJob
 
 
 class DashboardConfig(AppConfig):
@@ -31,10 +31,10 @@ class DashboardConfig(AppConfig):
         importlib.import_module("dashboard.celery")
         importlib.import_module("dashboard.notifying.removal")
         # A table beside those of the app's own module of models.
-        importlib.import_module("brokers.access.accepted")
+        importlib.import_module("brokers.access.accepted_risks")
         importlib.import_module("brokers.jobs.kinds").register("operations.many", _run_operations)
 
 
-def _run_operations(running: Running) -> None:
+def _run_operations(running: RunningJob) -> None:
     """Do an operation to many things. Only workers of jobs need the module for it."""
-    importlib.import_module("dashboard.acting.many").run(running)
+    importlib.import_module("dashboard.acting.batch_operations").run(running)

@@ -3,7 +3,7 @@
 Whether a broker is due or a job waits is checked twice a second, and mostly the answer is no. Asking the database
 here costs a tenth of sending a message to a worker that asks it.
 
-Beat runs no task, so it imports none: see dashboard.no_tasks.
+Beat runs no task, so it imports none: see dashboard.beat_loader.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ django.setup()
 from django.db import DatabaseError, close_old_connections  # noqa: E402 - settings come first
 
 from brokers.alerts.waiting import any_due, any_silent  # noqa: E402 - as above
-from brokers.collect.waiting import anything_due  # noqa: E402 - as above
+from brokers.collect.due_check import anything_due  # noqa: E402 - as above
 from brokers.jobs.waiting import any_job_waits  # noqa: E402 - as above
 from brokers.leases import now_ms  # noqa: E402 - as above
 from brokers.probe.waiting import any_probe_due  # noqa: E402 - as above

@@ -25,7 +25,7 @@ from dashboard import formats
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, Role, rights_for
 from dashboard.accounts.words import scope_words
-from dashboard.lists.dead_letters.count import letters_known
+from dashboard.lists.dead_letters.letter_count import cached_letter_count
 from dashboard.queries.access.visible_permissions import may_see
 from dashboard.queries.alerts.visible_alerts import firing_count
 from dashboard.queries.collector.page import STATES
@@ -271,7 +271,7 @@ def _messages(rights: Rights, path: str, brokers: Sequence[BrokerChoice], now_ms
     """Return the rooms in which people deal with messages; none for somebody who sees no broker."""
     if not brokers:
         return ()
-    letters = letters_known(rights, [choice.id for choice in brokers], now_ms)
+    letters = cached_letter_count(rights, [choice.id for choice in brokers], now_ms)
     number = "" if not letters else f"{letters / 1000:.1f}k" if 10_000 <= letters < 1e6 else formats.count(letters)
     address = reverse("pages:dead_letters")
     here = _same_page(path)[1] == "pages:dead_letters"

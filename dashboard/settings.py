@@ -12,7 +12,7 @@ import plotly
 from django.contrib.messages import constants as message_levels
 from django.core.exceptions import ImproperlyConfigured
 
-from brokers.alerts.guard import Network, networks
+from brokers.alerts.address_guard import Network, networks
 from dashboard.data_folder import DATABASE, FILES_DIR, data_dir
 from dashboard.secret_keys import load_keys, signing_key
 
@@ -268,7 +268,7 @@ LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
     "formatters": {"line": {"format": "%(levelname)s %(name)s: %(message)s"}},
-    "filters": {"once_a_minute": {"()": "dashboard.sparing_log.OnceAMinute"}},
+    "filters": {"once_a_minute": {"()": "dashboard.log_filter.OnceAMinute"}},
     "handlers": {"console": {"class": "logging.StreamHandler", "formatter": "line", "filters": ["once_a_minute"]}},
     "root": {"handlers": ["console"], "level": _level()},
     "loggers": {

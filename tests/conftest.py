@@ -34,6 +34,7 @@ pytest_plugins = [
     "tests.support.local_cluster",
     "tests.support.own_broker",
     "tests.support.postgres",
+    "tests.support.template_attributes",
 ]
 
 # Fixtures that start or need whole programs.

@@ -14,7 +14,7 @@ from benchmarks.durability.rolled import rolled
 from brokers.series.levels import Level
 from brokers.series.metrics import SELDOM, Kind
 from brokers.series.models import Snapshot
-from brokers.series.read import Many, read_each
+from brokers.series.read import SeriesByObject, read_each
 from brokers.series.spans import spans_between
 
 MOST_TOLD = 5
@@ -93,7 +93,7 @@ def _simulated(broker_id: int, ticks: list[int]) -> tuple[list[str], int]:
     return wrong[:MOST_TOLD], samples
 
 
-def _compared(series: Many, times_ms: list[int], expected: list[dict[str, np.ndarray]]) -> list[str]:
+def _compared(series: SeriesByObject, times_ms: list[int], expected: list[dict[str, np.ndarray]]) -> list[str]:
     """Compare what was read with what it must be, moment by moment; a moment more must be a gap."""
     wrong: list[str] = []
     place = {at_ms: index for index, at_ms in enumerate(series.times_ms.tolist())}

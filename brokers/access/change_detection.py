@@ -10,8 +10,8 @@ from django.db import DatabaseError
 
 from brokers import leases
 from brokers.access import history
+from brokers.access.definitions import no_administrator
 from brokers.access.models import AccessSeen
-from brokers.access.reading import no_administrator
 from brokers.access.state import records_now
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorisedError
 from brokers.rabbitmq.management import Management

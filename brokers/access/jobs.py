@@ -9,7 +9,7 @@ from brokers.access.models import Plan, PlanState
 from brokers.jobs import kinds
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.series.signals import definitions_read
 
 KIND = "access.apply"
@@ -49,9 +49,9 @@ def queue(plan: Plan, by_whom: str) -> Job:
     return job
 
 
-def apply(running: Running) -> None:
+def apply(running: RunningJob) -> None:
     """Apply the rest of a plan."""
-    from brokers.access.plans import applying  # noqa: PLC0415 - only workers of jobs need it
+    from brokers.access.plans import plan_runner  # noqa: PLC0415 - only workers of jobs need it
 
     plan = Plan.objects.select_related("broker").get(pk=running.params["plan"])
     total = plan.steps.count()
@@ -60,13 +60,13 @@ def apply(running: Running) -> None:
         running.save(counts={"done": done, "total": total})
         running.check()
 
-    lease = applying.take_over(plan)
+    lease = plan_runner.take_over(plan)
     try:
-        result = applying.run(plan, lease, patience_s=PATIENCE_S, check=check)
+        result = plan_runner.run(plan, lease, patience_s=PATIENCE_S, check=check)
     except BaseException:
         lease.release(ended_ms=leases.now_ms())
         raise
-    applying.finish(plan, lease, result.problem)
+    plan_runner.finish(plan, lease, result.problem)
     running.save(counts={"done": plan.steps.filter(outcome="done").count(), "total": total})
     running.sentence = plan.sentence
     if plan.state != PlanState.APPLIED:

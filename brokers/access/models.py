@@ -28,7 +28,7 @@ class Plan(models.Model):
     """Some edits of one broker's access, and what they mean. Times are Unix milliseconds by our clock."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="access_plans")
-    # JSON of brokers.access.plans.edits.Edit and brokers.access.plans.drawing.Preview.
+    # JSON of brokers.access.plans.edits.Edit and brokers.access.plans.drafts.Preview.
     edits = models.JSONField()
     preview = models.JSONField()
     # Of what the plan was made from: another one on the broker means that it is stale.

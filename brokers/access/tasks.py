@@ -8,9 +8,9 @@ from celery import shared_task
 from django.db.models import Q
 from django.utils import timezone
 
-from brokers.access.accepted import AcceptedRisk
+from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.models import AccessChange, AccessSeen, Plan
-from brokers.deleting import DAY_MS, KEEPS_MS, delete
+from brokers.batch_delete import DAY_MS, KEEPS_MS, delete
 from brokers.leases import now_ms
 
 # A plan that nobody applied is stale long before.

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.evaluate import run
 from brokers.alerts.machine import ActiveObjects, Changes, Slots, Stage, nothing
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.reading import RuleReader
-from brokers.alerts.rule import STALENESS, CompiledRule
+from brokers.alerts.rule_values import RuleReader
 from brokers.alerts.selection import RemovedObjects, gone_of, slots_of
 from brokers.measures.read import read_each
 from brokers.measures.registry import Form, measure
@@ -40,8 +40,8 @@ class Episode:
 
 def backtest(rule: CompiledRule, broker: Broker, directory: Directory, start_ms: int, end_ms: int) -> list[Episode]:
     """Return when a rule would have fired on a broker between two moments, by the time at which it did."""
-    slots = slots_of(rule.watches, directory, existing=False)
-    gone = gone_of(rule.watches.kind, directory)
+    slots = slots_of(rule.scope, directory, existing=False)
+    gone = gone_of(rule.scope.kind, directory)
     episodes: list[Episode] = []
     for part in _parts(rule, broker.id, slots, start_ms, end_ms):
         changes, open_yet = _changes(rule, broker.id, part, gone, start_ms, end_ms)
@@ -69,7 +69,7 @@ def _changes(
 
 def _parts(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int, end_ms: int) -> Iterator[Slots]:
     """Yield the objects that can have fired at all, some at a time."""
-    is_stored = rule.measure != STALENESS and (rule.watches.kind, rule.measure) not in PROBLEMS
+    is_stored = rule.measure != STALENESS and (rule.scope.kind, rule.measure) not in PROBLEMS
     if is_stored and not rule.condition.predict_ms and len(slots) > FEW:
         slots = _candidates(rule, broker_id, slots, start_ms, end_ms)
     for first in range(0, len(slots), AT_ONCE):
@@ -82,7 +82,7 @@ def _candidates(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int,
     Of a measure without extremes, such as growth, only what it is made of tells: an object of which none of that ever
     changed has had one value all the time.
     """
-    name, kind = rule.measure, rule.watches.kind
+    name, kind = rule.measure, rule.scope.kind
     definition = measure(kind, name)
     made_of = definition.needs if definition and definition.form is Form.DERIVED and definition.bounds is None else ()
     candidates = []
@@ -100,7 +100,7 @@ def _candidates(rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int,
 def _episodes(
     broker: Broker, directory: Directory, rule: CompiledRule, changes: Sequence[Changes], open_yet: ActiveObjects
 ) -> Iterator[Episode]:
-    kind = rule.watches.kind
+    kind = rule.scope.kind
     began: dict[int, int] = {}
     fired: dict[int, int] = {}
     over: dict[int, int] = {}

@@ -9,10 +9,10 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer, model_validator
 
+from brokers.alerts.compiled_rule import STALENESS, has_measure
 from brokers.alerts.durations import seconds_of, text_of
 from brokers.alerts.models import NAME_LENGTH, AlertSeverity, Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule import STALENESS, has_measure
 from brokers.lag.state import ConsumerState
 from brokers.measures.registry import measure, names_of
 from brokers.series.metrics import Kind

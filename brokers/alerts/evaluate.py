@@ -9,10 +9,10 @@ from django.db import transaction
 from django.db.models import F
 
 from brokers.alerts import memory, record
+from brokers.alerts.compiled_rule import STALENESS, CompiledRule, rules_on
 from brokers.alerts.machine import ActiveObjects, Changes, nothing, step
 from brokers.alerts.models import Watch
-from brokers.alerts.reading import Moments, RuleReader
-from brokers.alerts.rule import STALENESS, CompiledRule, rules_on
+from brokers.alerts.rule_values import Moments, RuleReader
 from brokers.alerts.selection import RemovedObjects, Selections, union, with_missing
 from brokers.by_broker import ByBroker
 from brokers.collect.models import PollState
@@ -46,7 +46,7 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
         return 0
     enabled = rules_on()
     rules = [
-        rule for rule in enabled if rule.watches.takes_broker(broker.name) and (rule.measure == STALENESS or not silent)
+        rule for rule in enabled if rule.scope.takes_broker(broker.name) and (rule.measure == STALENESS or not silent)
     ]
     # A broker that never answered has no snapshot.
     newest_ms, previous_ms = _last_polls_ms(broker_id)
@@ -61,7 +61,7 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
     if directory is None and not silent:
         objects.refresh()
     selections = _selections[broker_id]
-    chosen = [(rule, selections.of(rule.watches, objects)) for rule in rules]
+    chosen = [(rule, selections.of(rule.scope, objects)) for rule in rules]
     reader = RuleReader(broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms)
     reader.prepare(chosen)
     remembered = record.remembered(watch)
@@ -76,7 +76,7 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
             before = replace(before, at_ms=after_ms)
         try:
             moments = reader.moments(rule, slots)
-            gone = with_missing(selections.gone(rule.watches.kind, objects), before.slots, slots)
+            gone = with_missing(selections.gone(rule.scope.kind, objects), before.slots, slots)
             after[rule.key], new_changes = run(rule, moments, before, gone)
         except UnknownMeasureError as error:
             after[rule.key], errors[rule.id] = before, str(error)
@@ -91,7 +91,7 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
             memory=memory.encode(after),
             known_ms=known_ms,
             took_ms=(time.perf_counter() - began) * 1000,
-            objects_seen=sum(len(union(slots for rule, slots in chosen if rule.watches.kind is kind)) for kind in Kind),
+            objects_seen=sum(len(union(slots for rule, slots in chosen if rule.scope.kind is kind)) for kind in Kind),
         )
         written = record.write(broker, objects, changes) if claimed else 0
     if not silent:

@@ -10,9 +10,9 @@ import numpy as np
 from django.db.models import Max
 
 from brokers.alerts import memory
+from brokers.alerts.compiled_rule import CompiledRule
 from brokers.alerts.machine import ActiveObjects, Changes, Stage
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Watch
-from brokers.alerts.rule import CompiledRule
 from brokers.registry.models import Broker
 from brokers.registry.slots import BATCH, Directory
 from brokers.series.metrics import Kind
@@ -120,7 +120,7 @@ def note_errors(rules: Iterable[CompiledRule], errors: dict[int, str]) -> None:
 
 
 def _new_alert(broker: Broker, directory: Directory, rule: CompiledRule, slot: int, at_ms: int) -> Alert:
-    kind = rule.watches.kind
+    kind = rule.scope.kind
     subject = None if kind is Kind.BROKER else directory.known(kind, slot)
     return Alert(
         rule_id=rule.id,
@@ -135,7 +135,7 @@ def _new_alert(broker: Broker, directory: Directory, rule: CompiledRule, slot: i
 
 def _why(directory: Directory, rule: CompiledRule, slot: int) -> str:
     """Say why an object is watched no more: it was deleted, or it is another kind of queue now."""
-    subject = directory.by_slot.get(rule.watches.kind, {}).get(slot)
+    subject = directory.by_slot.get(rule.scope.kind, {}).get(slot)
     return GONE if subject is None or subject.gone_ms is not None else BY_RULE
 
 

@@ -9,8 +9,8 @@ from django.db import transaction
 
 from brokers.alerts import rule_storage
 from brokers.alerts.document import RuleDocument, rule_of
-from brokers.alerts.files import Difference, difference
 from brokers.alerts.models import Channel, Rule
+from brokers.alerts.rules_file import Difference, difference
 
 
 def missing_channels(documents: Sequence[RuleDocument]) -> dict[str, str]:

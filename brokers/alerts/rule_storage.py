@@ -5,9 +5,9 @@ from __future__ import annotations
 from django.db import transaction
 from django.db.models import F
 
+from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Silence, Watch
 from brokers.alerts.record import BY_RULE, CHANGED
-from brokers.alerts.rule import evaluated
 from brokers.alerts.silences import literally
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
@@ -54,7 +54,7 @@ def rename_broker(broker: Broker, before: str) -> None:
         broker=literally(broker.name), changed_ms=now_ms(), changed_by=""
     )
     for rule in Rule.objects.filter(alerts__broker=broker, alerts__state__in=OPEN).distinct():
-        if not evaluated(rule).watches.takes_broker(broker.name):
+        if not compile_rule(rule).scope.takes_broker(broker.name):
             _end_alerts(rule, BY_RULE, broker)
 
 

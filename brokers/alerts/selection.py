@@ -40,7 +40,7 @@ class RuleScope:
         return not self.broker or fnmatchcase(name, self.broker)
 
 
-def watches(rule: Rule) -> RuleScope:
+def scope_of(rule: Rule) -> RuleScope:
     """Return what a stored rule watches.
 
     Messages of a dead-letter queue wait for a person: rules on their time lag take those that are asked for.

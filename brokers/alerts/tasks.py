@@ -8,7 +8,7 @@ from django.db.models import Q
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.models import OPEN, Alert, Notification
 from brokers.alerts.waiting import silent
-from brokers.deleting import DAY_MS, KEEPS_MS, delete
+from brokers.batch_delete import DAY_MS, KEEPS_MS, delete
 from brokers.leases import now_ms
 
 # What never fired is of no interest for long.

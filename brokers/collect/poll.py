@@ -18,8 +18,8 @@ from brokers.collect.steps.learn import learn
 from brokers.collect.steps.snapshot import snapshot
 from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.listener import recognised
-from brokers.registry.connections import management_of as clients_of
+from brokers.rabbitmq.listener_detection import wrong_listener_error
+from brokers.registry.connections import http_clients as clients_of
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 
@@ -68,7 +68,7 @@ def _failure(tick: PollContext, error: BrokerError) -> Failure:
     tick.calls += getattr(error, "measures", ())
     if tick.broker.poll_state.last_ok_ms is None:
         # What was entered may be another port of the broker's.
-        error = recognised(error, clients_of(tick.broker).entered, _PROBE_S)
+        error = wrong_listener_error(error, clients_of(tick.broker).entered, _PROBE_S)
     return Failure(str(error.kind), error.sentence, error.remedy)
 
 

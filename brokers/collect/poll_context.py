@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from brokers.collect.answers import streams
 from brokers.collect.answers.costs import CallMeasure, TickMeasures
 from brokers.collect.asking.capabilities import CapabilityCheck
-from brokers.collect.asking.capability_cache import KnownBroker
+from brokers.collect.asking.capability_cache import CachedCapabilities
 from brokers.collect.claims import TICK_SPAN_MS, extend
 from brokers.collect.frame.build import BuiltSnapshot
 from brokers.collect.frame.counter_source import Tallies
@@ -46,7 +46,7 @@ class PollContext:
     # All that is counted was told: sums of counters can stand on this tick.
     counted: bool = False
     # What is known of the broker after its answers; None where there were none.
-    capabilities: KnownBroker | None = None
+    capabilities: CachedCapabilities | None = None
     # Why figures can't be had now, by `kind.metric`.
     unknown: dict[str, str] = field(default_factory=dict)
     fresh_names: bool = False

@@ -10,10 +10,10 @@ from django.db import OperationalError
 from brokers.collect import disk
 from brokers.collect.claims import TICK_DEADLINE_S, Claim, PollType, claim, due, free_readings, release
 from brokers.collect.definitions.reading import read_definitions
+from brokers.collect.due_check import anything_due
 from brokers.collect.frame.labels import cache_of
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.poll import guarded
-from brokers.collect.waiting import anything_due
 from brokers.leases import now_ms
 from brokers.series.signals import definitions_read, snapshot_stored
 

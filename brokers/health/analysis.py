@@ -18,7 +18,7 @@ from brokers.health.queues import QueueGroup, groups, in_trouble
 from brokers.lag.state import ConsumerState
 from brokers.measures.current_values import column
 from brokers.registry.details import NodeDetail, VhostDetail
-from brokers.series.latest_snapshot import LatestSnapshot, PresentTable
+from brokers.series.latest_snapshot import LatestSnapshot, LatestTable
 from brokers.series.metrics import Kind
 
 NAN = float("nan")
@@ -52,7 +52,7 @@ class VhostFigures:
 
 
 @dataclass(frozen=True, slots=True)
-class Analysed:
+class Analysis:
     """What follows from one snapshot.
 
     `totals` has the broker's own gauges and rates by name; `lost` how many messages a second full queues lose, by slot.
@@ -67,10 +67,10 @@ class Analysed:
 
 
 # By broker: the present that was worked on, and what came of it.
-_analysed: ByBroker[tuple[LatestSnapshot, Analysed]] = ByBroker()
+_analysed: ByBroker[tuple[LatestSnapshot, Analysis]] = ByBroker()
 
 
-def analyse(snapshot: LatestSnapshot) -> Analysed:
+def analyse(snapshot: LatestSnapshot) -> Analysis:
     """Return what follows from a snapshot, worked out once per snapshot and process."""
     cached = _analysed.get(snapshot.broker_id)
     if cached is not None and cached[0] is snapshot:
@@ -78,7 +78,7 @@ def analyse(snapshot: LatestSnapshot) -> Analysed:
     lost = loss_rates(snapshot, _newest_only(snapshot.broker_id), {} if cached is None else cached[1].lost)
     troubles = groups(snapshot, in_trouble(snapshot), lost)
     vhosts = snapshot.table(Kind.VHOST)
-    analysis = Analysed(
+    analysis = Analysis(
         nodes=_nodes(snapshot.table(Kind.NODE)),
         vhosts=tuple(_vhost(snapshot, row, troubles) for row in range(len(vhosts.slots))),
         queues=troubles,
@@ -101,12 +101,12 @@ def analysed_last(broker_id: int) -> tuple[int, tuple[DeadLetters, ...]]:
     return (0, ()) if cached is None else (cached[0].at_ms, cached[1].dead_letters)
 
 
-def _nodes(table: PresentTable) -> tuple[NodeFigures, ...]:
+def _nodes(table: LatestTable) -> tuple[NodeFigures, ...]:
     short = short_names(node.name for node in table.objects)
     return tuple(_node(table, row, short) for row in range(len(table.objects)))
 
 
-def _node(table: PresentTable, row: int, short: Callable[[str], str]) -> NodeFigures:
+def _node(table: LatestTable, row: int, short: Callable[[str], str]) -> NodeFigures:
     node = table.objects[row]
     detail = decoded(node.detail, NodeDetail)
     return NodeFigures(

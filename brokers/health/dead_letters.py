@@ -20,9 +20,9 @@ _SPAN_MS, _LEAST_MS = 600_000, 60_000
 class DeadLetters:
     """Messages in the dead-letter queues of one vhost, those included that somebody has taken and not acknowledged.
 
-    `letters` is NaN where one of the queues does not tell, `known` what the others hold; `queues` is how many are known
-    to hold some.
-    `growing` of the queues hold `grown` letters more, together, than `span_s` seconds before; `fastest` grew most.
+    `letters` is NaN where one of the queues does not report, `known` what the others hold; `queues` is how many are
+    known to hold some. `growing` of the queues hold `grown` letters more, together, than `span_s` seconds before;
+    `fastest` grew most.
     """
 
     vhost: str

@@ -9,14 +9,14 @@ import math
 
 from brokers.collect.asking.capability_cache import decode, without_prometheus
 from brokers.collect.state import Condition, state_of
-from brokers.health.analysis import Analysed, analyse
+from brokers.health.analysis import Analysis, analyse
 from brokers.health.dead_letters import DeadLetters
 from brokers.health.nodes import AT_THE_LIMIT, NEAR, NodeFigures
 from brokers.health.problem import Code, Problem, Severity
 from brokers.health.queues import QueueGroup
 from brokers.lag.state import ConsumerState
 from brokers.registry.models import Broker
-from brokers.registry.unreachable_address import Away, away_of
+from brokers.registry.unreachable_address import UnreachableAddress, unreachable_address_of
 from brokers.series.latest_snapshot import present
 
 _RANK = {Severity.CRITICAL: 0, Severity.WARNING: 1, Severity.UNKNOWN: 2, Severity.NOTICE: 3}
@@ -30,25 +30,25 @@ def problems_of(broker: Broker, now_ms: int) -> list[Problem]:
     state = state_of(broker, now_ms)
     snapshot = present(broker.pk)
     poll = getattr(broker, "poll_state", None)
-    analysis = Analysed() if snapshot is None else analyse(snapshot)
+    analysis = Analysis() if snapshot is None else analyse(snapshot)
     capabilities = decode(poll.capabilities) if poll else None
     return judge(
         state.condition,
         analysis,
         failures=poll.failures if poll else 0,
         no_room=state.no_room,
-        away=away_of(broker),
+        away=unreachable_address_of(broker),
         unexposed=capabilities is not None and bool(without_prometheus(capabilities)),
     )
 
 
 def judge(
     condition: Condition,
-    analysis: Analysed,
+    analysis: Analysis,
     *,
     failures: int = 0,
     no_room: bool = False,
-    away: Away | None = None,
+    away: UnreachableAddress | None = None,
     unexposed: bool = False,
     blocked: bool = False,
 ) -> list[Problem]:
@@ -78,7 +78,7 @@ def judge(
     return sorted(problems, key=lambda problem: (rank(problem.severity), -problem.weight))
 
 
-def _broker(analysis: Analysed, away: Away | None, *, unexposed: bool) -> list[Problem]:
+def _broker(analysis: Analysis, away: UnreachableAddress | None, *, unexposed: bool) -> list[Problem]:
     """Return what is wrong with the broker as a whole."""
     problems = []
     # A node that is known to be down says it all.

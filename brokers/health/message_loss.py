@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from brokers.health.details import traits
 from brokers.health.queue_capacity import Limit
 from brokers.series.current import aligned
-from brokers.series.latest_snapshot import TOTAL, LatestSnapshot, PresentTable
+from brokers.series.latest_snapshot import TOTAL, LatestSnapshot, LatestTable
 from brokers.series.metrics import Kind
 
 Floats = NDArray[np.float64]
@@ -100,7 +100,7 @@ def _lost(snapshot: LatestSnapshot, rows: Rows, slack: Floats) -> Floats:
         return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, 0.0))
 
 
-def _by_rate(snapshot: LatestSnapshot, table: PresentTable, rows: Rows) -> Floats:
+def _by_rate(snapshot: LatestSnapshot, table: LatestTable, rows: Rows) -> Floats:
     """Return the same from the last known rates: of queues that nobody consumes, or whose counters are read seldom."""
     delivered, again = table.column("deliver_rate")[rows], table.column("redeliver_rate")[rows]
     alone = table.column("consumers")[rows] == 0
@@ -109,7 +109,7 @@ def _by_rate(snapshot: LatestSnapshot, table: PresentTable, rows: Rows) -> Float
     return np.where(_grows(snapshot, table, rows), 0.0, lost)
 
 
-def _grows(snapshot: LatestSnapshot, table: PresentTable, rows: Rows) -> Flags:
+def _grows(snapshot: LatestSnapshot, table: LatestTable, rows: Rows) -> Flags:
     """Tell which queues hold more than at the poll before."""
     if len(snapshot.recent) < 2:
         return np.zeros(len(rows), dtype=np.bool_)

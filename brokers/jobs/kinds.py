@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 
-RunFunction = Callable[[Running], None]
+RunFunction = Callable[[RunningJob], None]
 
 
 @dataclass(frozen=True, slots=True)

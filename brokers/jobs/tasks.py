@@ -13,7 +13,7 @@ from celery.signals import worker_shutdown, worker_shutting_down
 from django.db import DatabaseError
 from django.db.models import Q
 
-from brokers.deleting import KEEPS_MS, delete
+from brokers.batch_delete import KEEPS_MS, delete
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.worker import Worker
 from brokers.leases import now_ms

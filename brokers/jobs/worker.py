@@ -12,7 +12,7 @@ from django.db.models.functions import Coalesce
 from brokers import leases
 from brokers.jobs import kinds
 from brokers.jobs.models import Job, JobRequest, JobState, WorkerLook
-from brokers.jobs.running import JobFailedError, Reason, Running, Stop
+from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, Stop
 from brokers.jobs.services import end
 from brokers.leases import Lease
 
@@ -89,7 +89,7 @@ def run(job_id: int, lease: Lease, ending: threading.Event) -> None:
         _settle(job_id, lease, JobState.FAILED, sentence)
         return
     kind = kinds.kind_of(job.kind)
-    running = Running(job, lease, ending)
+    running = RunningJob(job, lease, ending)
     with running.kept(kind.longest_step_s):
         try:
             kind.run(running)

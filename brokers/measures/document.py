@@ -18,7 +18,7 @@ _HEAD = """\
 Everything that Warren shows, charts, answers by API and exports, by the names that all of these use. `GET /api/v1/measures` has the
 same with each formula and origin. This page is written by `python -m brokers.measures.document`.
 
-- *Unknown* is never zero: what a broker does not tell, or has not told twice yet, is a gap in a chart, a dash with its reason on
+- *Unknown* is never zero: what a broker does not report, or has not told twice yet, is a gap in a chart, a dash with its reason on
   a page, `null` with its reason in the API.
 - A **rate** stands beside its counter: what that grew by, a second, since a reading at least 9 s before. A counter that fell (a
   restart, a channel that vanished) makes it unknown. A broker's and a vhost's counters go on over restarts.

@@ -19,11 +19,11 @@ from brokers.measures.streams import streams_of
 from brokers.series import read as series
 from brokers.series.current import total
 from brokers.series.metrics import Kind
-from brokers.series.read import DEFAULT_POINTS, Many, Series
+from brokers.series.read import DEFAULT_POINTS, Series, SeriesByObject
 from brokers.series.top import By, Ranked
 from brokers.series.top import top as stored_top
 
-__all__ = ["Many", "Ranked", "Series", "UnknownMeasureError", "read", "read_each", "top"]
+__all__ = ["Ranked", "Series", "SeriesByObject", "UnknownMeasureError", "read", "read_each", "top"]
 
 # Objects that are read at once where a great many are compared, and moments that each is compared by.
 _CHUNK, _COMPARED = 1_000, 60
@@ -89,7 +89,7 @@ def read_each(
     step_ms: int | None = None,
     points: int = DEFAULT_POINTS,
     context_ms: int | None = None,
-) -> Many:
+) -> SeriesByObject:
     """Return measures of several objects at once, each by itself: arrays of slots × times. Else like `read`.
 
     `context_ms` as in brokers.series.read.
@@ -115,7 +115,9 @@ def read_each(
             columns |= {
                 measure.name: np.where(rows, np.nan, columns[measure.name]) for measure in measures if measure.span_s
             }
-    return Many(history.slots, history.times_ms[inside], values, low, high, history.step_ms, history.resolution_ms)
+    return SeriesByObject(
+        history.slots, history.times_ms[inside], values, low, high, history.step_ms, history.resolution_ms
+    )
 
 
 def top(
@@ -181,7 +183,7 @@ def _span_ms(measure: Measure, step_ms: int) -> int:
 
 
 def _all(
-    measures: Sequence[Measure], history: Series | Many, elsewhere: Sequence[str], inside: NDArray[np.bool_]
+    measures: Sequence[Measure], history: Series | SeriesByObject, elsewhere: Sequence[str], inside: NDArray[np.bool_]
 ) -> tuple[dict[str, Values], dict[str, Values], dict[str, Values]]:
     values: dict[str, Values] = {}
     low: dict[str, Values] = {}
@@ -197,7 +199,7 @@ def _all(
     return values, low, high
 
 
-def _computed(derived: Measure, history: Series | Many) -> tuple[Values, Values, Values]:
+def _computed(derived: Measure, history: Series | SeriesByObject) -> tuple[Values, Values, Values]:
     columns = {name: history.values[name] for name in derived.needs}
     if derived.span_s:
         columns["pace"] = slope(history.times_ms, total(columns), float(_span_ms(derived, history.step_ms)))

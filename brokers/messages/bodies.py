@@ -68,7 +68,7 @@ class ShownBody:
     remark: str = ""
 
 
-def shown(
+def readable_body(
     body: bytes, *, content_type: bytes = b"", content_encoding: bytes = b"", message_type: bytes = b""
 ) -> ShownBody:
     """Return a body as people can read it. The three others are the message's properties; `message_type` is `type`."""

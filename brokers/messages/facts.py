@@ -16,7 +16,7 @@ from brokers.rabbitmq.management import UNNAMEABLE, Management
 from brokers.rabbitmq.policy import in_effect
 from brokers.rabbitmq.refusals import missing
 from brokers.rabbitmq.structs import Overview, Policy, Queue
-from brokers.registry.connections import acting_client, management_of
+from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
@@ -47,7 +47,7 @@ def read_queue(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueI
     may be written is not asked here: see `may_write_policies`.
     """
     acting = acting_client(broker)
-    management = Management(acting.endpoint, client=management_of(broker).patient)
+    management = Management(acting.endpoint, client=http_clients(broker).patient)
     overview = management.overview()
     try:
         reported = _queue(management, vhost, queue)
@@ -87,7 +87,7 @@ def read_queue(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueI
 
 def address_of(broker: Broker, vhost: str, info: QueueInfo) -> Address:
     """Return where to read the queue by AMQP, without another call. Raises BrokerError."""
-    return locate(management_of(broker).endpoint, lambda: info.overview, vhost, info.node)
+    return locate(http_clients(broker).endpoint, lambda: info.overview, vhost, info.node)
 
 
 def acting_management(broker: Broker) -> Management:

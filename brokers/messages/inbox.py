@@ -19,10 +19,10 @@ from django.db import transaction
 from django.db.models import BinaryField, BooleanField, Func, Q, QuerySet, Value
 
 from brokers.messages import facts, inbox_storage, look, queue_lock
+from brokers.messages.death_history import with_deaths
 from brokers.messages.durable import durable
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import digest_of
-from brokers.messages.kept_deaths import with_deaths
 from brokers.messages.look_plan import Guard, Method, QueueFacts, WayToLook
 from brokers.messages.look_plan import plan as plan_of
 from brokers.messages.models import InboxLetter, Place

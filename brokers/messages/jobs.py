@@ -6,7 +6,7 @@ from typing import Any
 
 from brokers.jobs import kinds
 from brokers.jobs.models import Job
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
 from brokers.messages.replay.spec import REPLAY
 
@@ -17,7 +17,7 @@ def register() -> None:
     job_ended.connect(_end, dispatch_uid="letters in doubt of a replay")
 
 
-def _replay(running: Running) -> None:
+def _replay(running: RunningJob) -> None:
     from brokers.messages.replay.run import run  # noqa: PLC0415 - see above
 
     run(running)

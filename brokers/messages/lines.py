@@ -10,7 +10,7 @@ from typing import Final
 
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.letter import Letter, LetterError, from_json
-from brokers.texts import encoding_of
+from brokers.text_encoding import encoding_of
 
 # What `messages look` writes beside a letter's own fields.
 BESIDE: Final = frozenset({"position", "redelivered", "delivery_count", "offset", "inbox_id"})

@@ -88,7 +88,7 @@ class FoundLetter:
 
 
 @dataclass(slots=True)
-class Looked:
+class LookReport:
     """What a look found and what it changed. `fewer` says why there are fewer letters than were asked for.
 
     `must_take`: the letters behind these can only be taken into the inbox.
@@ -110,7 +110,7 @@ class Looked:
         return replace(self.plan.changes, order=self.plan.changes.order and self.order_kept)
 
 
-def planned(
+def plan_look(
     broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
 ) -> tuple[QueueFacts, WayToLook]:
     """Return how a queue can be looked at now, and the facts that decide it. Reads no letter. Raises BrokerError.
@@ -131,7 +131,7 @@ def look(
     by_whom: str = "",
     raise_limit: bool = False,
     each: Callable[[FoundLetter], None] | None = None,
-) -> Looked:
+) -> LookReport:
     """Look at the first letters of a queue, and give them back as they were.
 
     `offset`: where to begin in a stream: an offset, a time, "first" (as None) or "last". With `each`, letters are
@@ -144,7 +144,7 @@ def look(
         info, plan = prepare(broker, vhost, queue, max_count, raise_limit=raise_limit)
         if plan.method is not Method.OFFSET:
             return _look_at_queue(broker, vhost, queue, info, plan, hold, by_whom, each, raise_limit=raise_limit)
-    report = Looked(info.facts, plan)
+    report = LookReport(info.facts, plan)
     add = each or report.letters.append
     most, at_most_s = (None, None) if each else (BYTES_AT_MOST, _READ_AT_MOST_S)
     with connect(facts.address_of(broker, vhost, info), "Warren: look") as connection:
@@ -166,7 +166,7 @@ def _look_at_queue(
     each: Callable[[FoundLetter], None] | None,
     *,
     raise_limit: bool,
-) -> Looked:
+) -> LookReport:
     """Look at a classic or quorum queue that is held. Raises LookRefusedError and BrokerError."""
     if plan.method in {Method.REFUSE, Method.TAKE}:
         raise LookRefusedError(plan, info.facts, queue)
@@ -178,7 +178,7 @@ def _look_at_queue(
         info, plan = protect(hold, *_with_policy(broker, info, hold.returned, raise_limit=raise_limit))
         if plan.method is not Method.RETURN:
             raise LookRefusedError(plan, info.facts, queue)
-        report = Looked(info.facts, plan)
+        report = LookReport(info.facts, plan)
         most = None if each else BYTES_AT_MOST
         _Look(broker, vhost, queue, info, connection, report, each or report.letters.append, by_whom, most, hold).run()
         if ready is not None and not consumers:
@@ -238,7 +238,7 @@ class _Look:
         queue: str,
         info: facts.QueueInfo,
         connection: Connection,
-        report: Looked,
+        report: LookReport,
         add: Callable[[FoundLetter], None],
         by_whom: str,
         most: int | None,

@@ -16,7 +16,7 @@ from enum import StrEnum
 from brokers.messages.facts import tags_of, version_of
 from brokers.messages.publish_checks import Rules, check_properties, shortened
 from brokers.messages.replay.exchanges import Exchanges
-from brokers.rabbitmq.amqp.channel import Channel, Returned
+from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import too_slow
 from brokers.rabbitmq.amqp.letter import Letter
@@ -44,7 +44,7 @@ class Fate(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class PublishOutcome:
     """A message's fate. `number` counts from 1 in the order in which messages were given; `reason` is a sentence.
 
     `by_broker`: it is the broker's own, which can name its address and its users.
@@ -68,7 +68,7 @@ class _Sent:
 
 def publish(
     broker: Broker, vhost: str, exchange: str, letters: Iterable[Letter], *, key: str | None = None
-) -> Iterator[Published]:
+) -> Iterator[PublishOutcome]:
     """Publish messages, and yield what became of each, in their order.
 
     `key` replaces the messages' own routing keys. Raises BrokerError before anything is sent where the exchange is
@@ -105,10 +105,10 @@ class _Publisher:
         # By the tag that the confirm will bear, in order; and those whose fate is known and not yet told.
         self._in_flight: dict[int, _Sent] = {}
         self._bytes = 0
-        self._unreported: dict[int, Published] = {}
+        self._unreported: dict[int, PublishOutcome] = {}
         self._next = 1
 
-    def run(self, letters: Iterable[Letter]) -> Iterator[Published]:
+    def run(self, letters: Iterable[Letter]) -> Iterator[PublishOutcome]:
         """Publish, and yield fates in order."""
         for number, letter in enumerate(letters, 1):
             while not self._has_room(len(letter.body)):
@@ -134,7 +134,7 @@ class _Publisher:
                 most = self._connection.frame_max >> 10
                 refusal = f"Its headers and properties have more than {most} KiB, which RabbitMQ refuses."
         if refusal:
-            self._unreported[number] = Published(number, Fate.REFUSED, refusal)
+            self._unreported[number] = PublishOutcome(number, Fate.REFUSED, refusal)
             return
         if not self._in_flight:
             self._heard_at = time.monotonic()
@@ -142,7 +142,7 @@ class _Publisher:
         self._in_flight[tag] = _Sent(number, key, properties, letter.body)
         self._bytes += len(letter.body)
 
-    def _turn(self, wait_s: float) -> Iterator[Published]:
+    def _turn(self, wait_s: float) -> Iterator[PublishOutcome]:
         """Send, hear the broker, and yield what is known. Raises BrokerError once every fate has been told."""
         try:
             self._connection.pump(wait_s)
@@ -166,7 +166,7 @@ class _Publisher:
         if channel.error is not None:
             self._go_on_after(channel.error)
 
-    def _returned(self, returned: Returned) -> None:
+    def _returned(self, returned: ReturnedMessage) -> None:
         """Find the message that came back. Only what it holds tells which it is; the broker may rewrite its headers."""
         alike = [
             sent
@@ -188,7 +188,7 @@ class _Publisher:
             self._window = min(_WINDOW, self._window * 2)
         if not ok:
             sent.fate, sent.reason = Fate.REFUSED, "The broker did not take it: a queue is full, or was not available."
-        self._unreported[sent.number] = Published(sent.number, sent.fate, sent.reason)
+        self._unreported[sent.number] = PublishOutcome(sent.number, sent.fate, sent.reason)
 
     def _go_on_after(self, error: BrokerError) -> None:
         """The broker closed the channel over one of the messages. Alone it is the one; of several nobody can say."""
@@ -204,11 +204,11 @@ class _Publisher:
         if fate is Fate.UNCONFIRMED:
             reason = f"It may have arrived: {reason}"
         for sent in self._in_flight.values():
-            self._unreported[sent.number] = Published(sent.number, fate, reason, by_broker=True)
+            self._unreported[sent.number] = PublishOutcome(sent.number, fate, reason, by_broker=True)
         self._in_flight.clear()
         self._bytes = 0
 
-    def _report(self) -> Iterator[Published]:
+    def _report(self) -> Iterator[PublishOutcome]:
         while self._next in self._unreported:
             yield self._unreported.pop(self._next)
             self._next += 1

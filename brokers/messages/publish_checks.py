@@ -10,7 +10,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.messages.kept_deaths import DEATH, DEATHS, with_deaths
+from brokers.messages.death_history import DEATH, DEATHS, with_deaths
 from brokers.messages.replay.outgoing import DROPPED_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.letter import Letter

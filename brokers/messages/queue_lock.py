@@ -25,7 +25,7 @@ from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import Guard
 from brokers.messages.models import InboxLetter, Place, QueueHold
 from brokers.messages.replay import safety_queue_letters
-from brokers.messages.replay.starting import source_of
+from brokers.messages.replay.replay_job import source_of
 from brokers.messages.vhost_policies import GUARD_NAME
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import AnswerError, BrokerError

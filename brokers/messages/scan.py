@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final
 
+from brokers.messages.death_history import DEATH, DEATHS
 from brokers.messages.groups import Group, group, titles
-from brokers.messages.kept_deaths import DEATH, DEATHS
-from brokers.messages.look import FoundLetter, Looked, look
+from brokers.messages.look import FoundLetter, LookReport, look
 from brokers.messages.replay import dead_lettered_again
 from brokers.messages.streams import Start
 from brokers.messages.text_search import forms_of
@@ -61,7 +61,7 @@ class Scan:
     `matching`: how many letters were wanted; they alone are in `groups` and `letters`.
     """
 
-    looked: Looked
+    looked: LookReport
     groups: tuple[LetterGroup, ...]
     letters: tuple[FoundLetter, ...]
     ungrouped: int = 0
@@ -192,7 +192,7 @@ def scan(
     return scanner.result(looked)
 
 
-def grouped(looked: Looked, which: WantedLetters) -> Scan:
+def grouped(looked: LookReport, which: WantedLetters) -> Scan:
     """Return a scan of the letters that a look kept."""
     scanner = _Scanner(which)
     for letter in looked.letters:
@@ -221,7 +221,7 @@ class _Scanner:
             # The first that doesn't fit begins the next page.
             self._room -= len(letter.properties) + len(letter.body)
 
-    def result(self, looked: Looked) -> Scan:
+    def result(self, looked: LookReport) -> Scan:
         return Scan(looked, self._tally.groups(), tuple(self._letters), self._tally.ungrouped, self._matching)
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from django.apps import AppConfig
 
 if TYPE_CHECKING:
-    from brokers.jobs.running import Running
+    from brokers.jobs.running_job import RunningJob
 
 
 class ProbeConfig(AppConfig):
@@ -24,7 +24,7 @@ class ProbeConfig(AppConfig):
         kinds.register(KIND, _load_test)
 
 
-def _load_test(running: Running) -> None:
+def _load_test(running: RunningJob) -> None:
     from brokers.probe.load import job  # noqa: PLC0415 - only workers of jobs need it
 
     job.run(running)

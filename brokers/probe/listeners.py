@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from brokers.rabbitmq.amqp.address import Address, address_at, locate
 from brokers.rabbitmq.errors import AnswerError, ErrorKind, ForbiddenError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import opened
+from brokers.registry.connections import unsealed_clients
 from brokers.registry.models import Broker
 
 
@@ -16,7 +16,7 @@ def listeners(broker: Broker, vhost: str, *, tls: bool) -> tuple[list[Address], 
 
     Addresses that a person entered stand for the whole broker. With `tls` only those with TLS count.
     """
-    clients = opened(broker)
+    clients = unsealed_clients(broker)
     endpoint = clients.endpoint
     if endpoint.amqp_urls:
         urls = [url for url in endpoint.amqp_urls if not tls or url.startswith("amqps:")]

@@ -8,7 +8,7 @@ from threading import Thread
 
 from django.db import connections
 
-from brokers.deleting import DAY_MS, delete
+from brokers.batch_delete import DAY_MS, delete
 from brokers.leases import now_ms
 from brokers.probe import flow
 from brokers.probe.listeners import listeners

@@ -76,11 +76,11 @@ def _escapes(version: str) -> bool:
     return (3, 11, 28) <= numbers < (3, 12) or numbers >= (3, 12, 11)
 
 
-def unlisted(overview: Overview) -> tuple[str, str]:
+def no_listener_reason(overview: Overview) -> tuple[str, str]:
     """Return why no Prometheus listener is known, and what to do."""
     enter = "Enter the nodes' Prometheus addresses in the broker's settings."
     if overview.disable_stats:
-        return "A broker that keeps no statistics does not tell where its Prometheus listens.", enter
+        return "A broker that keeps no statistics does not report where its Prometheus listens.", enter
     if overview.listeners is None:
         return (
             "The broker tells its listeners to users with the tag monitoring only.",
@@ -124,7 +124,7 @@ def _is_stranger(identity: Identity, home: Identity, members: Collection[str]) -
     return not may_be_one_cluster(home, identity) or bool(members and identity.node not in members)
 
 
-def located(
+def reach_nodes(
     addresses: Mapping[str, tuple[str, ...]], answers: Answers
 ) -> tuple[dict[str, str], dict[str, BrokerError]]:
     """Return each node's Prometheus address, and why a node can't be reached by any; `addresses` as in Capabilities.
@@ -165,9 +165,9 @@ def _product(overview: Overview) -> tuple[str, str]:
 
 def _remarks(product: str, version: str, release: tuple[int, ...], overview: Overview) -> Iterable[str]:
     if product != "RabbitMQ":
-        yield f"{product} speaks a part of RabbitMQ's API: figures that it does not tell stay unknown."
+        yield f"{product} speaks a part of RabbitMQ's API: figures that it does not report stay unknown."
     elif not release:
-        yield "The broker does not tell its version, so nothing that depends on it is asked."
+        yield "The broker does not report its version, so nothing that depends on it is asked."
     elif release < OLDEST:
         yield f"RabbitMQ {version} is older than 3.10, the oldest that Warren is tested with."
     elif release > NEWEST:

@@ -16,7 +16,7 @@ from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import Address, locate
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict, VhostRights
-from brokers.rabbitmq.connection import resolve
+from brokers.rabbitmq.deadline_sockets import resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, NotFoundError
 from brokers.rabbitmq.structs import Overview

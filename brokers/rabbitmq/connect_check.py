@@ -20,14 +20,14 @@ from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.capabilities import Capabilities, capabilities
 from brokers.rabbitmq.connect_amqp_steps import acting_steps
 from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict
-from brokers.rabbitmq.connection import CALL, Address, connect, resolve
+from brokers.rabbitmq.deadline_sockets import CALL, Address, connect, resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import AnswerError, BrokerError, ErrorKind, ForbiddenError, UnreachableError
-from brokers.rabbitmq.failures import explain
 from brokers.rabbitmq.handshake import shake
 from brokers.rabbitmq.http import Client, Limits
-from brokers.rabbitmq.listener import recognised
+from brokers.rabbitmq.listener_detection import wrong_listener_error
 from brokers.rabbitmq.management import UNNAMEABLE, Management
+from brokers.rabbitmq.network_errors import explain
 from brokers.rabbitmq.prometheus import locate
 from brokers.rabbitmq.structs import Node, Overview, Whoami
 
@@ -99,7 +99,9 @@ class _Run:
     def cause_of(self, error: BrokerError) -> BrokerError:
         """Return what an error comes from, where another port than the management API's was entered."""
         left = min(_PROBE_S, (self.ends_at - time.monotonic()) / 4)
-        return recognised(error, self.endpoint, left, self.addresses) if self.addresses and left > 0 else error
+        return (
+            wrong_listener_error(error, self.endpoint, left, self.addresses) if self.addresses and left > 0 else error
+        )
 
     def name(self) -> Iterator[CheckStep]:
         host, left = self.endpoint.host, self.left(_STEP_S)

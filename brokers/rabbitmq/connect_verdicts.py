@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 
-from brokers.rabbitmq.capabilities import Capabilities, located, of_one_broker, unlisted
+from brokers.rabbitmq.capabilities import Capabilities, no_listener_reason, of_one_broker, reach_nodes
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, clipped, grant_command, quoted, set_tags_command
 from brokers.rabbitmq.handshake import Handshake
 from brokers.rabbitmq.identity import Identity
@@ -173,7 +173,7 @@ def plugins_step(capabilities: Capabilities, management: str, nodes: Sequence[No
 def no_listener_step(user: Whoami, overview: Overview) -> CheckStep:
     """Say what it means that no Prometheus listener is known."""
     if overview.disable_stats:
-        return CheckStep("Prometheus", Verdict.WARNING, *unlisted(overview))
+        return CheckStep("Prometheus", Verdict.WARNING, *no_listener_reason(overview))
     if not user.tag_set & {"monitoring", "administrator"}:
         sentence = "The broker tells its listeners to users with the tag monitoring only."
         remedy = "Give the user the tag, or enter the Prometheus addresses."
@@ -192,7 +192,7 @@ def prometheus_steps(
 ) -> Iterator[CheckStep]:
     """Judge each node's Prometheus endpoint by what answered at which address."""
     answers = of_one_broker(answers, capabilities.identity, capabilities.members)
-    reached, failed = located(capabilities.addresses, answers)
+    reached, failed = reach_nodes(capabilities.addresses, answers)
     down = {node.name for node in nodes if node.running is False}
     for node, address in sorted(reached.items()):
         if node not in failed:

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.rabbitmq.dead_letter_routes import Dying, Reason, Step, Ways
+from brokers.rabbitmq.dead_letter_routes import DeadLettering, LetterRouter, Reason, Step
 from brokers.rabbitmq.policy import in_effect, version_numbers
 
 
@@ -87,7 +87,7 @@ def keeps_letters(arguments: Mapping[str, Any], policy: Mapping[str, Any], queue
 
 
 def faults(
-    ways: Ways, sources: Mapping[str, Iterable[str]], waiting: Set[str], version: str
+    ways: LetterRouter, sources: Mapping[str, Iterable[str]], waiting: Set[str], version: str
 ) -> dict[str, tuple[Fault, ...]]:
     """Return what is wrong, by queue; queues with nothing wrong are left out. Raises BudgetSpentError.
 
@@ -108,7 +108,7 @@ def faults(
     return by_queue
 
 
-def _nowhere(ways: Ways, queue: Dying) -> Iterator[Fault]:
+def _nowhere(ways: LetterRouter, queue: DeadLettering) -> Iterator[Fault]:
     if queue.exchange is None:
         return
     if not ways.leads(queue):
@@ -121,7 +121,7 @@ def _nowhere(ways: Ways, queue: Dying) -> Iterator[Fault]:
         yield Fault(Code.NO_ROUTE, exchange=exchange, key=key.text, kept=queue.keeps)
 
 
-def _of_dead_letter_queue(ways: Ways, queue: Dying, sources: Iterable[str]) -> Iterator[Fault]:
+def _of_dead_letter_queue(ways: LetterRouter, queue: DeadLettering, sources: Iterable[str]) -> Iterator[Fault]:
     on = {name for name, _ in ways.first(queue)} - {queue.name}
     # What only comes back is dropped then.
     if queue.expires and not queue.keeps and all(_leads_to(ways, name, queue.name) for name in on):
@@ -130,17 +130,17 @@ def _of_dead_letter_queue(ways: Ways, queue: Dying, sources: Iterable[str]) -> I
         yield Fault(Code.CAUGHT, policy=queue.policy)
 
 
-def _of_delay_queue(queue: Dying) -> Iterator[Fault]:
+def _of_delay_queue(queue: DeadLettering) -> Iterator[Fault]:
     """Yield that its messages are deleted with it. Nobody consumes a delay queue, and publishing is no use of it."""
     if queue.unused_ms is not None and queue.ttl_ms is not None and queue.unused_ms <= queue.ttl_ms:
         yield Fault(Code.DELETED, ttl_ms=queue.ttl_ms, unused_ms=queue.unused_ms)
 
 
-def _leads_to(ways: Ways, name: str, other: str) -> bool:
+def _leads_to(ways: LetterRouter, name: str, other: str) -> bool:
     return any(reached == other for reached, _ in ways.first(ways.queues[name]))
 
 
-def _cycle(ways: Ways, queue: Dying, version: str) -> Iterator[Fault]:
+def _cycle(ways: LetterRouter, queue: DeadLettering, version: str) -> Iterator[Fault]:
     ring = _ring(ways, queue)
     if not ring:
         return
@@ -150,7 +150,7 @@ def _cycle(ways: Ways, queue: Dying, version: str) -> Iterator[Fault]:
         yield Fault(Code.CYCLE, queues=ring, reasons=lost, kept=queue.keeps)
 
 
-def _ring(ways: Ways, queue: Dying) -> tuple[str, ...]:
+def _ring(ways: LetterRouter, queue: DeadLettering) -> tuple[str, ...]:
     """Return the shortest way on which letters come back to a queue: itself, then the delay queues in their order."""
     paths: list[tuple[Step, tuple[str, ...]]] = [(step, (queue.name,)) for step in ways.first(queue)]
     visited = set(ways.first(queue))

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from brokers.rabbitmq.keys import Key, StepBudget, exact
 from brokers.rabbitmq.routing import Router
+from brokers.rabbitmq.routing_keys import Key, StepBudget, exact
 
 # A queue that a letter reached, and what is known of the key that it has there.
 Step = tuple[str, Key]
@@ -25,7 +25,7 @@ class Reason(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Dying:
+class DeadLettering:
     """What a queue does with messages that die in it, as it is in effect.
 
     `key` None: letters keep the key that they came with. `expires`: messages have a time to live there; `ttl_ms` is how
@@ -45,14 +45,14 @@ class Dying:
     unused_ms: int | None = field(default=None, compare=False)
 
 
-class Ways:
+class LetterRouter:
     """The ways of letters in one vhost. Each is routed once: queues share dead-letter exchanges, and often keys.
 
     `delays` are queues that letters may pass through, `named` those of them that are named like delay queues; whoever
     finds them sets them, before `beyond` is asked. Every method raises BudgetSpentError.
     """
 
-    def __init__(self, queues: Iterable[Dying], router: Router, budget: StepBudget) -> None:
+    def __init__(self, queues: Iterable[DeadLettering], router: Router, budget: StepBudget) -> None:
         self.queues = {queue.name: queue for queue in queues}
         self.delays: set[str] = set()
         self.named: set[str] = set()
@@ -63,18 +63,18 @@ class Ways:
         self._reached: dict[Way, frozenset[Step]] = {}
         self._beyond: dict[Way, frozenset[str]] = {}
 
-    def leads(self, queue: Dying) -> bool:
+    def leads(self, queue: DeadLettering) -> bool:
         """Tell whether a queue has a dead-letter exchange, and that is there."""
         return queue.exchange is not None and queue.exchange in self._router
 
-    def keys(self, queue: Dying) -> frozenset[Key]:
+    def keys(self, queue: DeadLettering) -> frozenset[Key]:
         """Return what is known of the keys that messages have in a queue: those of its bindings, else its name."""
         if self._bound is None:
             self._bound = self._router.bindings_to(self._budget)
         keys = frozenset(self._bound.get(queue.name, ()))
         return keys or frozenset({exact(queue.name)})
 
-    def first(self, queue: Dying) -> frozenset[Step]:
+    def first(self, queue: DeadLettering) -> frozenset[Step]:
         """Return where messages that die in a queue get to."""
         if not self.leads(queue):
             return frozenset()

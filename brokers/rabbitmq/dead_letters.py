@@ -14,12 +14,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from brokers.rabbitmq.dead_letter_problems import Fault, faults, keeps_letters, reasons
-from brokers.rabbitmq.dead_letter_routes import Dying, Reason, Step, Way, Ways
-from brokers.rabbitmq.keys import BudgetSpentError, StepBudget
+from brokers.rabbitmq.dead_letter_routes import DeadLettering, LetterRouter, Reason, Step, Way
 from brokers.rabbitmq.policy import in_effect
 from brokers.rabbitmq.routing import Router
+from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget
 
-__all__ = ["NAMED", "Dying", "LetterRoutes", "Sources", "dying", "find", "named_like_one"]
+__all__ = ["NAMED", "DeadLettering", "LetterRoutes", "Sources", "dead_lettering", "find", "named_like_one"]
 
 # How many of the queues whose letters one queue gets are named; a fan-out may have thousands.
 NAMED = 20
@@ -41,16 +41,16 @@ class Sources:
 @dataclass(frozen=True, slots=True)
 class LetterRoutes:
     """`dead_letter_queues` by name; `waiting`: queues in which messages wait for their time and nothing else, so that
-    nobody is to consume them; `faults`: what is wrong, by queue; `whole`: False where the topology was too large to be
-    followed to its end."""
+    nobody is to consume them; `faults`: what is wrong, by queue; `complete`: False where the topology was too large to
+    be followed to its end."""
 
     dead_letter_queues: Mapping[str, Sources]
     waiting: frozenset[str]
-    whole: bool = True
+    complete: bool = True
     faults: Mapping[str, tuple[Fault, ...]] = field(default_factory=dict)
 
 
-def dying(
+def dead_lettering(
     name: str,
     arguments: Mapping[str, Any],
     policy: Mapping[str, Any],
@@ -58,7 +58,7 @@ def dying(
     *,
     policy_name: str = "",
     version: str = "",
-) -> Dying:
+) -> DeadLettering:
     """Return what a queue does with its dead, from its arguments and its effective policy's definition.
 
     The argument goes before the policy for the exchange and for the key, each by itself.
@@ -66,7 +66,7 @@ def dying(
     exchange = arguments.get("x-dead-letter-exchange", policy.get("dead-letter-exchange"))
     key = arguments.get("x-dead-letter-routing-key", policy.get("dead-letter-routing-key"))
     ttl_ms, unused_ms = (in_effect(name, arguments, policy, queue_type) for name in ("message-ttl", "expires"))
-    return Dying(
+    return DeadLettering(
         name,
         exchange if isinstance(exchange, str) else None,
         key if isinstance(key, str) else None,
@@ -79,13 +79,15 @@ def dying(
     )
 
 
-def find(queues: Iterable[Dying], router: Router, budget: StepBudget | None = None, version: str = "") -> LetterRoutes:
+def find(
+    queues: Iterable[DeadLettering], router: Router, budget: StepBudget | None = None, version: str = ""
+) -> LetterRoutes:
     """Return the dead-letter queues of one vhost, and what is wrong with the ways of its letters.
 
     A queue is one when letters of another queue reach it directly, or through delay queues. It is none where a delay
     queue gives letters back: to the queue that they came from, or to one whose own letters go on.
     """
-    return _Search(Ways(queues, router, budget or StepBudget()), version).run()
+    return _Search(LetterRouter(queues, router, budget or StepBudget()), version).run()
 
 
 def named_like_one(name: str) -> bool:
@@ -114,7 +116,7 @@ _NUMBER = re.compile(r"\d+")
 _STEPS = 3
 
 
-def _ladders(ways: Ways) -> set[str]:
+def _ladders(ways: LetterRouter) -> set[str]:
     """Return the steps of ladders of delays: queues with a time to live whose names differ in a number alone, and whose
     messages go on to the next step.
 
@@ -149,7 +151,7 @@ class _Search:
     the letters of a queue without a TTL.
     """
 
-    ways: Ways
+    ways: LetterRouter
     version: str = ""
     certain: set[str] = field(default_factory=set)
 
@@ -199,7 +201,7 @@ class _Search:
             if queue.name not in able:
                 self.certain |= reached
 
-    def _final(self, queue: Dying) -> set[str]:
+    def _final(self, queue: DeadLettering) -> set[str]:
         """Return the queues in which letters of this queue come to rest."""
         final: set[str] = set()
         visited: set[Way | None] = set()
@@ -234,7 +236,7 @@ class _Search:
             return False
         return named_like_one(step[0]) or self.ways.ends(step)
 
-    def _returns(self, source: Dying, target: Dying) -> bool:
+    def _returns(self, source: DeadLettering, target: DeadLettering) -> bool:
         """Tell whether letters get back to work: a queue that delays what clients send to it leads to a work queue.
 
         That is the queue that it is named after, or one whose own letters go on.
@@ -243,12 +245,12 @@ class _Search:
             return False
         return _named_after(source.name, target.name) or (_expires_soon(source) and self._goes_on(target))
 
-    def _goes_on(self, queue: Dying) -> bool:
+    def _goes_on(self, queue: DeadLettering) -> bool:
         """Tell whether letters of a queue reach another one."""
         return any(name != queue.name for name, _ in self.ways.first(queue))
 
 
-def _expires_soon(queue: Dying) -> bool:
+def _expires_soon(queue: DeadLettering) -> bool:
     """Tell whether messages may only wait in a queue: where they stay for a day or longer, people deal with them."""
     return queue.expires and (queue.ttl_ms is None or queue.ttl_ms < _DAY_MS)
 

@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.x509.oid import NameOID
 
 from brokers.rabbitmq import tls
-from brokers.rabbitmq.connection import CALL, Address, connect
+from brokers.rabbitmq.deadline_sockets import CALL, Address, connect
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, TLSError, clipped, quoted
-from brokers.rabbitmq.failures import explain
+from brokers.rabbitmq.network_errors import explain
 
 # With TLS 1.3 a server refuses a missing client certificate only after the client thinks that all is well.
 _AFTERTHOUGHT_S = 0.25

@@ -19,7 +19,7 @@ _WITH_X: Final = frozenset({"all-with-x", "any-with-x"})
 _ANY: Final = frozenset({"any", "any-with-x"})
 
 
-def told(headers: Table, *, old: bool) -> dict[str, Any]:
+def as_api_json(headers: Table, *, old: bool) -> dict[str, Any]:
     """Return headers as the management API would tell them. `old`: up to 3.12, where the first of a name counts."""
     entries = reversed(headers) if old else headers
     return {name.decode(errors="replace"): _as_api_json(field, scale=1 if old else 1000) for name, field in entries}

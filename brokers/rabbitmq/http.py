@@ -19,10 +19,10 @@ from urllib3.exceptions import HTTPError
 from urllib3.response import BaseHTTPResponse
 
 from brokers.rabbitmq import tls
-from brokers.rabbitmq.connection import CALL, DeadlinePools
+from brokers.rabbitmq.deadline_sockets import CALL, DeadlinePools
 from brokers.rabbitmq.endpoint import Endpoint, address_of
 from brokers.rabbitmq.errors import AnswerError, ErrorKind
-from brokers.rabbitmq.failures import explain, is_reset
+from brokers.rabbitmq.network_errors import explain, is_reset
 
 _CHUNK = 1 << 18
 _REDIRECTS = {301, 302, 303, 307, 308}

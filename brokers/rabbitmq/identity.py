@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A node and its cluster, by the node's own words; empty where it does not tell.
+    """A node and its cluster, by the node's own words; empty where it does not report.
 
     `permanent` is the identifier that a cluster has from its beginning and keeps when it is renamed. `url` is where its
     Prometheus endpoint was found, if that is not the address that was asked for.

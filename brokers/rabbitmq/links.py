@@ -34,7 +34,7 @@ class Link:
     """One of them. `id` names it in calls. Addresses are without credentials, and empty for this broker itself.
 
     `begins` and `ends` are the exchange or queue there, as kind and name; None where that is not in this vhost.
-    `moved` and `remaining` are messages; None where RabbitMQ does not tell them, as up to 4.0.
+    `moved` and `remaining` are messages; None where RabbitMQ does not report them, as up to 4.0.
     """
 
     kind: LinkKind

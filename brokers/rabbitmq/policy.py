@@ -80,7 +80,7 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
-class Effective:
+class Setting:
     """One setting as it holds. `name` is a policy's key (`message-ttl`), that of an argument without its `x-`.
 
     `source` is "argument", "policy NAME", "operator policy NAME" or "default"; `hides` has the values that it goes
@@ -101,19 +101,19 @@ def effective(
     queue_type: str | None,
     version: str,
     *,
-    told: Mapping[str, Any] | None = None,
-) -> tuple[Effective, ...]:
+    reported: Mapping[str, Any] | None = None,
+) -> tuple[Setting, ...]:
     """Return the settings of a queue by name, each as it holds and with its origin.
 
-    `told` is `effective_policy_definition` as the broker tells it for this queue, None where it does not: it is
+    `reported` is `effective_policy_definition` as the broker tells it for this queue, None where it does not: it is
     believed before our own merging of `policy` and `operator_policy`, which may then be known by name only.
     `version` is the broker's, for its defaults ("" where unknown).
     """
     kind = queue_type or "classic"
-    settings = _policies(policy, operator_policy, told)
+    settings = _policies(policy, operator_policy, reported)
     own = {name.removeprefix("x-"): value for name, value in arguments.items()}
     for name, value in own.items():
-        settings[name] = _settled(Effective(name, value, ARGUMENT), settings.get(name), kind, version)
+        settings[name] = _settled(Setting(name, value, ARGUMENT), settings.get(name), kind, version)
     _add_defaults(settings, kind, version)
     return tuple(
         replace(setting, remark=_remark(setting, settings, kind, version)) for _, setting in sorted(settings.items())
@@ -219,9 +219,7 @@ def _backtracking(pattern: str) -> Any:
 _patterns: dict[str, tuple[Any]] = {}
 
 
-def _policies(
-    policy: Policy | None, operator: Policy | None, reported: Mapping[str, Any] | None
-) -> dict[str, Effective]:
+def _policies(policy: Policy | None, operator: Policy | None, reported: Mapping[str, Any] | None) -> dict[str, Setting]:
     """Return what the two policies define together, each key with its origin."""
     first, second = (policy.keys if policy else {}), (operator.keys if operator else {})
     values = dict(reported) if reported is not None else merged(first, second)
@@ -236,7 +234,7 @@ def _policies(
             hides = (hidden,)
         else:
             holds = by_policy or limit or Candidate(value, _named(policy, operator))
-        settings[name] = Effective(name, value, holds.source, hides)
+        settings[name] = Setting(name, value, holds.source, hides)
     return settings
 
 
@@ -257,14 +255,14 @@ def _merged(name: str, value: Any, operator: Any) -> Any:
     return min(value, operator) if name in _SMALLER else operator
 
 
-def _settled(own: Effective, by_policy: Effective | None, kind: str, version: str) -> Effective:
+def _settled(own: Setting, by_policy: Setting | None, kind: str, version: str) -> Setting:
     if by_policy is None:
         return own
     if _policy_holds(own.name, own.value, by_policy.value, kind, version):
-        return Effective(
+        return Setting(
             own.name, by_policy.value, by_policy.source, (Candidate(own.value, own.source), *by_policy.hides)
         )
-    return Effective(own.name, own.value, own.source, (Candidate(by_policy.value, by_policy.source), *by_policy.hides))
+    return Setting(own.name, own.value, own.source, (Candidate(by_policy.value, by_policy.source), *by_policy.hides))
 
 
 def _policy_holds(name: str, own: Any, by_policy: Any, kind: str, version: str) -> bool:
@@ -278,15 +276,15 @@ def _policy_holds(name: str, own: Any, by_policy: Any, kind: str, version: str) 
     return bool(by_policy < own)
 
 
-def _add_defaults(settings: dict[str, Effective], kind: str, version: str) -> None:
+def _add_defaults(settings: dict[str, Setting], kind: str, version: str) -> None:
     if kind == "quorum" and "delivery-limit" not in settings and version_numbers(version) >= (4, 0):
-        settings["delivery-limit"] = Effective("delivery-limit", 20, DEFAULT)
+        settings["delivery-limit"] = Setting("delivery-limit", 20, DEFAULT)
     limited = "max-length" in settings or "max-length-bytes" in settings
     if kind != "stream" and limited and "overflow" not in settings:
-        settings["overflow"] = Effective("overflow", "drop-head", DEFAULT)
+        settings["overflow"] = Setting("overflow", "drop-head", DEFAULT)
 
 
-def _remark(setting: Effective, settings: Mapping[str, Effective], kind: str, version: str) -> str:
+def _remark(setting: Setting, settings: Mapping[str, Setting], kind: str, version: str) -> str:
     if setting.name == "overflow" and setting.value == "reject-publish-dlx" and kind == "quorum":
         return "A quorum queue takes this as drop-head."
     if setting.name == "dead-letter-routing-key" and "dead-letter-exchange" not in settings:

@@ -12,7 +12,7 @@ from brokers.rabbitmq.structs import Policy
 
 
 @dataclass(frozen=True, slots=True)
-class Governed:
+class PolicyTarget:
     """A queue or exchange that policies may match. `kind` is `queue` or `exchange`, `type` that of a queue."""
 
     name: str
@@ -35,26 +35,26 @@ class Takeover:
 
     before: str
     after: str
-    things: tuple[Governed, ...]
+    things: tuple[PolicyTarget, ...]
     changes: tuple[KeyChange, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class InForce:
+class PolicyCoverage:
     """A policy with what it matches, and what of that has it. `hides`: others of its priority that match the same."""
 
     policy: Policy
-    matched: tuple[Governed, ...]
-    governed: tuple[Governed, ...]
+    matched: tuple[PolicyTarget, ...]
+    governed: tuple[PolicyTarget, ...]
     hides: tuple[str, ...] = ()
 
 
 def takeovers(
-    things: Iterable[Governed], policies: Sequence[Policy], name: str, new: Policy | None, vhost: str, version: str
+    things: Iterable[PolicyTarget], policies: Sequence[Policy], name: str, new: Policy | None, vhost: str, version: str
 ) -> tuple[Takeover, ...]:
     """Return what changes if the policy `name` becomes `new` (None: is deleted), most things first."""
     later = [policy for policy in policies if policy.name != name] + ([new] if new is not None else [])
-    groups: dict[tuple[str, str], list[Governed]] = defaultdict(list)
+    groups: dict[tuple[str, str], list[PolicyTarget]] = defaultdict(list)
     keys: dict[tuple[str, str], tuple[KeyChange, ...]] = {}
     for thing in things:
         before = matching(policies, vhost, thing.name, thing.type, kind=thing.kind, version=version)
@@ -76,7 +76,9 @@ def changes(before: Policy | None, after: Policy | None) -> tuple[KeyChange, ...
     )
 
 
-def in_force(things: Sequence[Governed], policies: Sequence[Policy], vhost: str, version: str) -> tuple[InForce, ...]:
+def in_force(
+    things: Sequence[PolicyTarget], policies: Sequence[Policy], vhost: str, version: str
+) -> tuple[PolicyCoverage, ...]:
     """Return policies by priority, each with what it matches and what it governs."""
     has = {
         thing: matching(policies, vhost, thing.name, thing.type, kind=thing.kind, version=version) for thing in things
@@ -93,7 +95,7 @@ def in_force(things: Sequence[Governed], policies: Sequence[Policy], vhost: str,
     for policy in sorted(policies, key=lambda policy: (-policy.priority, policy.name)):
         matches = set(matched[policy.name])
         rows.append(
-            InForce(
+            PolicyCoverage(
                 policy,
                 matched[policy.name],
                 tuple(thing for thing in things if has[thing] is policy),

@@ -106,7 +106,7 @@ def other_broker_error(address: str, identity: Identity) -> AnswerError:
     )
 
 
-def by_turns(address: str) -> AnswerError:
+def load_balancer_error(address: str) -> AnswerError:
     """Return the error of a Prometheus address behind which several nodes answer."""
     return AnswerError(
         ErrorKind.WRONG_NODE,

@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from brokers.rabbitmq.amqp.fields import Table
-from brokers.rabbitmq.header_bindings import lets_in, told
-from brokers.rabbitmq.keys import ANY_KEY, Key, StepBudget, TopicIndex, exact, topic
+from brokers.rabbitmq.header_bindings import as_api_json, lets_in
 from brokers.rabbitmq.policy import version_numbers
+from brokers.rabbitmq.routing_keys import ANY_KEY, Key, StepBudget, TopicIndex, exact, topic
 from brokers.rabbitmq.structs import Binding, Exchange, Policy
 
 DEFAULT_EXCHANGE = ""
@@ -22,7 +22,7 @@ _DEFAULT_BY_NAME = "amq.default"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Destination:
     """Where a binding leads, and the binding's own key and arguments."""
 
     name: str
@@ -39,7 +39,7 @@ class Hop:
     """
 
     exchange: str
-    place: Place
+    place: Destination
     key: Key
     alternate: bool = False
 
@@ -49,9 +49,9 @@ class _ExchangeBindings:
     """What is bound to one exchange, for the way in which its type looks it up."""
 
     type: str
-    by_key: dict[str, list[Place]] = field(default_factory=dict)
-    topics: TopicIndex[Place] = field(default_factory=TopicIndex)
-    everything: list[Place] = field(default_factory=list)
+    by_key: dict[str, list[Destination]] = field(default_factory=dict)
+    topics: TopicIndex[Destination] = field(default_factory=TopicIndex)
+    everything: list[Destination] = field(default_factory=list)
     patterned: bool = False
 
 
@@ -116,9 +116,9 @@ class Router:
 
     def trace(self, exchange: str, keys: Iterable[str], headers: Table = ()) -> list[Hop]:
         """Return every step of a message that is published with these keys."""
-        return self._walk(exchange, tuple(map(exact, keys)), told(headers, old=self.old), StepBudget())
+        return self._walk(exchange, tuple(map(exact, keys)), as_api_json(headers, old=self.old), StepBudget())
 
-    def bound(self, exchange: str) -> list[Place]:
+    def bound(self, exchange: str) -> list[Destination]:
         """Return where the bindings of an exchange lead."""
         bound = self._bound.get(exchange)
         return bound.everything if bound is not None else []
@@ -158,7 +158,7 @@ class Router:
             budget.spend()
             if exchange == DEFAULT_EXCHANGE:
                 named = (key for key in current_keys if not key.pattern and key.text in self.queues)
-                hops += [Hop(exchange, Place(key.text, is_queue=True, key=key.text), key) for key in named]
+                hops += [Hop(exchange, Destination(key.text, is_queue=True, key=key.text), key) for key in named]
                 continue
             places = self._places(exchange, current_keys, headers, budget)
             ways: list[tuple[str, tuple[Key, ...]]] = []
@@ -172,7 +172,7 @@ class Router:
             if not places or (headers is None and any(key.pattern for key in current_keys)):
                 alternate = self.alternate_of(exchange)
                 if alternate and alternate in self._bound:
-                    hops.append(Hop(exchange, Place(alternate, is_queue=False), current_keys[0], alternate=True))
+                    hops.append(Hop(exchange, Destination(alternate, is_queue=False), current_keys[0], alternate=True))
                     ways.append((alternate, current_keys))
             for way in ways:
                 if way not in visited and way[0] in self._bound:
@@ -182,11 +182,11 @@ class Router:
 
     def _places(
         self, exchange: str, keys: tuple[Key, ...], headers: Mapping[str, Any] | None, budget: StepBudget
-    ) -> list[tuple[Place, Key]]:
+    ) -> list[tuple[Destination, Key]]:
         bound = self._bound.get(exchange)
         if bound is None:
             return []
-        matches: list[tuple[Place, Key]] = []
+        matches: list[tuple[Destination, Key]] = []
         if bound.type == "headers":
             budget.spend(len(bound.everything))
             key = keys[0]
@@ -207,7 +207,7 @@ class Router:
                 ]
         return matches
 
-    def _topics(self, bound: _ExchangeBindings) -> TopicIndex[Place]:
+    def _topics(self, bound: _ExchangeBindings) -> TopicIndex[Destination]:
         """Return the index by words, built when it is first needed (a direct exchange seldom needs it)."""
         if not bound.patterned:
             for key, places in bound.by_key.items():
@@ -222,7 +222,9 @@ class Router:
         bound = self._bound.get(binding.source)
         if bound is None:
             return
-        place = Place(binding.destination, binding.destination_type == "queue", binding.routing_key, binding.declared)
+        place = Destination(
+            binding.destination, binding.destination_type == "queue", binding.routing_key, binding.declared
+        )
         bound.by_key.setdefault(binding.routing_key, []).append(place)
         bound.everything.append(place)
 

@@ -6,7 +6,7 @@ import ssl
 import tempfile
 from pathlib import Path
 
-from brokers.rabbitmq.connection import DeadlineSSLSocket
+from brokers.rabbitmq.deadline_sockets import DeadlineSSLSocket
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BadEndpointError, ErrorKind, TLSError, clipped
 

@@ -8,7 +8,7 @@ from ipaddress import ip_address
 
 from brokers.by_broker import ByBroker
 from brokers.rabbitmq.amqp.address import Address, locate
-from brokers.rabbitmq.connection import resolve
+from brokers.rabbitmq.deadline_sockets import resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnauthorisedError
 from brokers.rabbitmq.http import Client, Limits
@@ -17,7 +17,7 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from brokers.registry.services import endpoint_of
-from brokers.registry.unreachable_address import away_of
+from brokers.registry.unreachable_address import unreachable_address_of
 
 # Seconds; a tick as a whole has 4 (brokers.collect.claims), a long list 20.
 TICK_LIMITS = Limits(connect=2.5, read=3.5, total=3.7)
@@ -60,12 +60,12 @@ _clients: ByBroker[Clients] = ByBroker(end=Clients.close)
 _lock = threading.Lock()
 
 
-def management_of(broker: Broker) -> Clients:
+def http_clients(broker: Broker) -> Clients:
     """Return the broker's pools, new ones after an edit and where another node is asked.
 
     Raises SealedError and BadEndpointError.
     """
-    away = away_of(broker)
+    away = unreachable_address_of(broker)
     instead = away.url if away is not None else ""
     with _lock:
         cached = _clients.get(broker.id)
@@ -98,7 +98,7 @@ def acting_client(broker: Broker) -> Client:
 
     Raises BrokerError, also where the stored credentials can't be opened.
     """
-    return opened(broker).acting
+    return unsealed_clients(broker).acting
 
 
 def amqp_address(broker: Broker, vhost: str, node: str | None = None) -> Address:
@@ -106,14 +106,14 @@ def amqp_address(broker: Broker, vhost: str, node: str | None = None) -> Address
 
     Listeners of `node` go first where the broker tells them; any node will do.
     """
-    clients = opened(broker)
+    clients = unsealed_clients(broker)
     return locate(clients.endpoint, Management(clients.endpoint, client=clients.patient).overview, vhost, node)
 
 
-def opened(broker: Broker) -> Clients:
+def unsealed_clients(broker: Broker) -> Clients:
     """Return the broker's pools. Raises BrokerError, also where the stored credentials can't be opened."""
     try:
-        return management_of(broker)
+        return http_clients(broker)
     except SealedError as error:
         sentence, _, remedy = str(error).partition(". ")
         raise UnauthorisedError(ErrorKind.UNAUTHORISED, f"{sentence}.", remedy) from error

@@ -7,7 +7,7 @@ import msgspec
 from brokers.registry.models import Broker
 
 
-class Away(msgspec.Struct, frozen=True):
+class UnreachableAddress(msgspec.Struct, frozen=True):
     """`sentence` says why it does not answer; `node` is the node that does not, where that is known.
 
     `url` is the management address of another node of the cluster, which is asked meanwhile, and `instead` that node's
@@ -23,17 +23,17 @@ class Away(msgspec.Struct, frozen=True):
     tried_ms: int = 0
 
 
-def away_of(broker: Broker) -> Away | None:
+def unreachable_address_of(broker: Broker) -> UnreachableAddress | None:
     """Return how a broker's entered address is away, None where it answers."""
     if not broker.away:
         return None
     try:
-        return msgspec.convert(broker.away, Away)
+        return msgspec.convert(broker.away, UnreachableAddress)
     except msgspec.ValidationError:
         return None  # of another version of ours
 
 
-def note(broker: Broker, away: Away | None) -> None:
+def note(broker: Broker, away: UnreachableAddress | None) -> None:
     """Write it down, unless the broker was edited meanwhile: then it is about an address of before."""
     stored = {} if away is None else msgspec.to_builtins(away)
     if stored == broker.away:

@@ -39,7 +39,7 @@ _KEPT_READINGS = 2.5
 
 
 @dataclass(frozen=True, slots=True)
-class PresentTable:
+class LatestTable:
     """One kind's objects at the present: rows in slot order, `columns` of gauges, counters and rates alike."""
 
     slots: NDArray[np.uint32]
@@ -73,7 +73,7 @@ class LatestSnapshot:
     at_ms: int
     cadence_ms: int
     complete: bool
-    tables: dict[Kind, PresentTable]
+    tables: dict[Kind, LatestTable]
     spark_times_ms: NDArray[np.int64]
     spark_frames: tuple[Frame, ...]
     # The frames of the last two minutes, of which only counters and `total` are kept.
@@ -81,10 +81,10 @@ class LatestSnapshot:
     # What readers computed from this moment, by kind and measure; brokers.measures.current_values keeps it.
     memo: dict[tuple[Kind, str], NDArray[np.float64]] = field(default_factory=dict, compare=False)
 
-    def table(self, kind: Kind) -> PresentTable:
+    def table(self, kind: Kind) -> LatestTable:
         """Return the table of a kind, empty where the snapshot has none."""
         table = self.tables.get(kind)
-        return table if table is not None else PresentTable(np.empty(0, dtype=np.uint32), [], {})
+        return table if table is not None else LatestTable(np.empty(0, dtype=np.uint32), [], {})
 
     def counted(self, kind: Kind, counter: str) -> NDArray[np.float64]:
         """Return the last reading of a counter, in the order of the kind's slots; NaN is *unknown*."""
@@ -361,7 +361,7 @@ def _narrow(
 _BROKER_OBJECT = KnownObject(0, "", "", b"{}", 0, None)
 
 
-def _table(directory: Directory, kind: Kind, newest: Frame, cache: _Cache) -> PresentTable:
+def _table(directory: Directory, kind: Kind, newest: Frame, cache: _Cache) -> LatestTable:
     table = newest.table(kind)
     names = {0: _BROKER_OBJECT} if kind is Kind.BROKER else directory.by_slot.get(kind, {})
     rows = [index for index, slot in enumerate(table.slots.tolist()) if slot in names]
@@ -382,4 +382,4 @@ def _table(directory: Directory, kind: Kind, newest: Frame, cache: _Cache) -> Pr
             if counter not in table.columns:
                 read = [frame.at_ms for frame in cache.recent if counter in frame.table(kind).columns]
                 read_ms |= {rate: read[-1]} if read else {}
-    return PresentTable(slots, [names[slot] for slot in slots.tolist()], columns, read_ms)
+    return LatestTable(slots, [names[slot] for slot in slots.tolist()], columns, read_ms)

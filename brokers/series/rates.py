@@ -68,7 +68,7 @@ def gaps_ms(cadences_ms: NDArray[np.int64]) -> Floats:
     return np.maximum(cadences_ms[1:], cadences_ms[:-1]) * GAP_CADENCES
 
 
-def held(
+def held_rates(
     times_ms: NDArray[np.int64],
     counter: Floats,
     gap_ms: float | Floats,

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from brokers.series.history import History, consistent, context_of, open_history
 from brokers.series.metrics import RATES, Kind
 from brokers.series.models import Snapshot, Span
-from brokers.series.rates import HOLDS_MS, held
+from brokers.series.rates import HOLDS_MS
 from brokers.series.samples import (
     MetricSamples,
     SampleTimes,
@@ -26,7 +26,7 @@ from brokers.series.samples import (
 )
 from brokers.series.spans import spans_between
 
-__all__ = ["DEFAULT_POINTS", "HOLDS_MS", "Many", "Series", "held", "history_starts_ms", "read", "read_each"]
+__all__ = ["DEFAULT_POINTS", "HOLDS_MS", "Series", "SeriesByObject", "history_starts_ms", "read", "read_each"]
 
 # How many points a reader gets when it asks for no number.
 DEFAULT_POINTS = 600
@@ -61,7 +61,7 @@ class Series:
 
 
 @dataclass(frozen=True, slots=True)
-class Many:
+class SeriesByObject:
     """Like Series, of several objects: the arrays of `values`, `low` and `high` are `slots` × `times_ms`."""
 
     slots: NDArray[np.uint32]
@@ -138,7 +138,7 @@ def read_each(
     step_ms: int | None = None,
     points: int = DEFAULT_POINTS,
     context_ms: int | None = None,
-) -> Many:
+) -> SeriesByObject:
     """Return metrics of several objects at once, each by itself; rows as `slots` are given. Else like `read`.
 
     `context_ms`: how far before the range polls are read for its first rates; None: as far as any may need.
@@ -147,7 +147,7 @@ def read_each(
     rows = np.asarray(slots, dtype=np.uint32)
     if not len(rows) or end_ms <= start_ms:
         none = {name: np.empty((len(rows), 0)) for name in metrics}
-        return Many(rows, np.empty(0, dtype=np.int64), none, dict(none), dict(none), step_ms or 0)
+        return SeriesByObject(rows, np.empty(0, dtype=np.int64), none, dict(none), dict(none), step_ms or 0)
 
     context = context_of(broker_id, metrics)
     context = context if context_ms is None else min(context, context_ms)
@@ -171,7 +171,7 @@ def read_each(
         for name in metrics
     }
     times, columns = _with_gaps(parts[0][0], joined, step)
-    return Many(
+    return SeriesByObject(
         rows,
         times,
         {name: column.values for name, column in columns.items()},

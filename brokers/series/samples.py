@@ -23,7 +23,7 @@ from brokers.series.rates import (
     carried,
     gaps_ms,
     growth,
-    held,
+    held_rates,
     stretches,
 )
 
@@ -143,7 +143,7 @@ def of_counter(ticks: SampleTimes, counter: Floats, presence: Floats) -> MetricS
     if len(ticks) == 0:
         return MetricSamples(counter, counter, counter, counter, counter)
     gap_ms = gaps_ms(ticks.cadences_ms)
-    rate = np.where(presence > 0, held(ticks.times_ms, counter, gap_ms, ticks.complete, presence), np.nan)
+    rate = np.where(presence > 0, held_rates(ticks.times_ms, counter, gap_ms, ticks.complete, presence), np.nan)
     # Counted since the reading before, however long ago: across no gap in the log, and no time in which it was away.
     same = stretches(ticks.times_ms, gap_ms)
     began_ms = ticks.times_ms[np.searchsorted(same, same)]

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.rabbitmq.dead_letter_problems import Code, Fault
-from brokers.rabbitmq.dead_letter_routes import Ways
-from brokers.rabbitmq.keys import BudgetSpentError, StepBudget
+from brokers.rabbitmq.dead_letter_routes import LetterRouter
 from brokers.rabbitmq.policy import ARGUMENT, effective, matching
+from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget
 from brokers.topology.reading import Topology
 
 
@@ -81,7 +81,7 @@ def _lost(topology: Topology) -> Iterator[Advised]:
 
 def _endless(topology: Topology) -> Iterator[Advised]:
     """Yield queues whose rejected messages can go nowhere but into a queue that gives them back."""
-    ways = Ways(topology.dying.values(), topology.router, StepBudget())
+    ways = LetterRouter(topology.dying.values(), topology.router, StepBudget())
     try:
         for name, dying in sorted(topology.dying.items()):
             on = {queue for queue, _ in ways.first(dying)}
@@ -98,7 +98,7 @@ def _idle_arguments(topology: Topology) -> Iterator[Advised]:
     for name, queue in sorted(topology.queues.items()):
         if queue.declared:
             for setting in effective(
-                queue.declared, None, None, queue.type, topology.version, told=topology.in_force(queue)
+                queue.declared, None, None, queue.type, topology.version, reported=topology.in_force(queue)
             ):
                 if setting.remark and setting.source == ARGUMENT:
                     queues_by_reason.setdefault((f"x-{setting.name}", setting.remark), []).append(name)

@@ -14,7 +14,7 @@ from cryptography.fernet import InvalidToken
 
 from brokers import leases
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.definitions import compare
 from brokers.registry.connections import acting_client
 from brokers.registry.credentials import SealedError, fernet
@@ -32,7 +32,7 @@ _AT_MS: Final = 2 * 3_600_000
 
 def whole_definitions(broker: Broker) -> dict[str, Any]:
     """Return the definitions of a whole broker with its users. Raises BrokerError."""
-    definitions = Calls(acting_client(broker)).read("definitions")
+    definitions = OperationCalls(acting_client(broker)).read("definitions")
     if not isinstance(definitions, dict) or not definitions.get("users"):
         raise ForbiddenError(
             f"{broker.name} tells its users and permissions only to a user with the tag administrator.",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers.rabbitmq.dead_letter_routes import Ways
-from brokers.rabbitmq.keys import BudgetSpentError, StepBudget
-from brokers.rabbitmq.routing import Place
+from brokers.rabbitmq.dead_letter_routes import LetterRouter
+from brokers.rabbitmq.routing import Destination
+from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget
 from brokers.topology.reading import Topology
 
 _MOST = 500
@@ -20,7 +20,7 @@ class Inlet:
     """
 
     exchange: str
-    place: Place
+    place: Destination
     via: tuple[str, ...] = ()
     alternate: bool = False
     closed: bool = False
@@ -38,14 +38,14 @@ class Inflow:
 
 def inflow(topology: Topology, queue: str) -> Inflow:
     """Return all ways that lead into a queue."""
-    into: dict[tuple[str, bool], list[tuple[str, Place, bool]]] = {}
+    into: dict[tuple[str, bool], list[tuple[str, Destination, bool]]] = {}
     router = topology.router
     for exchange in topology.exchanges:
         for place in router.bound(exchange):
             into.setdefault((place.name, place.is_queue), []).append((exchange, place, False))
         beside = router.alternate_of(exchange)
         if beside:
-            into.setdefault((beside, False), []).append((exchange, Place(beside, False), True))
+            into.setdefault((beside, False), []).append((exchange, Destination(beside, False), True))
     inlets: list[Inlet] = []
     waiting: list[tuple[str, bool, tuple[str, ...]]] = [(queue, True, ())]
     visited = set()
@@ -60,7 +60,7 @@ def inflow(topology: Topology, queue: str) -> Inflow:
 
 
 def _letters(topology: Topology, queue: str) -> tuple[tuple[str, ...], bool]:
-    ways = Ways(topology.dying.values(), topology.router, StepBudget())
+    ways = LetterRouter(topology.dying.values(), topology.router, StepBudget())
     sources: list[str] = []
     try:
         for name, dying in sorted(topology.dying.items()):

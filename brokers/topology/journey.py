@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.dead_letter_routes import Dying, Reason
+from brokers.rabbitmq.dead_letter_routes import DeadLettering, Reason
 from brokers.rabbitmq.routing import Hop, copies
 from brokers.topology.near import Miss, misses
 from brokers.topology.reading import Topology
@@ -108,7 +108,7 @@ def _deaths(topology: Topology, queues: Iterable[str], keys: tuple[str, ...], he
 
 
 def _death(
-    topology: Topology, dying: Dying, key: str, onward: tuple[str, ...], headers: Table, before: frozenset[str]
+    topology: Topology, dying: DeadLettering, key: str, onward: tuple[str, ...], headers: Table, before: frozenset[str]
 ) -> Death:
     end, hops = End.DROPPED, list[Hop]()
     if topology.queues[dying.name].type == "stream":
@@ -133,7 +133,7 @@ def _death(
     )
 
 
-def _marked(headers: Table, dying: Dying, old: bool) -> Table:
+def _marked(headers: Table, dying: DeadLettering, old: bool) -> Table:
     """Return the headers with those that the broker adds to a dead letter and a headers exchange can compare."""
     reason = dying.reasons[0] if dying.reasons else Reason.REJECTED
     death_fields = {b"queue": dying.name.encode(), b"reason": reason.encode()}

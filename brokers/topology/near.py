@@ -9,9 +9,9 @@ from difflib import SequenceMatcher
 from typing import Any
 
 from brokers.rabbitmq.amqp.fields import Table
-from brokers.rabbitmq.header_bindings import compared, requires_all, same, told
-from brokers.rabbitmq.keys import MANY, ONE, words_of
-from brokers.rabbitmq.routing import Hop, Place
+from brokers.rabbitmq.header_bindings import as_api_json, compared, requires_all, same
+from brokers.rabbitmq.routing import Destination, Hop
+from brokers.rabbitmq.routing_keys import MANY, ONE, words_of
 from brokers.topology.reading import Topology
 
 _SHOWN = 3
@@ -25,7 +25,7 @@ class Miss:
     """A binding that did not match: `why` is a sentence."""
 
     exchange: str
-    place: Place
+    place: Destination
     why: str
 
 
@@ -35,11 +35,11 @@ def misses(
     """Return the bindings of these exchanges that a message missed by least, each with the reason."""
     router = topology.router
     reached = {hop.place.name for hop in hops}
-    sent = told(headers, old=router.old)
+    sent = as_api_json(headers, old=router.old)
     candidates: list[tuple[int, str, Miss]] = []
     for exchange in exchanges:
         kind = router.type_of(exchange)
-        places = router.bound(exchange) if exchange else [Place(name, True, name) for name in topology.queues]
+        places = router.bound(exchange) if exchange else [Destination(name, True, name) for name in topology.queues]
         for place in places if kind in {"direct", "topic", "headers"} else ():
             if place.name in reached:
                 continue
@@ -78,7 +78,7 @@ def _words(pattern: str, key: str) -> tuple[int, str]:
     return len(wrong), f"The {_ordinal(at)} word is {sent[at] or 'empty'}, not {word or 'empty'}."
 
 
-def _headers(place: Place, sent: Mapping[str, Any], *, old: bool) -> tuple[int, str]:
+def _headers(place: Destination, sent: Mapping[str, Any], *, old: bool) -> tuple[int, str]:
     """Say how many headers a message lacks for a binding of a headers exchange, and which is the first."""
     named = compared(place.arguments)
     if not named:

@@ -12,7 +12,7 @@ from typing import Any
 from brokers import leases
 from brokers.by_broker import ByBroker
 from brokers.rabbitmq import dead_letters, policy
-from brokers.rabbitmq.dead_letter_routes import Dying
+from brokers.rabbitmq.dead_letter_routes import DeadLettering
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.routing import Router
 from brokers.rabbitmq.structs import Binding, Exchange, Policy, Queue
@@ -45,7 +45,7 @@ class Topology:
         return Router(self.queues, self.exchanges.values(), self.bindings, self.policies.values(), self.version)
 
     @cached_property
-    def dying(self) -> Mapping[str, Dying]:
+    def dying(self) -> Mapping[str, DeadLettering]:
         """What each queue does with messages that die in it. Nothing dies in a stream."""
         return {name: self._dying(queue) for name, queue in self.queues.items()}
 
@@ -73,10 +73,10 @@ class Topology:
         operator = policy.matching(self.operator_policies, queue.vhost, queue.name, queue.type, version=self.version)
         return policy.merged(own.keys if own else {}, operator.keys if operator else {})
 
-    def _dying(self, queue: Queue) -> Dying:
+    def _dying(self, queue: Queue) -> DeadLettering:
         if queue.type == "stream":
-            return Dying(queue.name, reasons=())
-        return dead_letters.dying(
+            return DeadLettering(queue.name, reasons=())
+        return dead_letters.dead_lettering(
             queue.name,
             queue.declared,
             self.in_force(queue),

@@ -13,7 +13,7 @@ import msgspec
 
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy import matching
@@ -71,7 +71,7 @@ def copy_of(retry: Retry, vhost: str) -> Retry:
 
 def run_trial(broker: Broker, vhost: str, copy: Retry) -> Trial:
     """Declare the copy, reject a message in it until it rests, and delete the copy. Raises BrokerError."""
-    calls = Calls(acting_client(broker))
+    calls = OperationCalls(acting_client(broker))
     with ExitStack() as cleanup:
         for step in copy.steps:
             operation = OPERATIONS[step.operation]
@@ -84,7 +84,7 @@ def run_trial(broker: Broker, vhost: str, copy: Retry) -> Trial:
     return Trial(arrivals, [arrival.dead for arrival in arrivals] == promised)
 
 
-def _remove(calls: Calls, step: Step) -> None:
+def _remove(calls: OperationCalls, step: Step) -> None:
     operation = OPERATIONS[_REMOVED_BY[step.operation]]
     # A queue with x-expires may have deleted itself.
     with suppress(NotFoundError):

@@ -130,7 +130,7 @@ def page(rights: Rights, filters: Filter) -> Page:
     )
 
 
-def told(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], str]:
+def visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], str]:
     """Return an entry's intent and sentence without what names a place that the reader may not see. Pure."""
     intent: dict[str, Any] = entry.intent
     if _names_hidden_place(rights, entry):

@@ -9,7 +9,7 @@ from operator import attrgetter
 from django.db import transaction
 from django.utils import timezone
 
-from brokers.access.accepted import KEY, AcceptedRisk
+from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act

@@ -12,11 +12,11 @@ from django.db import transaction
 from brokers import leases
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanState, StepOutcome
-from brokers.access.plans import applying
-from brokers.access.plans.applying import PlanError
+from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import Edit
-from brokers.access.plans.making import make, preview_in, step_in
-from brokers.access.plans.undoing import undo as plan_undo
+from brokers.access.plans.plan_runner import PlanError
+from brokers.access.plans.plan_storage import make, preview_in, step_in
+from brokers.access.plans.rollback import undo as plan_undo
 from brokers.access.plans.warnings import new_administrators
 from brokers.access.records import RecordKind
 from brokers.rabbitmq.errors import BrokerError
@@ -126,12 +126,12 @@ def apply(
             intent=_intent(plan),
         ) as done:
             with _as_refusal():
-                lease = applying.claim(plan, actor.who)
+                lease = plan_runner.claim(plan, actor.who)
             calls = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE)
             long = in_background and calls.count() > AT_ONCE
             try:
                 # Only whoever asked can be shown passwords, so these steps are never left to a job.
-                result = applying.run(plan, lease, passwords_only=long, password=password)
+                result = plan_runner.run(plan, lease, passwords_only=long, password=password)
             except BrokerError as error:
                 lease.release(ended_ms=leases.now_ms())
                 raise _StoppedError(str(error)) from error
@@ -143,7 +143,7 @@ def apply(
                     done.goes_on_in(job)
                 plan.refresh_from_db()
             else:
-                applying.finish(plan, lease, result.problem)
+                plan_runner.finish(plan, lease, result.problem)
                 done.sentence = plan.sentence
                 if plan.state != PlanState.APPLIED:
                     raise _StoppedError(plan.sentence)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers import leases
-from brokers.deleting import DAY_MS
+from brokers.batch_delete import DAY_MS
 from brokers.registry.models import Broker
 from brokers.topology.models import DismissedAdvice
 from dashboard.accounts.audit import Actor, act

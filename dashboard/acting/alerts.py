@@ -11,12 +11,12 @@ from brokers.alerts import rule_import, rule_storage, silences
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import Receipt, send_test
 from brokers.alerts.document import RuleDocument, document_of, plain, rule_of
-from brokers.alerts.files import Difference
 from brokers.alerts.models import OPEN, Alert, Channel, Rule, Silence
+from brokers.alerts.rules_file import Difference
 from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import management_of
+from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from dashboard.accounts import people
@@ -109,7 +109,7 @@ def acknowledge(actor: Actor, alerts: Sequence[Alert], comment: str = "") -> int
 class SilenceDocument:
     """A silence as the form and the API send it. Without a start it begins at once; without ids it is of everything.
 
-    `object` is a pattern as in grants; empty: all objects. `known`: its vhost comes from an alert and is there.
+    `object` is a pattern as in grants; empty: all objects. `vhost_exists`: its vhost comes from an alert and is there.
     """
 
     reason: str
@@ -119,7 +119,7 @@ class SilenceDocument:
     broker_id: int | None = None
     vhost: str = ""
     object: str = ""
-    known: bool = False
+    vhost_exists: bool = False
 
 
 def silence(actor: Actor, document: SilenceDocument) -> Silence:
@@ -133,7 +133,7 @@ def silence(actor: Actor, document: SilenceDocument) -> Silence:
         problems["vhost"] = "Name the broker, too."
     if broker is not None and document.vhost:
         check_vhost(actor.rights, broker, document.vhost)
-        unknown = "" if document.known else unknown_vhost(actor.rights, broker, document.vhost)
+        unknown = "" if document.vhost_exists else unknown_vhost(actor.rights, broker, document.vhost)
         problems |= {"vhost": unknown} if unknown else {}
     if problems:
         raise silences.SilenceError(problems)
@@ -175,7 +175,7 @@ def _is_new(broker: Broker, vhost: str) -> bool:
     if broker.paused:
         return False
     try:
-        clients = management_of(broker)
+        clients = http_clients(broker)
         return any(record.name == vhost for record in Management(clients.endpoint, client=clients.management).vhosts())
     except (BrokerError, SealedError):
         return False

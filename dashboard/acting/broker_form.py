@@ -72,13 +72,13 @@ def read(data: Mapping[str, str], before: BrokerInput = BLANK) -> EnteredBroker:
     return enter(before, values, by_token=data.get("signs_in") == "token")
 
 
-def shown(broker: BrokerInput) -> dict[str, str]:
+def initial_texts(broker: BrokerInput) -> dict[str, str]:
     """Return the texts of the form for a broker as it is: everything but its secrets."""
     texts = {name: _text(getattr(broker, name)) for name in COLUMNS}
     return {**texts, "signs_in": "token" if broker.token else "password"}
 
 
-def shown_again(data: Mapping[str, str]) -> dict[str, str]:
+def posted_texts(data: Mapping[str, str]) -> dict[str, str]:
     """Return the texts of a posted form: no secret goes back to the browser, not from within an address either."""
     texts = {name: data.get(name, "") for name in (*COLUMNS, "signs_in")}
     return {name: without_credentials(text) if name.endswith(_ADDRESSES) else text for name, text in texts.items()}

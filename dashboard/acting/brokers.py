@@ -18,7 +18,7 @@ from dashboard.accounts.guards import Place
 from dashboard.accounts.rights import Role
 from dashboard.acting import broker_form as form
 from dashboard.acting import connection
-from dashboard.acting.connection import FirstAnswer, StepShown, steps_of
+from dashboard.acting.connection import FirstAnswer, StepReport, steps_of
 
 
 def stored(broker: Broker) -> tuple[BrokerInput, str]:
@@ -70,7 +70,7 @@ def edit(actor: Actor, broker: Broker, entered: form.EnteredBroker, before: Brok
 
 def test(
     actor: Actor, broker: Broker | None, entered: form.EnteredBroker, before: BrokerInput | None
-) -> list[StepShown]:
+) -> list[StepReport]:
     """Test the connection with what is entered, step by step, and change nothing.
 
     `before` is the broker as it is stored. A new address takes an administrator of all brokers: the steps tell what

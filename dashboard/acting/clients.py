@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from brokers.rabbitmq.closing import close_connection
+from brokers.rabbitmq.connection_close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import acting_client, management_of
+from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, act
@@ -27,7 +27,7 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str) -> str:
             if not name:
                 raise ActRefusedError(_ENDED)
             # The user for messages may not see connections.
-            watching = management_of(broker)
+            watching = http_clients(broker)
             connection = Management(watching.endpoint, client=watching.management).connection(name)
             if connection.vhost != vhost:
                 raise ActRefusedError(f"This is no connection to {vhost}.")
@@ -40,4 +40,4 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str) -> str:
     except SealedError as error:
         raise ActRefusedError(str(error)) from error
     except BrokerError as error:
-        raise ActRefusedError(failures.told(actor.rights, broker, error)) from error
+        raise ActRefusedError(failures.explain(actor.rights, broker, error)) from error

@@ -37,7 +37,7 @@ _PASSING = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class StepShown:
+class StepReport:
     """One step: `state` is ok, warning, critical or idle (not tried)."""
 
     name: str
@@ -71,7 +71,7 @@ def first_answer(broker: BrokerInput) -> FirstAnswer:
     return FirstAnswer({"username" if failed.kind is ErrorKind.FORBIDDEN else "management_url": sentence})
 
 
-def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str = "") -> list[StepShown]:
+def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str = "") -> list[StepReport]:
     """Run the check, up to the step `last` where one is named, and return its steps.
 
     What has not ended after `deadline_s` is given up, and its step says so.
@@ -79,23 +79,23 @@ def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str =
     try:
         place = endpoint(broker)
     except BrokerError as error:
-        return [StepShown("Address", "critical", error.sentence, error.remedy)]
-    outbox: queue.Queue[StepShown | None] = queue.Queue()
+        return [StepReport("Address", "critical", error.sentence, error.remedy)]
+    outbox: queue.Queue[StepReport | None] = queue.Queue()
     threading.Thread(target=_run, args=(place, outbox, last), name="connect-check", daemon=True).start()
     end = time.monotonic() + deadline_s
-    steps: list[StepShown] = []
+    steps: list[StepReport] = []
     while True:
         try:
             step = outbox.get(timeout=max(0.0, end - time.monotonic()))
         except queue.Empty:
             given_up = f"No complete answer within {formats.duration(deadline_s)}."
-            return [*steps, StepShown("Given up", "critical", given_up)]
+            return [*steps, StepReport("Given up", "critical", given_up)]
         if step is None:
             return steps
         steps.append(step)
 
 
-def result_of(steps: list[StepShown]) -> tuple[str, str]:
+def result_of(steps: list[StepReport]) -> tuple[str, str]:
     """Return the state and the sentence that sum a test up; both empty where there was none."""
     if not steps:
         return "", ""
@@ -106,7 +106,7 @@ def result_of(steps: list[StepShown]) -> tuple[str, str]:
     return ("warning", f"Connected. Warnings: {', '.join(warned)}") if warned else ("ok", "Connected")
 
 
-def _run(place: Endpoint, outbox: queue.Queue[StepShown | None], last: str) -> None:
+def _run(place: Endpoint, outbox: queue.Queue[StepReport | None], last: str) -> None:
     try:
         for step in connect_check.check(place):
             outbox.put(_report(step))
@@ -115,12 +115,12 @@ def _run(place: Endpoint, outbox: queue.Queue[StepShown | None], last: str) -> N
     except Exception:
         logger.exception("The check of %s ended by a fault in Warren", place.address)
         sentence = "An error in Warren ended the test. See the server's log."
-        outbox.put(StepShown("Given up", "critical", sentence))
+        outbox.put(StepReport("Given up", "critical", sentence))
     outbox.put(None)
 
 
-def _report(step: CheckStep) -> StepShown:
+def _report(step: CheckStep) -> StepReport:
     milliseconds = f"{step.seconds * 1000:,.0f} ms" if step.seconds >= 0.001 else "under 1 ms"
     took = "" if step.verdict is connect_check.Verdict.IDLE else milliseconds
     commands = "\n".join(step.commands)
-    return StepShown(step.name, step.verdict.value, step.sentence, step.remedy, commands, took, step.kind)
+    return StepReport(step.name, step.verdict.value, step.sentence, step.remedy, commands, took, step.kind)

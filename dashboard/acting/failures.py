@@ -11,7 +11,7 @@ from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.rights import Rights
 
 
-def told(rights: Rights, broker: Broker, error: BrokerError) -> str:
+def explain(rights: Rights, broker: Broker, error: BrokerError) -> str:
     """Return what went wrong. Whoever sees only some vhosts of the broker is not told its addresses."""
     if rights.sees_whole(broker.pk):
         return f"{error.sentence} {error.remedy}"
@@ -28,4 +28,4 @@ def as_refusal(rights: Rights, broker: Broker) -> Iterator[None]:
     try:
         yield
     except BrokerError as error:
-        raise ActRefusedError(told(rights, broker, error)) from error
+        raise ActRefusedError(explain(rights, broker, error)) from error

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
-from brokers.messages.look import Looked
+from brokers.messages.look import LookReport
 from brokers.messages.look_plan import Method
 from brokers.messages.look_words import words
 from brokers.rabbitmq.http import Answer
@@ -84,7 +84,7 @@ def _for_trail(action: str, body: Mapping[str, Any]) -> dict[str, Any]:
     return dict(body)
 
 
-def look(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> Looked:
+def look(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> LookReport:
     """Look at messages that go back to their queue. Raises RefusedError, and ActRefusedError where they would not."""
     facts, plan = messages.plan(actor, broker, vhost, queue, max_count)
     if plan.method is not Method.RETURN:

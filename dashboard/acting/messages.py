@@ -19,14 +19,14 @@ from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export as exporting
-from brokers.messages.look import Looked, LookRefusedError, planned
+from brokers.messages.look import LookRefusedError, LookReport, plan_look
 from brokers.messages.look import look as looking
 from brokers.messages.look_plan import QueueFacts, WayToLook
 from brokers.messages.models import FailureGroup, InboxLetter
-from brokers.messages.publish import Fate, Published
+from brokers.messages.publish import Fate, PublishOutcome
 from brokers.messages.queue_limits import QueueFullError
 from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.replay.starting import source_of
+from brokers.messages.replay.replay_job import source_of
 from brokers.messages.spool import Spool
 from brokers.messages.streams import Start
 from brokers.rabbitmq.amqp.connection import connect
@@ -38,7 +38,7 @@ from dashboard.accounts.audit import Act, Actor, ActRefusedError, act
 from dashboard.accounts.guards import require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import failures
-from dashboard.acting.replay_asked import LONGEST_NAME, TOO_LONG
+from dashboard.acting.replay_request import LONGEST_NAME, TOO_LONG
 
 
 def plan(
@@ -47,7 +47,7 @@ def plan(
     """Return how a queue can be looked at. No act: nothing is read. Takes the power to look."""
     require_power(actor.rights, Power.LOOK, broker, vhost)
     with failures.as_refusal(actor.rights, broker):
-        return planned(broker, vhost, queue, max_count, raise_limit=raise_limit)
+        return plan_look(broker, vhost, queue, max_count, raise_limit=raise_limit)
 
 
 def look(
@@ -59,7 +59,7 @@ def look(
     offset: Start = None,
     *,
     raise_limit: bool = False,
-) -> Looked:
+) -> LookReport:
     """Read the first letters of a queue and return them. Takes the power to look. Raises RefusedError."""
     with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
         report = looking(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
@@ -146,11 +146,11 @@ def publish(
     letters: Iterable[Letter],
     *,
     key: str | None = None,
-    told: Callable[[Published], None] | None = None,
+    on_outcome: Callable[[PublishOutcome], None] | None = None,
 ) -> Counter[Fate]:
-    """Publish messages, and count what became of them; `told` hears it of each. Takes the power to replay.
+    """Publish messages, and count what became of them; `on_outcome` hears it of each. Takes the power to replay.
 
-    Where the broker fails in the middle, `told` has heard of every message that was sent. People who don't see
+    Where the broker fails in the middle, `on_outcome` has heard of every message that was sent. People who don't see
     the whole broker don't get its own sentences.
     """
     sees_all_vhosts = actor.rights.sees_whole(broker.pk)
@@ -164,8 +164,8 @@ def publish(
             try:
                 for outcome in publishing.publish(broker, vhost, exchange, letters, key=key):
                     counts[outcome.fate] += 1
-                    if told is not None:
-                        told(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))
+                    if on_outcome is not None:
+                        on_outcome(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))
             except BrokerError as error:
                 # For the audit trail.
                 error.sentence += _before(counts)

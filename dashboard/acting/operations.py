@@ -13,8 +13,8 @@ from typing import Any, Final
 from django.http import Http404
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.bindings import bindings_of_exchange
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.operations.lookups import bindings_of_exchange
 from brokers.rabbitmq.operations.operation import Operation, Right, Step, subject_of
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import acting_client
@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class OperationResult:
     """What an operation did. `entry_id` is its entry in the audit trail; `undoable`: `undo` takes it back."""
 
     entry_id: int
@@ -48,7 +48,7 @@ class Done:
     undoable: bool
 
 
-def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any]) -> Done:
+def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any]) -> OperationResult:
     """Do an operation. Takes its right on the vhost, or on the broker where it names none.
 
     Raises InvalidValuesError, RefusedError (403) and ActRefusedError.
@@ -63,11 +63,11 @@ def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str
         calls.do(operation, values, before.record)
         done.sentence = operation.done.format_map(values)
         note_result(done, calls, before.undo if undoable else ())
-    return Done(done.entry_id, done.sentence, undoable)
+    return OperationResult(done.entry_id, done.sentence, undoable)
 
 
 @dataclass(frozen=True, slots=True)
-class BatchResult(Done):
+class BatchResult(OperationResult):
     """What an operation did to several things. `failed` says of each that it failed at what was wrong."""
 
     failed: tuple[str, ...] = ()
@@ -96,7 +96,7 @@ def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequ
                 before = calls.before(operation, values)
                 calls.do(operation, values, before.record)
             except (BrokerError, ActRefusedError) as error:
-                why = failures.told(actor.rights, broker, error) if isinstance(error, BrokerError) else str(error)
+                why = failures.explain(actor.rights, broker, error) if isinstance(error, BrokerError) else str(error)
                 problem = f" {operation.title}, {names[completed].partition(' ')[2]}: {why}"
                 break
             # What was done last is undone first. The trail keeps no password, so a user's old one can't come back.
@@ -118,7 +118,9 @@ def definitions_of(actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
     """
     require(actor.rights, Role.ADMINISTRATOR, broker, vhost)
     with failures.as_refusal(actor.rights, broker):
-        definitions = Calls(acting_client(broker)).read("definitions", vhost) if vhost else whole_definitions(broker)
+        definitions = (
+            OperationCalls(acting_client(broker)).read("definitions", vhost) if vhost else whole_definitions(broker)
+        )
     if definitions is None:
         raise ActRefusedError(f"{broker.name} has no vhost {vhost} now.")
     # URIs of shovels and upstreams have passwords, which may reach beyond the vhost.
@@ -132,7 +134,7 @@ def _refuse_own_user(broker: Broker, operation: Operation, values: Mapping[str, 
         raise ActRefusedError(f"Warren signs in as {values['name']}. Change this user under Access.")
 
 
-def undo(actor: Actor, broker: Broker, entry_id: int) -> Done:
+def undo(actor: Actor, broker: Broker, entry_id: int) -> OperationResult:
     """Undo an operation by its entry in the audit trail, once. Takes the right of each step that this needs.
 
     It deletes no queue or exchange that is in use, and overwrites no later change.
@@ -164,7 +166,7 @@ def undo(actor: Actor, broker: Broker, entry_id: int) -> Done:
         done.sentence = f"Undone: {first.done.format_map(first.read(steps[0].values))}"
         if len(steps) > 1:
             done.sentence += f" {len(steps) - 1:,} more step{'s' if len(steps) > 2 else ''} followed."
-    return Done(done.entry_id, done.sentence, undoable=False)
+    return OperationResult(done.entry_id, done.sentence, undoable=False)
 
 
 def _widest(steps: Sequence[Step]) -> Operation:
@@ -173,7 +175,7 @@ def _widest(steps: Sequence[Step]) -> Operation:
     return max(operations, key=lambda operation: operation.right is Right.MANAGE_BROKER)
 
 
-def _refuse_loss(broker: Broker, calls: Calls, step: Step, steps: Sequence[Step]) -> None:
+def _refuse_loss(broker: Broker, calls: OperationCalls, step: Step, steps: Sequence[Step]) -> None:
     """Raise ActRefusedError where one of some steps would delete a queue or exchange that has come into use."""
     operation = OPERATIONS[step.operation]
     if operation.name == "exchange.delete":
@@ -189,7 +191,7 @@ def _refuse_loss(broker: Broker, calls: Calls, step: Step, steps: Sequence[Step]
         )
 
 
-def note_result(done: Act, calls: Calls, way_back: Sequence[Step]) -> None:
+def note_result(done: Act, calls: OperationCalls, way_back: Sequence[Step]) -> None:
     """Note how an act left the settings that undoing it would overwrite."""
     try:
         if way_back:
@@ -199,7 +201,7 @@ def note_result(done: Act, calls: Calls, way_back: Sequence[Step]) -> None:
         logger.warning("Undoing entry %s will not notice later changes: %s", done.entry_id, error.sentence)
 
 
-def _settings_digest(calls: Calls, steps: Sequence[Step]) -> str:
+def _settings_digest(calls: OperationCalls, steps: Sequence[Step]) -> str:
     """Return a digest of the present settings of what some steps are about, without passwords."""
     settings = []
     for step in steps:
@@ -215,7 +217,7 @@ def _settings_digest(calls: Calls, steps: Sequence[Step]) -> str:
 @contextmanager
 def audited(
     actor: Actor, broker: Broker, action: str, operation: Operation, values: Mapping[str, Any], **more: Any
-) -> Iterator[tuple[Act, Calls]]:
+) -> Iterator[tuple[Act, OperationCalls]]:
     """Run an audited operation. What the broker refuses becomes a sentence for the person."""
     with (
         failures.as_refusal(actor.rights, broker),
@@ -230,7 +232,7 @@ def audited(
             intent={"values": dict(values), **more},
         ) as done,
     ):
-        yield done, Calls(acting_client(broker))
+        yield done, OperationCalls(acting_client(broker))
 
 
 def with_reason(actor: Actor, values: dict[str, Any]) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from django.http import QueryDict
 
-from brokers.messages.kept_deaths import with_deaths
+from brokers.messages.death_history import with_deaths
 from brokers.messages.publish_checks import Rules, check_properties
 from brokers.messages.replay.outgoing import DROPPED_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError

@@ -10,7 +10,7 @@ from django.http import QueryDict
 
 from brokers.messages.replay.spec import ChosenLetters
 from brokers.registry.models import Broker
-from dashboard.acting.replay_asked import MOST_A_SECOND, RATE_SENTENCE, Away, ReplayRequest
+from dashboard.acting.replay_request import MOST_A_SECOND, RATE_SENTENCE, Away, ReplayRequest
 
 _MOST_LETTERS = 10_000
 _LARGEST = 2**53

@@ -19,17 +19,17 @@ from brokers.messages.inbox import letters_of
 from brokers.messages.look import LookRefusedError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay.doubt_decisions import decide
-from brokers.messages.replay.dry import EXAMINED_AT_MOST, SEARCHED_AT_MOST, DryRun, dry_run, examine
+from brokers.messages.replay.dry_run import EXAMINED_AT_MOST, SEARCHED_AT_MOST, DryRun, dry_run, examine
 from brokers.messages.replay.inbox_source import letter_of
+from brokers.messages.replay.replay_job import start, target_words
 from brokers.messages.replay.spec import spec_of
-from brokers.messages.replay.starting import start, target_words
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Act, Actor, ActRefusedError, act
 from dashboard.accounts.guards import Place, require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import failures
-from dashboard.acting.replay_asked import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest, check_names
-from dashboard.queries.replays.dry_run import Tried
+from dashboard.acting.replay_request import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest, check_names
+from dashboard.queries.replays.dry_run import DryRunSummary
 
 Verb = Literal["pause", "resume", "cancel"]
 VERBS: tuple[Verb, ...] = ("pause", "resume", "cancel")
@@ -66,7 +66,7 @@ def _try_inbox(broker: Broker, request: ReplayRequest) -> DryRun:
     return examine(letters, request.spec, broker, (request.to_broker or broker, request.target_vhost), rows.count())
 
 
-def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: Tried | None = None) -> Job:
+def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: DryRunSummary | None = None) -> Job:
     """Start a replay as a job; its entry in the audit trail is closed when it ends.
 
     Takes the power to replay on the vhost of the source and on that of the target. Raises RefusedError, ActRefusedError

@@ -8,7 +8,7 @@ from brokers.series.retention import Retention, set_retention
 from dashboard import formats
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
-from dashboard.queries.retention.page import Kept, RetentionPlan
+from dashboard.queries.retention.page import LevelUsage, RetentionPlan
 
 
 class UnconfirmedError(Exception):
@@ -43,7 +43,7 @@ def keep(actor: Actor, plan: RetentionPlan, confirmed: str) -> Retention:
     return plan.retention
 
 
-def loss(kept: Kept) -> str:
+def loss(kept: LevelUsage) -> str:
     """Say what is deleted of one resolution."""
     return (
         f"{kept.field.label}: {formats.size(kept.deleted_bytes)} of history older than {kept.value:,} "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
@@ -12,11 +12,11 @@ from brokers.topology.retry import Retry
 from brokers.topology.retry_trial import Trial, copy_of, run_trial
 from dashboard.accounts.audit import Actor, ActRefusedError, act
 from dashboard.accounts.operation_rights import needs
-from dashboard.acting.failures import told
-from dashboard.acting.operations import Done, note_result
+from dashboard.acting.failures import explain
+from dashboard.acting.operations import OperationResult, note_result
 
 
-def build(actor: Actor, broker: Broker, retry: Retry) -> Done:
+def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
     """Declare what a retry needs, then set the queue's policy. Raises RefusedError (403) and ActRefusedError.
 
     Undoing it takes the policy back. Messages that wait then still come back to the queue.
@@ -30,7 +30,7 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> Done:
         with act(
             actor, "retry.build", **needs(policy), broker=broker, vhost=vhost, subject=retry.queue, intent=intent
         ) as done:
-            calls = Calls(acting_client(broker))
+            calls = OperationCalls(acting_client(broker))
             for step in declared:
                 operation = OPERATIONS[step.operation]
                 calls.do(operation, operation.read(step.values), None)
@@ -40,10 +40,10 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> Done:
             note_result(done, calls, before.undo)
             done.sentence = f"{retry.queue} tries rejected messages again, {len(retry.waits_ms)} times at most."
     except BrokerError as error:
-        raise ActRefusedError(told(actor.rights, broker, error)) from error
+        raise ActRefusedError(explain(actor.rights, broker, error)) from error
     finally:
         forget(broker)
-    return Done(done.entry_id, done.sentence, bool(before.undo))
+    return OperationResult(done.entry_id, done.sentence, bool(before.undo))
 
 
 def send_test_message(actor: Actor, broker: Broker, vhost: str, retry: Retry) -> Trial:
@@ -56,7 +56,7 @@ def send_test_message(actor: Actor, broker: Broker, vhost: str, retry: Retry) ->
             trial = run_trial(broker, vhost, copy)
             done.sentence = f"The test message {'went' if trial.passed else 'did not go'} as planned."
     except BrokerError as error:
-        raise ActRefusedError(told(actor.rights, broker, error)) from error
+        raise ActRefusedError(explain(actor.rights, broker, error)) from error
     finally:
         forget(broker)
     return trial

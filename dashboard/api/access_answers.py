@@ -16,10 +16,10 @@ from dashboard.api.auth import rights
 from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import Moment, Page, PageQuery, StrictSchema, Text, moment, paged, refuse_unknown
-from dashboard.queries.access.ask import decided
 from dashboard.queries.access.findings import matching, open_findings
-from dashboard.queries.access.findings_once import findings_within
-from dashboard.queries.access.visible_permissions import SeenAccess, UnreadError, seen
+from dashboard.queries.access.findings_cache import findings_within
+from dashboard.queries.access.question_box import decide_in_full
+from dashboard.queries.access.visible_permissions import UnreadError, VisibleAccess, visible_access
 
 router = Router(tags=["access"])
 MOST_QUESTIONS = 1_000
@@ -99,7 +99,9 @@ def ask_access(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> An
     for number, question in enumerate(body.questions):
         fields: dict[str, Any] = question.model_dump(exclude_none=True, by_alias=True)
         try:
-            answer = decided(index.access, question_of(fields), access.external, whole=index.whole)
+            answer = decide_in_full(
+                index.access, question_of(fields), access.external, sees_all_vhosts=index.has_all_vhosts
+            )
         except QuestionError as error:
             raise ProblemError(422, errors={f"questions.{number}": str(error)}) from error
         answers.append(AnswerItem(allowed=answer.allowed, why=" ".join(answer.why)))
@@ -140,9 +142,9 @@ def _finding_item(finding: AccessFinding) -> FindingItem:
     )
 
 
-def _visible_access(request: HttpRequest, broker_id: int) -> SeenAccess:
+def _visible_access(request: HttpRequest, broker_id: int) -> VisibleAccess:
     person = rights(request)
     try:
-        return seen(person, broker_or_404(person, broker_id))
+        return visible_access(person, broker_or_404(person, broker_id))
     except UnreadError as error:
         raise ProblemError(503, f"{error.sentence} {error.remedy}".strip()) from error

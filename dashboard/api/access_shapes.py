@@ -8,9 +8,9 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.access.models import Plan, PlanState
-from brokers.access.plans.applying import standing
 from brokers.access.plans.edits import OPERATIONS
-from brokers.access.plans.making import MOST_EFFECTS, preview_in
+from brokers.access.plans.plan_runner import current_state
+from brokers.access.plans.plan_storage import MOST_EFFECTS, preview_in
 from dashboard.acting.access import confirmation
 from dashboard.api.shapes import Moment, StrictSchema, Text, moment
 
@@ -139,7 +139,7 @@ def plan_item(plan: Plan, passwords: dict[str, str] | None = None) -> PlanItem:
     return PlanItem(
         id=plan.pk,
         broker_id=plan.broker_id,
-        state=standing(plan),
+        state=current_state(plan),
         sentence=plan.sentence,
         confirm=confirmation(plan) or None,
         undo_of=plan.undo_of_id,

@@ -9,9 +9,9 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.alerts.backtest import Episode, backtest
+from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, rule_of
 from brokers.alerts.models import Rule
-from brokers.alerts.rule import evaluated
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from brokers.registry.slots import Directory
@@ -57,10 +57,10 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
     start_ms = moments.of_field("from", query.from_) or end_ms - _SPAN_MS
     if start_ms >= end_ms:
         raise ProblemError(422, errors={"from": "`from` must lie before `to`."})
-    rule = evaluated(rule_of(body))
+    rule = compile_rule(rule_of(body))
     episodes: list[Episode] = []
     for broker in Broker.objects.order_by("name"):
-        if rule.watches.takes_broker(broker.name):
+        if rule.scope.takes_broker(broker.name):
             directory = Directory(broker.pk, past=True)
             directory.refresh()
             episodes += backtest(rule, broker, directory, start_ms, end_ms)

@@ -23,7 +23,7 @@ from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput
 from brokers.series.metrics import METRICS, Kind, Shape
 from dashboard.acting.brokers import stored
-from dashboard.acting.connection import StepShown
+from dashboard.acting.connection import StepReport
 from dashboard.api.measure_names import default_measures
 from dashboard.api.shapes import Figures, FigureValues, Moment, StrictSchema, Text, Unknown, figures, moment, reasons
 from dashboard.queries.figures.cell_of import why_unknown
@@ -176,7 +176,7 @@ def item(facts: BrokerFacts) -> BrokerItem:
             reason=facts.reason_sentence,
             remedy=facts.remedy,
         ),
-        whole=facts.whole,
+        whole=facts.sees_all_vhosts,
         version=facts.version,
         polled_at=moment(facts.at_ms),
         cadence_s=facts.cadence_s,
@@ -196,7 +196,7 @@ def full(facts: BrokerFacts, settings: Broker | None) -> BrokerFull:
     )
 
 
-def steps(checks: Sequence[StepShown]) -> Tested:
+def steps(checks: Sequence[StepReport]) -> Tested:
     """Return a connection check's steps."""
     return Tested(
         ok=all(step.state != "critical" for step in checks),
@@ -216,9 +216,9 @@ def steps(checks: Sequence[StepShown]) -> Tested:
 def _figures(facts: BrokerFacts) -> tuple[FigureValues, dict[str, str]]:
     names = default_measures(Kind.BROKER)
     values = figures(_broker_values(facts, names), names)
-    kind = Kind.BROKER if facts.whole else Kind.VHOST
+    kind = Kind.BROKER if facts.sees_all_vhosts else Kind.VHOST
     unknown = reasons(values, kind, facts.unknown, why_unknown(facts))
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         of_vhosts = {*names_of(Kind.VHOST), "vhosts"} - {"drain_time_recent"}
         unknown = {name: why if name in of_vhosts else _LIMITED for name, why in unknown.items()}
     return values, unknown
@@ -233,8 +233,8 @@ def _broker_values(facts: BrokerFacts, names: Sequence[str]) -> dict[str, float]
         definition = measure(Kind.BROKER, name)
         if definition is None or definition.compute is None or name in values:
             continue
-        if facts.whole and facts.shown is not None:
-            values[name] = value(facts.shown, Kind.BROKER, 0, name)
+        if facts.sees_all_vhosts and facts.snapshot is not None:
+            values[name] = value(facts.snapshot, Kind.BROKER, 0, name)
         elif name in {"growth", "drain_time"}:
             growth = grows(facts)
             parts = {need: np.array([facts.totals.get(need, math.nan)]) for need in definition.needs}
@@ -262,7 +262,7 @@ def _node(facts: BrokerFacts, node: NodeFigures) -> Node:
 
 def _vhost(facts: BrokerFacts, vhost: VhostFigures) -> Vhost:
     names = default_measures(Kind.VHOST)
-    snapshot = facts.shown if facts.fresh else None
+    snapshot = facts.snapshot if facts.fresh else None
     values = figures({name: value(snapshot, Kind.VHOST, vhost.slot, name) for name in names} if snapshot else {}, names)
     return Vhost(
         name=vhost.name,

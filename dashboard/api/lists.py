@@ -71,7 +71,7 @@ def item(listing: AnyListing, line: Line) -> dict[str, Any]:
 
 def figures_of(line: Line, measures: Sequence[str]) -> dict[str, Any]:
     """Return measures of a line, and why those are unknown that are."""
-    values = figures({name: line.told(name) for name in measures}, measures)
+    values = figures({name: line.api_figure(name) for name in measures}, measures)
     return {"figures": values, "unknown": {name: line.why(name) for name, value in values.items() if value is None}}
 
 

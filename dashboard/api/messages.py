@@ -13,7 +13,7 @@ from brokers.messages import inbox
 from brokers.messages.look import LookRefusedError
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.publish import Fate
-from brokers.messages.publish import Published as Told
+from brokers.messages.publish import PublishOutcome as Told
 from brokers.messages.queue_lock import left_on_broker
 from brokers.messages.streams import BadStartError, start_of
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -28,8 +28,8 @@ from dashboard.api import message_shapes as shapes
 from dashboard.api.auth import actor, rights
 from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
+from dashboard.api.raw_path import decoded
 from dashboard.api.shapes import Page, paged, plain, refuse_unknown
-from dashboard.api.undecoded import decoded
 
 router = Router(tags=["messages"])
 _QUEUE = "/brokers/{id:broker_id}/queues/{vhost}/{name}"
@@ -196,7 +196,7 @@ def _publish(
     outcomes: list[Told] = []
     with _missing_as_404():
         counts = acting.publish(
-            actor(request), broker, vhost, exchange, _letters(body.messages), key=key, told=outcomes.append
+            actor(request), broker, vhost, exchange, _letters(body.messages), key=key, on_outcome=outcomes.append
         )
     fates = [shapes.MessageFate(fate=outcome.fate.value, reason=outcome.reason) for outcome in outcomes]
     return shapes.Published(**{fate.value: counts[fate] for fate in Fate}, messages=fates)

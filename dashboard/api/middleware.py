@@ -10,7 +10,7 @@ from django.http import HttpRequest
 from django.http.response import HttpResponseBase
 
 from dashboard.api.problems import CONTENT_TYPE, problem
-from dashboard.api.undecoded import encoded_path, is_api, sent_path
+from dashboard.api.raw_path import encoded_path, is_api, sent_path
 
 _KEPT = ("Allow", "Retry-After", "WWW-Authenticate")
 

@@ -95,7 +95,7 @@ def _add(operation: Operation) -> None:
     )(view)
 
 
-def _answer(done: acting.Done) -> Done:
+def _answer(done: acting.OperationResult) -> Done:
     return Done(sentence=done.sentence, entry=done.entry_id, undoable=done.undoable)
 
 

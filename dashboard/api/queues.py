@@ -15,11 +15,11 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.guards import no_such_broker
 from dashboard.api.auth import rights
 from dashboard.api.lists import figures_of, item, item_schema, measures_listed
+from dashboard.api.raw_path import decoded
 from dashboard.api.shapes import Moment, moment, plain, refuse_unknown
-from dashboard.api.undecoded import decoded
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
-from dashboard.queries.queue.readers import readers_of, without_address
+from dashboard.queries.queue.stream_readers import readers_of, without_address
 
 router = Router(tags=["queues"])
 _FIGURES = tuple(dict.fromkeys((*measures_listed(QUEUES), *(measure.name for measure in measures_of(Kind.QUEUE)))))
@@ -85,7 +85,7 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
     if not lines:
         raise Http404(f"{facts.name} has no such queue now, or none that you may see.")
     [line] = lines
-    queue, detail = line.known, line.detail
+    queue, detail = line.queue, line.detail
     definition = _Definition(
         operator_policy=detail.operator_policy,
         arguments=detail.arguments,
@@ -93,9 +93,9 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
         dead_letters_of=list(detail.dead_letters_of),
         dead_letter_sources=detail.dead_letter_sources,
         waits=detail.waits,
-        node=detail.node if facts.whole else None,
-        members=list(detail.members) if facts.whole else None,
-        online=list(detail.online) if facts.whole else None,
+        node=detail.node if facts.sees_all_vhosts else None,
+        members=list(detail.members) if facts.sees_all_vhosts else None,
+        online=list(detail.online) if facts.sees_all_vhosts else None,
         first_seen=moment(queue.first_seen_ms or None),
         broker_state=detail.state,
         stream_readers=_readers(facts, queue) if detail.type == "stream" else None,
@@ -105,7 +105,7 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
 
 def _readers(facts: BrokerFacts, queue: KnownObject) -> StreamReaders:
     reading, readers = readers_of(facts.id, queue.vhost, queue.name)
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         readers = tuple(without_address(reader) for reader in readers)
     fields = StreamReader.model_fields
     return StreamReaders(

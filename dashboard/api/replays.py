@@ -18,7 +18,7 @@ from brokers.messages.replay.spec import ChosenLetters
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.rights import Rights
 from dashboard.acting import replays as acting
-from dashboard.acting.replay_asked import NotThereError, ReplayRequest
+from dashboard.acting.replay_request import ReplayRequest, UnusableNameError
 from dashboard.api import moments
 from dashboard.api.auth import actor, rights
 from dashboard.api.openapi import content, problem_answer
@@ -83,7 +83,7 @@ def start_replay(
             dry_run = acting.try_out(actor(request), broker, spec)
             return Status(HTTPStatus.OK, DryRunAnswer.model_validate(asdict(dry_run)))
         job = acting.replay(actor(request), broker, spec)
-    except NotThereError as error:
+    except UnusableNameError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
     except JobError as error:
@@ -172,7 +172,7 @@ def _steer(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayIte
 
 
 def _replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
-    replay = visible_replays.replay_seen(rights(request), replay_id)
+    replay = visible_replays.visible_replay(rights(request), replay_id)
     if replay is None:
         raise Http404("There is no such replay, or none that you may see.")
     return replay

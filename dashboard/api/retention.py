@@ -15,7 +15,7 @@ from dashboard.acting import retention as acting
 from dashboard.api.auth import actor, rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import Moment, Text, moment, refuse_unknown
-from dashboard.queries.retention.page import Kept, RetentionPlan, entered, plan
+from dashboard.queries.retention.page import LevelUsage, RetentionPlan, entered, plan
 
 router = Router(tags=["brokers"])
 
@@ -109,7 +109,7 @@ def _answer(forecast: RetentionPlan) -> RetentionAnswer:
     )
 
 
-def _level(level: Kept) -> LevelKept:
+def _level(level: LevelUsage) -> LevelKept:
     return LevelKept(
         field=level.field.name,
         kept=level.value,

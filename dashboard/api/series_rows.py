@@ -17,7 +17,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.measures.read import Many, read, read_each
+from brokers.measures.read import SeriesByObject, read, read_each
 from brokers.measures.registry import names_of
 from brokers.series.metrics import Kind
 from dashboard.api.measure_names import unit_of
@@ -127,7 +127,7 @@ def content_type(form: Form) -> str:
     return (_Csv if form is Form.CSV else _JsonLines).content_type
 
 
-def _read(export: Export, piece: Piece) -> Many:
+def _read(export: Export, piece: Piece) -> SeriesByObject:
     subject, spec = export.subject, export.spec
     if not subject.summed:
         slots = subject.slots[piece.first : piece.last]
@@ -143,7 +143,7 @@ def _read(export: Export, piece: Piece) -> Many:
         nothing = np.full(len(series.times_ms), np.nan)
         return {name: columns.get(name, nothing)[np.newaxis] for name in spec.metrics}
 
-    return Many(
+    return SeriesByObject(
         np.zeros(1, dtype=np.uint32),
         series.times_ms,
         rows_of(series.values),
@@ -155,7 +155,7 @@ def _read(export: Export, piece: Piece) -> Many:
 
 
 def _batches(
-    writer: _Csv | _JsonLines, export: Export, objects: Sequence[ObjectName], many: Many
+    writer: _Csv | _JsonLines, export: Export, objects: Sequence[ObjectName], many: SeriesByObject
 ) -> Iterator[tuple[bytes, int]]:
     """Yield text and how many rows it has; a row in which nothing is known is left out."""
     by_slot = {entry.slot: entry for entry in objects}
@@ -180,7 +180,7 @@ def _batches(
         yield b"".join(buffer), count
 
 
-def _columns(export: Export, many: Many) -> list[NDArray[np.float64]]:
+def _columns(export: Export, many: SeriesByObject) -> list[NDArray[np.float64]]:
     if not export.spread:
         return [many.values[name] for name in export.spec.metrics]
     return [part[name] for name in export.spec.metrics for part in (many.values, many.low, many.high)]

@@ -11,13 +11,13 @@ from pydantic import Field
 from brokers.rabbitmq.amqp.json_fields import LetterError
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.routing import Place
+from brokers.rabbitmq.routing import Destination
 from brokers.topology.graph import Kind, Way, draw
 from brokers.topology.inflow import inflow
 from brokers.topology.journey import End, Journey, follow
 from brokers.topology.reading import Topology, recent_topology
 from dashboard.accounts.guards import broker_or_404, check_vhost
-from dashboard.acting.failures import told
+from dashboard.acting.failures import explain
 from dashboard.api.auth import rights
 from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
@@ -224,13 +224,13 @@ def _topology(request: HttpRequest, broker_id: int, vhost: str) -> Topology:
     try:
         return recent_topology(broker, vhost)
     except BrokerError as error:
-        sentence = told(person, broker, error)
+        sentence = explain(person, broker, error)
         if isinstance(error, NotFoundError):
             raise Http404(sentence) from error
         raise ProblemError(503, sentence) from error
 
 
-def _binding(exchange: str, place: Place) -> dict[str, Any]:
+def _binding(exchange: str, place: Destination) -> dict[str, Any]:
     return {
         "exchange": exchange,
         "destination": place.name,

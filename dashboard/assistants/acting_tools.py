@@ -19,15 +19,15 @@ from brokers.messages.replay.spec import ChosenLetters
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.registry.connections import management_of
+from brokers.registry.connections import http_clients
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.guards import RefusedError, require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import operations, replays
-from dashboard.acting.failures import told
-from dashboard.acting.replay_asked import ReplayRequest
-from dashboard.assistants.asker import ASKER, Asker, NoAnswerError, as_data
+from dashboard.acting.failures import explain
+from dashboard.acting.replay_request import ReplayRequest
+from dashboard.assistants.caller import CALLER, Caller, NoAnswerError, as_data
 
 # A code is good for so long, and up to twice that.
 _GOOD_S: Final = 600
@@ -46,7 +46,7 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
     asker, row = _acting(broker, vhost)
     with _refusals(asker, row):
         require_power(asker.rights, Power.PURGE, row, vhost)
-        clients = management_of(row)
+        clients = http_clients(row)
         ready = Management(clients.endpoint, client=clients.management).queue(vhost, queue).messages_ready or 0
         announced, _, code = confirm.partition("-")
         what = ("purge", row.pk, vhost, queue)
@@ -94,16 +94,16 @@ ACTING: Final[tuple[Callable[..., str], ...]] = (purge_queue, replay_messages)
 _WRONG_CODE = "Nothing was changed: `confirm` is not the code of this call, or older than ten minutes. Call without it."
 
 
-def _acting(broker: str, vhost: str) -> tuple[Asker, Broker]:
+def _acting(broker: str, vhost: str) -> tuple[Caller, Broker]:
     """Return who asks, and a broker on which they see the vhost. Raises NoAnswerError, also without the switch."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     if not asker.may_act:
         raise NoAnswerError(_SWITCHED_OFF)
     return asker, asker.broker_with(broker, vhost)
 
 
 @contextmanager
-def _refusals(asker: Asker, broker: Broker) -> Iterator[None]:
+def _refusals(asker: Caller, broker: Broker) -> Iterator[None]:
     """Turn what keeps an act from being done into an answer that the assistant reads."""
     try:
         yield
@@ -112,14 +112,14 @@ def _refusals(asker: Asker, broker: Broker) -> Iterator[None]:
     except JobError as error:
         raise NoAnswerError(error.sentence) from error
     except BrokerError as error:
-        raise NoAnswerError(told(asker.rights, broker, error)) from error
+        raise NoAnswerError(explain(asker.rights, broker, error)) from error
 
 
-def _code(asker: Asker, *what: object, earlier: int = 0) -> str:
+def _code(asker: Caller, *what: object, earlier: int = 0) -> str:
     period = int(time.time()) // _GOOD_S - earlier
     text = json.dumps([asker.rights.user_id, period, *what])
     return salted_hmac("dashboard.assistants.acting", text, algorithm="sha256").hexdigest()[:12]
 
 
-def _agreed(asker: Asker, code: str, *what: object) -> bool:
+def _agreed(asker: Caller, code: str, *what: object) -> bool:
     return any(constant_time_compare(code, _code(asker, *what, earlier=earlier)) for earlier in (0, 1))

@@ -18,7 +18,7 @@ from mcp.types import ToolAnnotations
 from dashboard.accounts import tokens
 from dashboard.accounts.rights import rights_of
 from dashboard.assistants.acting_tools import ACTING
-from dashboard.assistants.asker import ASKER, Asker, NoAnswerError
+from dashboard.assistants.caller import CALLER, Caller, NoAnswerError
 from dashboard.assistants.tools import TOOLS
 
 Scope = MutableMapping[str, Any]
@@ -51,7 +51,7 @@ async def answer(scope: Scope, receive: Receive, send: Send) -> None:
     if asker is None:
         await _unauthorised(send)
         return
-    ASKER.set(asker)
+    CALLER.set(asker)
     # Whoever has the token may ask from anywhere; a page in a browser has none.
     manager = StreamableHTTPSessionManager(
         app=server()._lowlevel_server,  # noqa: SLF001 - its own app needs a lifespan, which Channels has none of
@@ -63,7 +63,7 @@ async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         await manager.handle_request(scope, receive, send)
 
 
-def _asker(token: str, scope: Scope, headers: dict[str, str]) -> Asker | None:
+def _asker(token: str, scope: Scope, headers: dict[str, str]) -> Caller | None:
     try:
         user = tokens.user_of(token)
         if user is None:
@@ -71,7 +71,7 @@ def _asker(token: str, scope: Scope, headers: dict[str, str]) -> Asker | None:
         host = headers.get("host", "localhost")
         origin = settings.PUBLIC_URL or f"{scope.get('scheme', 'http')}://{host}{scope.get('root_path', '')}"
         address = (scope.get("client") or ("",))[0]
-        return Asker(rights_of(user), token, origin, host, address, may_act=tokens.lets_assistants_act(user))
+        return Caller(rights_of(user), token, origin, host, address, may_act=tokens.lets_assistants_act(user))
     finally:
         connections.close_all()
 

@@ -18,8 +18,8 @@ from dashboard.accounts import trail
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.acting import messages
-from dashboard.assistants.asker import ASKER, NoAnswerError, as_data, queue_path
-from dashboard.queries.access.everywhere import ASKED, everywhere
+from dashboard.assistants.caller import CALLER, NoAnswerError, as_data, queue_path
+from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, everywhere
 from dashboard.queries.find.page import find
 from dashboard.queries.fleet.page import fleet
 from dashboard.queries.queue import queue_from_broker as queue_asked
@@ -36,7 +36,7 @@ _LONGEST_BODY: Final = 300
 
 def attention() -> str:
     """What needs attention now, over all RabbitMQ brokers, the worst first. Begin here when something is wrong."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     page = fleet(asker.rights, timezone.get_current_timezone(), now_ms())
     lines = [page.cells["page.headline"].text, page.cells["page.answered"].text]
     for need in page.needs:
@@ -50,7 +50,7 @@ def attention() -> str:
 
 def find_by_name(text: str) -> str:
     """Find queues, exchanges, vhosts, nodes and brokers by a part of their names."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     results = find(asker.rights, text, now_ms())
     lines = []
     for group in results.groups:
@@ -61,7 +61,7 @@ def find_by_name(text: str) -> str:
 
 def queue(broker: str, vhost: str, name: str) -> str:
     """Why a queue waits: its state with the evidence, its figures, and the consumers that hold it up."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     row, now = asker.broker(broker), now_ms()
     target = find_queue(asker.rights, row.pk, vhost, name, now)
     if target is None:
@@ -82,7 +82,7 @@ def queue(broker: str, vhost: str, name: str) -> str:
 
 def dead_letters(broker: str) -> str:
     """A broker's dead-letter queues that hold letters, with their sources, and queues whose dead letters get lost."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     row = asker.broker(broker)
     body = asker.get(f"/brokers/{row.pk}/dead-letters", show="letters", sort="letters", order="desc", page_size=_MOST)
     lines = [f"{body['total']} dead-letter queues hold letters."]
@@ -97,7 +97,7 @@ def dead_letters(broker: str) -> str:
 
 def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> str:
     """What failed in a dead-letter queue: its first messages by cause, each with an example. They stay in the queue."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     row = asker.broker_with(broker, vhost)
     limit = max(1, min(count, _READ_AT_MOST))
     try:
@@ -117,14 +117,16 @@ def who_may(operation: str, name: str, user: str = "") -> str:
 
     `operation` is one of queue.purge, basic.consume, queue.delete, basic.publish, exchange.delete.
     """
-    if operation not in ASKED:
-        raise NoAnswerError(f"`operation` is one of {', '.join(ASKED)}.")
-    asker, question = ASKER.get(), {"operation": operation, "name": name, "user": user}
+    if operation not in OBJECT_OPERATIONS:
+        raise NoAnswerError(f"`operation` is one of {', '.join(OBJECT_OPERATIONS)}.")
+    asker, question = CALLER.get(), {"operation": operation, "name": name, "user": user}
     answer = everywhere(asker.rights, question)
     if answer.problem:
         raise NoAnswerError(answer.problem)
     lines = [f"Found in {answer.objects} vhost{'' if answer.objects == 1 else 's'}."]
-    lines += [f"- {line.user.name}, {line.vhost} on {line.broker.name}: {line.said}" for line in answer.lines[:_MOST]]
+    lines += [
+        f"- {line.user.name}, {line.vhost} on {line.broker.name}: {line.verdict}" for line in answer.lines[:_MOST]
+    ]
     lines += [f"- Unknown on {row.name}: {why}" for row, why in answer.unread]
     lines += [f"- Perhaps you mean {similar.name}." for similar in answer.similar]
     return as_data([*lines, asker.link(reverse("pages:access_everywhere"))])
@@ -132,20 +134,20 @@ def who_may(operation: str, name: str, user: str = "") -> str:
 
 def changes(hours: int = 24) -> str:
     """What people changed through Warren in the last hours, newest first, with what became of it."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     since = timezone.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
     rows = trail.visible(asker.rights).filter(at__gte=since).order_by("-pk")
     lines = [f"{rows.count()} changes."]
     for entry in rows[:_MOST]:
         where = " ".join(filter(None, (entry.broker_name, entry.vhost, entry.subject)))
-        _, sentence = trail.told(asker.rights, entry)
+        _, sentence = trail.visible_details(asker.rights, entry)
         lines.append(f"- {entry.at:%Y-%m-%d %H:%M} UTC {entry.who}: {entry.action} {where}. {sentence}")
     return as_data([*lines, asker.link(reverse("pages:audit"))])
 
 
 def alerts() -> str:
     """The alerts that fire now."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     body = asker.get("/alerts", state="firing", page_size=_MOST)
     lines = [f"{body['total']} alerts fire."]
     lines += [
@@ -156,7 +158,7 @@ def alerts() -> str:
 
 def route(broker: str, vhost: str, exchange: str, key: str = "") -> str:
     """Where a message would go that is published to an exchange with a routing key. Nothing is published."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     row = asker.broker(broker)
     body = asker.get(f"/brokers/{row.pk}/route", vhost=vhost, exchange=exchange, key=key)
     if body["queues"]:
@@ -167,7 +169,7 @@ def route(broker: str, vhost: str, exchange: str, key: str = "") -> str:
 
 def replays() -> str:
     """The newest replays of dead letters, with what became of their letters."""
-    asker = ASKER.get()
+    asker = CALLER.get()
     body = asker.get("/replays", page_size=10)
     lines = [
         f"- {replay['id']}, {replay['queue']} in {replay['vhost']}: {replay['state']}. {replay['sentence']} "

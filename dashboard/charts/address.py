@@ -102,7 +102,7 @@ class ChartAddress:
         """Return the same compared with another time, or with none."""
         return replace(self, compare=compare)
 
-    def having(self, source: ChartedMeasure) -> ChartAddress:
+    def with_source(self, source: ChartedMeasure) -> ChartAddress:
         """Return the same with one more series, at its end."""
         return self if source in self.sources else replace(self, sources=(*self.sources, source))
 

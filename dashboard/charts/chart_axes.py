@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from django.utils.text import get_text_list
 
-from dashboard.charts.charted_measures import Charted
+from dashboard.charts.charted_measures import MeasureStyle
 from dashboard.charts.figures import Axis, Figure, Trace
 
 COLOURS = 10
@@ -21,7 +21,7 @@ class ChartLine:
 
     key: str
     name: str
-    measure: Charted
+    measure: MeasureStyle
 
 
 def figure_of(lines: Sequence[ChartLine], *, then: str = "") -> Figure:
@@ -80,6 +80,6 @@ def does_not_fit(lines: Sequence[ChartLine]) -> str:
     )
 
 
-def _floor(measure: Charted | None) -> float:
+def _floor(measure: MeasureStyle | None) -> float:
     """Return the least upper end of an axis: a handful of messages should not fill it."""
     return _FLOORS.get(measure.axis, 1) if measure else 1

@@ -33,7 +33,7 @@ NEVER = "never or unknown"
 
 
 @dataclass(frozen=True, slots=True)
-class Charted:
+class MeasureStyle:
     """One measure. `word` is its name as people read it, `unit` in words what its axis counts, `says` what it is."""
 
     name: str
@@ -48,7 +48,7 @@ class Charted:
 
 
 @cache
-def measures_of(kind: Kind) -> dict[str, Charted]:
+def measures_of(kind: Kind) -> dict[str, MeasureStyle]:
     """Return what can be charted of a kind, by name. Counters only grow: what they say is their rate."""
     return {
         measure.name: _charted(measure) for measure in registry.measures_of(kind) if measure.form is not Form.COUNTER
@@ -62,17 +62,17 @@ def kinds_with(name: str) -> tuple[Kind, ...]:
 
 
 @cache
-def all_measures() -> dict[str, Charted]:
+def all_measures() -> dict[str, MeasureStyle]:
     """Return every measure of any kind once, by name."""
-    measures: dict[str, Charted] = {}
+    measures: dict[str, MeasureStyle] = {}
     for kind in (Kind.QUEUE, *Kind):
         measures |= {name: measure for name, measure in measures_of(kind).items() if name not in measures}
     return measures
 
 
-def _charted(measure: Measure) -> Charted:
+def _charted(measure: Measure) -> MeasureStyle:
     axis, words = _CODES.get(measure.name) or _AXES.get(measure.unit, (Axis.STOCK, measure.unit))
     steps = measure.form is Form.STATE or measure.unit in {"flag", "count"}
     word = measure.label or measure.name.replace("_", " ").capitalize()
     missing = NEVER if measure.name in _ENDLESS else UNKNOWN
-    return Charted(measure.name, word, words, axis, measure.says, steps, missing)
+    return MeasureStyle(measure.name, word, words, axis, measure.says, steps, missing)

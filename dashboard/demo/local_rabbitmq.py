@@ -81,7 +81,7 @@ def find_server() -> Path | None:
 
 
 def installed_version(server: Path) -> str:
-    """Return the release (`3.10.8`) of an installed server, `unknown` where its folders do not tell."""
+    """Return the release (`3.10.8`) of an installed server, `unknown` where its folders do not report."""
     for parent in (server.resolve().parent.parent / "lib", server.resolve().parent.parent / "plugins"):
         for folder in sorted(parent.glob("rabbitmq_server-*")) + sorted(parent.glob("rabbit-*")):
             match = re.search(r"-(\d+\.\d+\.\d+)", folder.name)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from base64 import b64encode
 from typing import Any
 
-from brokers.messages.look import FoundLetter, Looked
+from brokers.messages.look import FoundLetter, LookReport
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode
 
 
-def as_api_json(looked: Looked, encoding: str, truncate: int | None) -> list[dict[str, Any]]:
+def as_api_json(looked: LookReport, encoding: str, truncate: int | None) -> list[dict[str, Any]]:
     """Return the messages of a look, cut to `truncate` bytes. `encoding`: `auto` (text if UTF-8) or `base64`."""
     ready = looked.facts.ready or len(looked.letters)
     return [_message(letter, max(0, ready - letter.position), encoding, truncate) for letter in looked.letters]

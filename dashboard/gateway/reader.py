@@ -13,7 +13,7 @@ from django.http import Http404, HttpResponse
 from brokers.rabbitmq import refusals
 from brokers.rabbitmq.http import Answer, Client
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import acting_client, management_of
+from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
@@ -110,12 +110,12 @@ class Reader:
         answer = self._get(segments, query)
         if answer.status != HTTPStatus.OK:
             raise _BrokerRefusedError(answer)
-        with refusals.decoding(answer, management_of(self.broker).endpoint):
+        with refusals.decoding(answer, http_clients(self.broker).endpoint):
             return msgspec.json.decode(answer.body)
 
     def _get(self, segments: list[str], query: dict[str, str]) -> Answer:
         """Ask as the watching user, and as the acting one where that is not enough: in a new vhost, say."""
-        acting, watching = acting_client(self.broker), management_of(self.broker).patient
+        acting, watching = acting_client(self.broker), http_clients(self.broker).patient
         answer = self._get_as(watching, segments, query)
         if answer.status in _NOT_FOR_THIS_USER and acting is not watching:
             second = self._get_as(acting, segments, query)

@@ -18,7 +18,7 @@ from django.views.decorators.csrf import csrf_exempt
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.http import Answer
 from brokers.rabbitmq.management import UNNAMEABLE, Management, api_url
-from brokers.registry.connections import acting_client, management_of
+from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import Actor, ActRefusedError, Via, by_request
@@ -26,8 +26,8 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import rights_for
 from dashboard.acting import gateway as acting
-from dashboard.acting.failures import told
-from dashboard.api.undecoded import as_sent, decoded
+from dashboard.acting.failures import explain
+from dashboard.api.raw_path import as_sent, decoded
 from dashboard.gateway.answers import LIMITS, as_json, from_broker, refused
 from dashboard.gateway.concurrent_calls import BusyError, waiting
 from dashboard.gateway.messages import as_api_json
@@ -82,7 +82,7 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
         return refused(HTTPStatus.BAD_REQUEST, "bad_request", str(error))
     except BrokerError as error:
         status = HTTPStatus.GATEWAY_TIMEOUT if isinstance(error, UnreachableError) else HTTPStatus.BAD_GATEWAY
-        return refused(status, "broker_unavailable", told(rights_for(request), broker, error))
+        return refused(status, "broker_unavailable", explain(rights_for(request), broker, error))
 
 
 def _target(request: HttpRequest, user: User) -> tuple[Broker, list[str]]:
@@ -113,7 +113,7 @@ def _change(
     client = acting_client(broker)
     vhost = names.get("vhost", "")
     if route.needs is Needs.CLOSE and "name" in names:
-        watching = management_of(broker)
+        watching = http_clients(broker)
         vhost = Management(watching.endpoint, client=watching.management).connection(names["name"]).vhost or ""
     if vhost and not actor.rights.sees_vhost(broker.pk, vhost):
         raise Http404

@@ -14,8 +14,8 @@ from brokers.leases import now_ms
 from dashboard.data_folder import COMMAND
 from dashboard.install.finding import Finding
 from dashboard.install.tasks import KIND, answer
-from dashboard.supervisor.guards import running_at
 from dashboard.supervisor.processes import address
+from dashboard.supervisor.start_checks import running_at
 
 # Each answers within a second, where the machine isn't busy.
 PATIENCE_S = 10.0

@@ -47,7 +47,7 @@ class ExchangeLine(BrokerLine):
         """The moment of its figures."""
         return self.facts.at_ms
 
-    def told(self, measure: str) -> float:
+    def api_figure(self, measure: str) -> float:
         """Return a figure of it, NaN for *unknown*."""
         return self.figures[measure] if self.facts.fresh else math.nan
 
@@ -97,8 +97,8 @@ def _rate(measure: str, head: str, says: str, css: str = "") -> Column[Lines, Ex
         unit="/s",
         css=f"num {css}".strip(),
         falls=True,
-        order=lambda lines: np.array([line.told(measure) for line in lines], dtype=np.float64),
-        cell=lambda line: draw(line.told(measure), line.why(measure)),
+        order=lambda lines: np.array([line.api_figure(measure) for line in lines], dtype=np.float64),
+        cell=lambda line: draw(line.api_figure(measure), line.why(measure)),
         measure=measure,
     )
 
@@ -173,11 +173,11 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
         """Return every exchange of some brokers that the person sees, without the default one."""
         lines = []
         for facts in all_facts:
-            if facts.shown is None:
+            if facts.snapshot is None:
                 continue
             sees = rights.vhost_test(facts.id)
-            figures = {name: column(facts.shown, Kind.EXCHANGE, name) for name in _RATES}
-            for row, exchange in enumerate(facts.shown.table(Kind.EXCHANGE).objects):
+            figures = {name: column(facts.snapshot, Kind.EXCHANGE, name) for name in _RATES}
+            for row, exchange in enumerate(facts.snapshot.table(Kind.EXCHANGE).objects):
                 if exchange.name and sees(exchange.vhost):
                     detail = msgspec.json.decode(exchange.detail, type=ExchangeDetail)
                     rates = {name: float(values[row]) for name, values in figures.items()}
@@ -195,7 +195,7 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
         ]
         quick: Mapping[str, Callable[[ExchangeLine], bool]] = {
             "own": lambda line: not line.exchange.name.startswith(_BUILT_IN),
-            "lost": lambda line: line.told("return_rate") > 0 or line.told("drop_rate") > 0,
+            "lost": lambda line: line.api_figure("return_rate") > 0 or line.api_figure("drop_rate") > 0,
         }
         counts = {"all": len(kept), **{name: sum(test(rows[index]) for index in kept) for name, test in quick.items()}}
         for name, test in quick.items():

@@ -40,7 +40,7 @@ class Line(Protocol):
     def at_ms(self) -> int | None:
         """The moment of its figures, in Unix milliseconds."""
 
-    def told(self, measure: str) -> float:
+    def api_figure(self, measure: str) -> float:
         """Return a figure of it for programs, NaN for *unknown*."""
 
     def why(self, measure: str) -> str:

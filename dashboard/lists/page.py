@@ -41,14 +41,14 @@ class ClosedVhosts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListPage(Generic[Q]):
-    """One page of a list. `one` is the broker, None where the list is over all; `total` counts the whole list.
+    """One page of a list. `broker` is the broker, None where the list is over all; `total` counts the whole list.
 
     `blank` says why there are no rows, and is empty where there are some: `no_broker`, `new`, `no_vhost`, `closed`,
     `empty`, `nothing` (none matches). `beside` is what the list alone shows.
     """
 
     listing: Listing[Q, Any, Any]
-    one: BrokerFacts | None
+    broker: BrokerFacts | None
     all_facts: tuple[BrokerFacts, ...]
     params: Q
     selection: Selection
@@ -74,12 +74,12 @@ class ListPage(Generic[Q]):
     @property
     def base(self) -> str:
         """The list's address without its question."""
-        return self.listing.url(self.one.id if self.one else None)
+        return self.listing.url(self.broker.id if self.broker else None)
 
     @property
     def several(self) -> bool:
         """The list is over several brokers."""
-        return self.one is None and len(self.all_facts) > 1
+        return self.broker is None and len(self.all_facts) > 1
 
     @property
     def name(self) -> str:
@@ -121,12 +121,12 @@ class ListPage(Generic[Q]):
     @property
     def sees_whole(self) -> bool:
         """The person sees the whole of every broker that the list is over."""
-        return all(facts.whole for facts in self.all_facts)
+        return all(facts.sees_all_vhosts for facts in self.all_facts)
 
     @property
     def stale(self) -> bool:
         """The one broker's figures are not of now."""
-        return self.one is not None and self.one.lags
+        return self.broker is not None and self.broker.lags
 
     @property
     def has_figures(self) -> bool:
@@ -136,7 +136,7 @@ class ListPage(Generic[Q]):
     @property
     def age_key(self) -> str:
         """The key of the cell that says how old the figures are."""
-        return f"b.{self.one.id}.age" if self.one else "page.age"
+        return f"b.{self.broker.id}.age" if self.broker else "page.age"
 
     @property
     def rows_url(self) -> str:
@@ -160,7 +160,7 @@ class ListPage(Generic[Q]):
     def subscription(self) -> dict[str, Any]:
         """What the page subscribes to: the question, on the page that is shown."""
         params = {**self.params.plain(), "list": self.listing.name, "page": str(self.page)}
-        return {**params, "broker": self.one.id} if self.one else params
+        return {**params, "broker": self.broker.id} if self.broker else params
 
     @property
     def previous_url(self) -> str:
@@ -175,9 +175,9 @@ class ListPage(Generic[Q]):
     @property
     def silent(self) -> tuple[BrokerFacts, ...]:
         """Of a list over all brokers: those that don't answer."""
-        if self.one is not None:
+        if self.broker is not None:
             return ()
-        return tuple(facts for facts in self.all_facts if facts.shown is not None and not facts.fresh)
+        return tuple(facts for facts in self.all_facts if facts.snapshot is not None and not facts.fresh)
 
     @property
     def paused(self) -> tuple[BrokerFacts, ...]:
@@ -259,7 +259,7 @@ def list_page(
     base = listing.url(broker_id)
     return ListPage(
         listing=listing,
-        one=broker,
+        broker=broker,
         all_facts=tuple(all_facts),
         params=query,
         selection=selection,
@@ -319,7 +319,7 @@ def _range(page: int, size: int, matches: int) -> str:
 def _blank(all_facts: Sequence[BrokerFacts]) -> str:
     if not all_facts:
         return "no_broker"
-    if all(facts.shown is None for facts in all_facts):
+    if all(facts.snapshot is None for facts in all_facts):
         return "new"
     if not any(facts.vhosts for facts in all_facts):
         return "no_vhost"
@@ -333,7 +333,7 @@ def closed_vhosts(facts: BrokerFacts) -> ClosedVhosts | None:
     if not vhosts:
         return None
     names = and_more(vhosts[:3], len(vhosts))
-    command = grant_command(vhosts[0], facts.username) if facts.whole else ""
+    command = grant_command(vhosts[0], facts.username) if facts.sees_all_vhosts else ""
     return ClosedVhosts(len(vhosts), facts.name, names, command, counted=all(vhost.queues >= 0 for vhost in shut))
 
 

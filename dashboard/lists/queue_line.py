@@ -29,14 +29,14 @@ _NO_PAST = np.full(1, np.nan)
 
 @dataclass(frozen=True, slots=True)
 class QueueLine:
-    """One queue: where it stands among all rows and in its broker's `part` of them, its names and slot (`known`), its
+    """One queue: where it stands among all rows and in its broker's `part` of them, its names and slot (`queue`), its
     definition, and what is drawn of its past.
     """
 
     rows: Rows
     row: int
     part: BrokerPart
-    known: KnownObject
+    queue: KnownObject
     detail: QueueDetail
     past: Floats
 
@@ -66,7 +66,7 @@ class QueueLine:
         """Return a measure of the queue as pages show it: a stock of a broker that is silent is its last."""
         return float(self.rows.figure(name)[self.row])
 
-    def told(self, name: str) -> float:
+    def api_figure(self, name: str) -> float:
         """Return a measure of the queue for programs: of a broker that is silent the last stocks alone."""
         if self.part.fresh or name == "total":
             return self.figure(name)

@@ -83,7 +83,7 @@ class LinkLine(BrokerLine):
         link = self.link
         return f"l.{self.facts.id}.{handle_of(f'{link.kind} {link.vhost} {link.id} {link.node}')[:20]}"
 
-    def told(self, measure: str) -> float:
+    def api_figure(self, measure: str) -> float:
         """Return a figure of it, NaN for *unknown*."""
         value = getattr(self.link, measure)
         return math.nan if value is None else float(value)
@@ -143,7 +143,7 @@ def _messages(key: str, head: str, says: str) -> Column[LinkRows, LinkLine]:
         head=head,
         says=says,
         css="num m0",
-        cell=lambda line: cell_of.count(line.told(key), line.why(key)),
+        cell=lambda line: cell_of.count(line.api_figure(key), line.why(key)),
         value=lambda line: getattr(line.link, key),
         kind=int | None,
     )
@@ -252,7 +252,9 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
             if reading is None:
                 sentences.append(f"{facts.name} has not answered yet.")
             elif reading.problem:
-                sentences.append(f"{facts.name}: {reading.problem if facts.whole else 'it does not tell them now.'}")
+                sentences.append(
+                    f"{facts.name}: {reading.problem if facts.sees_all_vhosts else 'it does not report them now.'}"
+                )
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
                 sentences.append(
@@ -294,7 +296,7 @@ def _rows(rights: Rights, all_facts: Sequence[BrokerFacts], patience_s: float) -
         reading, sees = readings.get(facts.id), rights.vhost_test(facts.id)
         for link in reading.links if reading is not None else ():
             if sees(link.vhost):
-                visible = link if facts.whole else _without_hosts(link)
+                visible = link if facts.sees_all_vhosts else _without_hosts(link)
                 lines.append(LinkLine(facts, reading.at_ms if reading else None, visible))
     return LinkRows(lines, [(facts, readings.get(facts.id)) for facts in all_facts])
 

@@ -31,7 +31,7 @@ from dashboard.queries.alerts.page import Tab, alerts_page
 from dashboard.queries.broker.charts import broker_live
 from dashboard.queries.broker.page import broker_page
 from dashboard.queries.charts.alert_marks import queue_marks
-from dashboard.queries.charts.page import explored, live
+from dashboard.queries.charts.page import chart_page, live
 from dashboard.queries.collector.page import collector
 from dashboard.queries.figures.figure_age import late_figures, watched_brokers
 from dashboard.queries.fleet.page import fleet
@@ -116,7 +116,7 @@ def _late(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View
 
 def _explore(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """The page of charts: `address` has its series and window. What the person may not see is left out."""
-    return live(explored(rights, _chart_address(params, zone), zone, now_ms))
+    return live(chart_page(rights, _chart_address(params, zone), zone, now_ms))
 
 
 def _charted_brokers(params: Params) -> frozenset[int]:

@@ -13,7 +13,7 @@ from django.db.migrations.executor import MigrationExecutor
 from brokers.registry.models import Broker
 from dashboard.accounts.models import User
 from dashboard.data_folder import COMMAND
-from dashboard.supervisor.guards import database_named, running_at
+from dashboard.supervisor.start_checks import database_named, running_at
 
 _MOST_NAMED = 20
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping, Sequence
 from django.conf import settings
 from django.urls import reverse
 
+from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.message import MOST_OBJECTS, Message, Object
 from brokers.alerts.models import Alert, AlertSeverity, Channel, Notification
-from brokers.alerts.rule import STALENESS
 from brokers.collect.models import PollState
 from brokers.rabbitmq.errors import clipped
 from brokers.series.latest_snapshot import present

@@ -15,13 +15,13 @@ from django.views.decorators.http import require_safe
 from dashboard.accounts.guards import broker_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.pages.responses import CSV, download
-from dashboard.queries.access.ask import OPERATION_WORDS, answer
-from dashboard.queries.access.findings_once import findings_within
+from dashboard.queries.access.csv_export import Table, lines, permissions
+from dashboard.queries.access.findings_cache import findings_within
 from dashboard.queries.access.matrix import matching_rows
-from dashboard.queries.access.page import access_shown
-from dashboard.queries.access.suggest import suggestions
-from dashboard.queries.access.tables import Table, lines, permissions
-from dashboard.queries.access.visible_permissions import SeenAccess, UnreadError, seen
+from dashboard.queries.access.name_suggestions import suggestions
+from dashboard.queries.access.page import access_page
+from dashboard.queries.access.question_box import OPERATION_WORDS, answer
+from dashboard.queries.access.visible_permissions import UnreadError, VisibleAccess, visible_access
 
 # Findings of a large broker take longer; the page shows them once they are there.
 _PATIENCE_S = 0.1
@@ -29,7 +29,7 @@ _PATIENCE_S = 0.1
 
 @never_cache
 @require_safe
-def access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
+def users_and_vhosts(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show who may do what on a broker, and answer a question; 403 for people who are no operator there."""
     access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
@@ -47,7 +47,7 @@ def access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     target = request.headers.get("HX-Target", "")
     if target == "access-answer":
         return render(request, "access/answer.html", {**context, "answer": answer(access, params)})
-    page = access_shown(access, params, findings_within(access.index, _PATIENCE_S), timezone.now())
+    page = access_page(access, params, findings_within(access.index, _PATIENCE_S), timezone.now())
     context |= {"answer": page.answer, "matrix": page.matrix, "count": page.count, "outside": page.outside}
     return render(request, "access/matrix.html" if target == "access-matrix" else "access/page.html", context)
 
@@ -62,12 +62,12 @@ def suggest(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access/names.html", {"names": suggestions(access.index, request.GET.dict())})
 
 
-def access_or_page(request: HttpRequest, broker_id: int) -> SeenAccess | HttpResponse:
+def access_or_page(request: HttpRequest, broker_id: int) -> VisibleAccess | HttpResponse:
     """Return the permissions that a person sees, or the page that says why they can't be read."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
     try:
-        return seen(rights, broker)
+        return visible_access(rights, broker)
     except UnreadError as error:
         if "HX-Request" in request.headers:
             # The whole page says it, not the part that was asked for.
@@ -82,13 +82,13 @@ def access_or_page(request: HttpRequest, broker_id: int) -> SeenAccess | HttpRes
         return render(request, "access/unread.html", context)
 
 
-def as_file(access: SeenAccess, table: Table, name: str) -> HttpResponse:
+def as_file(access: VisibleAccess, table: Table, name: str) -> HttpResponse:
     """Return a table as a file to save. It begins with a byte-order mark: without one Excel garbles `größe`."""
     at = f"{access.read_at:%Y%m%dT%H%M%SZ}"
     return download(chain(["\ufeff"], lines(access, table)), CSV, f"access-{access.broker.pk}-{name}-{at}.csv")
 
 
 urlpatterns: list[URLPattern] = [
-    path("brokers/<id:broker_id>/access", access_page, name="access"),
+    path("brokers/<id:broker_id>/access", users_and_vhosts, name="access"),
     path("brokers/<id:broker_id>/access/names", suggest, name="access_names"),
 ]

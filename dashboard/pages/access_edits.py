@@ -17,16 +17,16 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.access.models import Plan
 from brokers.access.plans.edits import OPERATIONS, EditError, edits_of
-from brokers.access.plans.making import edits_in
+from brokers.access.plans.plan_storage import edits_in
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_for, plan_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import access as acting
-from dashboard.queries.access_edits.edit import GROUPS, edit_of, form, unread, values_now, values_shown
-from dashboard.queries.access_edits.history import history_shown
-from dashboard.queries.access_edits.plan import plan_shown
+from dashboard.queries.access_edits.edit import GROUPS, edit_of, form, read_problem, values_in_form, values_now
+from dashboard.queries.access_edits.history import history_page
+from dashboard.queries.access_edits.plan import plan_page
 
 
 @never_cache
@@ -65,7 +65,7 @@ def edit(request: HttpRequest, broker_id: int) -> HttpResponse:
         # What the other operations are offered for.
         "same": urlencode({name: request.GET[name] for name in ("user", "vhost") if request.GET.get(name)}, safe=""),
         "problem": problem,
-        "unread": unread(broker),
+        "unread": read_problem(broker),
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if errors or problem else HTTPStatus.OK
     return render(request, "access_edits/edit.html", context, status=status)
@@ -77,7 +77,7 @@ def _edits(broker: Broker, operation: str, entered: dict[str, str]) -> list[dict
     if now is not None and entered.get("of") != now.of:
         # The form was sent before it showed what the broker has. Blank is no wish to take that away, and what stands in
         # it as it came is of another user or vhost.
-        displayed = values_shown(broker, operation, entered.get("of", ""))
+        displayed = values_in_form(broker, operation, entered.get("of", ""))
         entered |= {
             field.name: field.value
             for field in now.values
@@ -88,7 +88,7 @@ def _edits(broker: Broker, operation: str, entered: dict[str, str]) -> list[dict
 
 @never_cache
 @require_safe
-def plan_page(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
+def show_plan(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
     """Show what a plan means, and what became of it."""
     broker = broker_for(rights_for(request), broker_id, Role.OPERATOR)
     return _plan(request, plan_or_404(broker, plan_id))
@@ -140,7 +140,7 @@ def history(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List changes of access, or with `from` and `to` the difference between two moments."""
     rights = rights_for(request)
     broker = broker_for(rights, broker_id, Role.OPERATOR)
-    changes = history_shown(broker, request.GET.dict(), timezone.get_current_timezone(), timezone.now())
+    changes = history_page(broker, request.GET.dict(), timezone.get_current_timezone(), timezone.now())
     context = {"broker": broker, "history": changes, "may_edit": rights.may(Role.ADMINISTRATOR, broker.pk)}
     return render(request, "access_edits/history.html", context)
 
@@ -150,7 +150,7 @@ def _plan(
 ) -> HttpResponse:
     context = {
         "broker": plan.broker,
-        "page": plan_shown(plan),
+        "page": plan_page(plan),
         "confirm": acting.confirmation(plan, on_page=True),
         "may_edit": rights_for(request).may(Role.ADMINISTRATOR, plan.broker_id),
         "gets_password": acting.gets_password(plan),
@@ -163,7 +163,7 @@ def _plan(
 
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/access/edit", edit, name="access_edit"),
-    path("brokers/<id:broker_id>/access/plans/<id:plan_id>", plan_page, name="access_plan"),
+    path("brokers/<id:broker_id>/access/plans/<id:plan_id>", show_plan, name="access_plan"),
     path("brokers/<id:broker_id>/access/plans/<id:plan_id>/apply", apply, name="access_apply"),
     path("brokers/<id:broker_id>/access/plans/<id:plan_id>/undo", undo, name="access_undo"),
     path("brokers/<id:broker_id>/access/plans/<id:plan_id>/again", again, name="access_again"),

@@ -16,7 +16,7 @@ from dashboard.charts.table import csv_line
 from dashboard.ids import id_of
 from dashboard.pages.responses import CSV, download, local_path
 from dashboard.queries.access import permission_cache
-from dashboard.queries.access.everywhere import ASKED, brokers_seen, everywhere, table
+from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, brokers_seen, everywhere, table
 
 
 @never_cache
@@ -33,8 +33,8 @@ def access_everywhere(request: HttpRequest) -> HttpResponse:
         # Without a byte-order mark Excel garbles `größe`.
         lines = ["\ufeff", *map(csv_line, table(matches))]
         return download(lines, CSV, f"access-{timezone.now():%Y%m%dT%H%M%SZ}.csv")
-    verb = ASKED.get(params.get("operation", ""), "")
-    context = {"brokers": brokers, "asked": params, "operations": ASKED, "verb": verb, "found": matches}
+    verb = OBJECT_OPERATIONS.get(params.get("operation", ""), "")
+    context = {"brokers": brokers, "asked": params, "operations": OBJECT_OPERATIONS, "verb": verb, "found": matches}
     return render(request, "access/everywhere.html", context)
 
 

@@ -14,17 +14,17 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.access.accepted import KEY, AcceptedRisk
+from brokers.access.accepted_risks import KEY, AcceptedRisk
 from dashboard.accounts.audit import by_request
 from dashboard.accounts.guards import broker_for, broker_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import accepted_risks
 from dashboard.pages.access import access_or_page, as_file
-from dashboard.queries.access.findings import alike_of, key_of, matching, open_findings, shown
-from dashboard.queries.access.findings_once import findings_within
-from dashboard.queries.access.tables import of_findings
-from dashboard.queries.access.visible_permissions import SeenAccess
-from dashboard.queries.access.words import drawn
+from dashboard.queries.access.csv_export import of_findings
+from dashboard.queries.access.findings import alike_of, findings_page, key_of, matching, open_findings
+from dashboard.queries.access.findings_cache import findings_within
+from dashboard.queries.access.visible_permissions import VisibleAccess
+from dashboard.queries.access.words import with_code
 
 # How long somebody waits for the page; a larger broker's findings come into it when they are there.
 _PATIENCE_S = 1.5
@@ -35,7 +35,7 @@ _DAYS = (30, 90, 365)
 
 @never_cache
 @require_safe
-def findings_page(request: HttpRequest, broker_id: int) -> HttpResponse:
+def show_findings(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List what is wrong with a broker's permissions, worst first."""
     access = access_or_page(request, broker_id)
     if isinstance(access, HttpResponse):
@@ -46,7 +46,7 @@ def findings_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         unaccepted, accepted = open_findings(access.broker, findings, timezone.now())
         if request.GET.get("format") == "csv":
             return as_file(access, of_findings(matching(unaccepted, request.GET.dict())), "findings")
-        context["findings"] = shown(access.index, unaccepted, accepted, request.GET.dict())
+        context["findings"] = findings_page(access.index, unaccepted, accepted, request.GET.dict())
         kept = {name: request.GET[name] for name in ("kind", "user", "vhost") if request.GET.get(name)}
         context["kept"] = urlencode(kept)
     return render(request, "access/findings.html", context)
@@ -77,7 +77,7 @@ def accept_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {
         "broker": access.broker,
         "key": dict(zip(KEY, key, strict=True)),
-        "says": drawn(finding.says),
+        "says": with_code(finding.says),
         "alike": len(alike),
         "days": _DAYS,
         "entered": entered,
@@ -96,7 +96,7 @@ def reopen(request: HttpRequest, broker_id: int, risk_id: int) -> HttpResponse:
 
 
 def findings_context(
-    request: HttpRequest, access: SeenAccess, field: str, name: str, vhost: str = ""
+    request: HttpRequest, access: VisibleAccess, field: str, name: str, vhost: str = ""
 ) -> dict[str, object]:
     """Return the context of a page about one user or vhost, with the findings that concern it once they are there.
 
@@ -110,7 +110,7 @@ def findings_context(
         "seen": access,
         "may_edit": _may_edit(request, access.broker.pk),
         "checked": findings is not None,
-        "findings": shown(access.index, concerning, (), {}),
+        "findings": findings_page(access.index, concerning, (), {}),
     }
 
 
@@ -119,7 +119,7 @@ def _may_edit(request: HttpRequest, broker_id: int) -> bool:
 
 
 urlpatterns: list[URLPattern] = [
-    path("brokers/<id:broker_id>/access/findings", findings_page, name="access_findings"),
+    path("brokers/<id:broker_id>/access/findings", show_findings, name="access_findings"),
     path("brokers/<id:broker_id>/access/findings/accept", accept_page, name="access_accept"),
     path("brokers/<id:broker_id>/access/findings/<id:risk_id>/reopen", reopen, name="access_reopen"),
 ]

@@ -13,12 +13,12 @@ from brokers.rabbitmq.permissions.model import User
 from dashboard.accounts.rights import rights_for
 from dashboard.pages.access import access_or_page, as_file
 from dashboard.pages.access_findings import findings_context
-from dashboard.queries.access.objects_matched import there
-from dashboard.queries.access.queue_or_exchange import who
-from dashboard.queries.access.tables import of_object, of_opened, permissions
+from dashboard.queries.access.csv_export import of_object, of_permitted, permissions
+from dashboard.queries.access.existence import existence
+from dashboard.queries.access.queue_or_exchange import object_access
 from dashboard.queries.access.user_in_vhost import objects
 from dashboard.queries.access.user_or_vhost import of_user, of_vhost
-from dashboard.queries.access.visible_permissions import SeenAccess
+from dashboard.queries.access.visible_permissions import VisibleAccess
 from dashboard.queries.operations.vhost import vhost_settings
 
 
@@ -47,7 +47,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access/user.html", context)
 
 
-def _in_vhost(request: HttpRequest, access: SeenAccess, user: User) -> HttpResponse:
+def _in_vhost(request: HttpRequest, access: VisibleAccess, user: User) -> HttpResponse:
     """Show each queue and exchange of a vhost that the user has permissions on."""
     vhost = _vhost(request, access, "vhost")
     row = access.index.access.rows.get((user.name, vhost))
@@ -55,7 +55,7 @@ def _in_vhost(request: HttpRequest, access: SeenAccess, user: User) -> HttpRespo
         raise Http404(f"{user.name} has no permissions in vhost {vhost}: no access.")
     permitted = objects(access.index, row)
     if request.GET.get("format") == "csv":
-        return as_file(access, of_opened(permitted), "objects")
+        return as_file(access, of_permitted(permitted), "objects")
     context = {
         "user": user,
         "vhost": vhost,
@@ -95,15 +95,15 @@ def object_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     vhost = _vhost(request, access, "vhost")
     kind = "exchange" if "exchange" in request.GET else "queue"
     name = request.GET.get(kind, "")
-    users = who(access.index, vhost, kind, name)
+    users = object_access(access.index, vhost, kind, name)
     if request.GET.get("format") == "csv":
         return as_file(access, of_object(vhost, kind, name, users), kind)
     context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
-    context["there"] = there(access, vhost, kind, name)
+    context["there"] = existence(access, vhost, kind, name)
     return render(request, "access/object.html", context)
 
 
-def _vhost(request: HttpRequest, access: SeenAccess, field: str) -> str:
+def _vhost(request: HttpRequest, access: VisibleAccess, field: str) -> str:
     vhost = request.GET.get(field, "")
     if vhost not in access.index.access.vhosts:
         raise Http404(f"{access.broker.name} has no vhost {vhost}, or none that you may see.")

@@ -26,9 +26,9 @@ from dashboard.acting import alerts as acting
 from dashboard.ids import number_of
 from dashboard.pages import rule_form
 from dashboard.pages.rule_form import RuleForm
-from dashboard.queries.alerts.offers import preview
-from dashboard.queries.alerts.rule_backtest import SPANS, past
+from dashboard.queries.alerts.rule_backtest import SPANS, backtest_summary
 from dashboard.queries.alerts.rule_chart import RuleChart
+from dashboard.queries.alerts.rule_preview import preview
 from dashboard.queries.alerts.rule_words import fires_when, in_full, watched
 from dashboard.queries.alerts.thresholds import round_up
 
@@ -157,7 +157,7 @@ def rule_past(request: HttpRequest) -> HttpResponse:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
     brokers = list(Broker.objects.order_by("name"))
     zone = timezone.get_current_timezone()
-    backtest = past(rule, brokers, span, zone, leases.now_ms(), rights.user_id)
+    backtest = backtest_summary(rule, brokers, span, zone, leases.now_ms(), rights.user_id)
     if backtest is None:
         return HttpResponse(status=204)
     slider = _slider(form, backtest.chart) if backtest.chart and backtest.chart.threshold else None

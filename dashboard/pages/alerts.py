@@ -26,9 +26,9 @@ from dashboard.ids import number_of
 from dashboard.pages import silence_form
 from dashboard.queries.alerts.history import history
 from dashboard.queries.alerts.lists import channel_rows, rule_rows, sees_silence, silence_rows
-from dashboard.queries.alerts.offers import offers
 from dashboard.queries.alerts.open_alerts import Standing, firing
 from dashboard.queries.alerts.page import Tab, alerts_page, brokers_seen
+from dashboard.queries.alerts.rule_preview import offers
 from dashboard.queries.alerts.visible_alerts import reads_rules, vhost_of
 
 _RULES_BESIDE = 8

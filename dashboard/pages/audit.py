@@ -38,7 +38,7 @@ def audit(request: HttpRequest) -> HttpResponse:
     rows = []
     for entry in page.entries:
         icon, level, word = _STATES[trail.state_of(entry)]
-        intent, sentence = trail.told(rights, entry)
+        intent, sentence = trail.visible_details(rights, entry)
         rows.append(
             {
                 "entry": entry,

@@ -31,7 +31,7 @@ from dashboard.accounts.guards import RefusedError, broker_for, broker_or_404, r
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import broker_form as form
 from dashboard.acting import brokers as acting
-from dashboard.acting.connection import FirstAnswer, StepShown, result_of
+from dashboard.acting.connection import FirstAnswer, StepReport, result_of
 from dashboard.cells import Cell
 from dashboard.pages.responses import go_to
 from dashboard.queries.collector.page import STATES
@@ -142,7 +142,7 @@ def broker_test(request: HttpRequest, broker_id: int | None = None) -> HttpRespo
     errors = form.problems(entered, stored, broker.pk if broker else None)
     # A name is not needed to connect.
     errors.pop("name", None)
-    steps: list[StepShown] = []
+    steps: list[StepReport] = []
     if not errors:
         steps = acting.test(by_request(request), broker, entered, stored)
     context: dict[str, Any] = {"steps": steps, "errors": errors, "tested": True, "result": result_of(steps)}
@@ -197,8 +197,8 @@ def _form(
 ) -> HttpResponse:
     """Answer with the form: as it was posted, else as the broker is stored."""
     current = stored or form.BLANK
-    entered = form.shown_again(request.POST) if request.method == "POST" else form.shown(current)
-    usual = form.shown(form.BLANK)
+    entered = form.posted_texts(request.POST) if request.method == "POST" else form.initial_texts(current)
+    usual = form.initial_texts(form.BLANK)
     wrong = errors or {}
     administers_all = rights_for(request).administers_all
     context = {

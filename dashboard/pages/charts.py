@@ -21,9 +21,9 @@ from dashboard.charts.table import rows
 from dashboard.pages import chart_notes
 from dashboard.pages.responses import CSV, download
 from dashboard.queries.charts.object_picker import grouped, pick, ranked_measures
-from dashboard.queries.charts.page import Explored, asked_points, charts_of, columns_of, explored, page_url
+from dashboard.queries.charts.page import ChartPage, chart_page, charts_of, columns_of, page_url, window_points
 from dashboard.queries.charts.series_list import series_rows, starters, top_places
-from dashboard.queries.charts.tops import words
+from dashboard.queries.charts.top_lists import words
 from dashboard.queries.figures.facts import facts_of
 
 
@@ -41,7 +41,7 @@ def charts_view(request: HttpRequest) -> HttpResponse:
         return redirect(page_url(address))
     if problem:
         address = address.with_problem(problem)
-    chart = explored(rights, address, zone, now_ms)
+    chart = chart_page(rights, address, zone, now_ms)
     facts = {broker.id: broker for broker in facts_of(rights, now_ms)}
     form = chart_notes.blank_form(rights, list(facts.values()), frozenset(broker.id for broker in chart.brokers))
     if request.method == "POST":
@@ -88,7 +88,7 @@ def charts_pick(request: HttpRequest) -> HttpResponse:
 @require_safe
 def charts_points(request: HttpRequest) -> HttpResponse:
     """Answer the chart's points as JSON, for the window that the address names."""
-    return JsonResponse(asked_points(_explored(request)))
+    return JsonResponse(window_points(_explored(request)))
 
 
 @never_cache
@@ -106,8 +106,8 @@ def charts_csv(request: HttpRequest) -> HttpResponse:
     return download(rows(columns_of(chart)), CSV, f"warren-{span}.csv")
 
 
-def _explored(request: HttpRequest) -> Explored:
-    return explored(rights_for(request), _address(request), timezone.get_current_timezone(), leases.now_ms())
+def _explored(request: HttpRequest) -> ChartPage:
+    return chart_page(rights_for(request), _address(request), timezone.get_current_timezone(), leases.now_ms())
 
 
 def _address(request: HttpRequest) -> ChartAddress:
@@ -123,12 +123,15 @@ def _compares(address: ChartAddress) -> list[dict[str, object]]:
     ]
 
 
-def _tops(chart: Explored) -> list[tuple[str, str]]:
+def _tops(chart: ChartPage) -> list[tuple[str, str]]:
     """Return the chart's top lists in words, each with the chart without it."""
     brokers = {broker.id: broker for broker in chart.brokers}
     return [
-        (words(top, broker.name, chart.window, whole=broker.whole), page_url(chart.asked.without_top(top)))
-        for top in chart.asked.tops
+        (
+            words(top, broker.name, chart.window, sees_all_vhosts=broker.sees_all_vhosts),
+            page_url(chart.address.without_top(top)),
+        )
+        for top in chart.address.tops
         if (broker := brokers.get(top.broker_id)) is not None
     ]
 

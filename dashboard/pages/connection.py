@@ -14,7 +14,7 @@ from dashboard.accounts.guards import broker_or_404
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
 from dashboard.queries.connections.addresses import client_url
-from dashboard.queries.connections.one import ask
+from dashboard.queries.connections.page import ask
 from dashboard.queries.connections.reading import CONNECTED
 
 
@@ -33,7 +33,7 @@ def connection_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "broker": broker,
         "one": connection,
         "key": f"c.{broker.pk}.{handle}",
-        "told": ask(broker, connection, whole=rights.sees_whole(broker.pk)),
+        "told": ask(broker, connection, sees_all_vhosts=rights.sees_whole(broker.pk)),
         "may_close": may(rights, OPERATIONS["connection.close"], broker.pk, connection.vhost),
         "client_url": client_url(broker.pk, connection.client),
     }

@@ -26,7 +26,7 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = broker_or_404(rights, broker_id)
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
     check_vhost(rights, broker, vhost)
-    page = ask(broker, vhost, name, whole=rights.sees_whole(broker.pk))
+    page = ask(broker, vhost, name, sees_all_vhosts=rights.sees_whole(broker.pk))
     context = {
         "broker": broker,
         "vhost": vhost,

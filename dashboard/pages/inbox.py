@@ -26,8 +26,8 @@ from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting import messages as acting
 from dashboard.ids import number_of
 from dashboard.pages.responses import download
-from dashboard.queries.letters.found import found_in_inbox, letter_of
-from dashboard.queries.letters.inbox import inbox_url, kept_queues
+from dashboard.queries.letters.groups_and_letters import found_in_inbox, letter_of
+from dashboard.queries.letters.inbox import inbox_queues, inbox_url
 from dashboard.queries.letters.letter import letter_json
 from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
 from dashboard.queries.queue.visible_queue import find_queue
@@ -41,7 +41,7 @@ def inbox_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     broker = None if broker_id is None else broker_or_404(rights, broker_id)
     if broker is not None and "name" in request.GET:
         return _letters(request, broker, request.GET.get("vhost", ""), request.GET["name"])
-    queues = kept_queues(rights, broker_id)
+    queues = inbox_queues(rights, broker_id)
     total = sum(queue.count for queue in queues)
     return render(request, "letters/inbox.html", {"broker": broker, "queues": queues, "total": total})
 

@@ -30,15 +30,15 @@ from dashboard.accounts.audit import Actor, ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, power_refusal, require_power
 from dashboard.accounts.rights import Power, Rights, rights_for
 from dashboard.acting import messages as acting
-from dashboard.acting.replay_asked import ReplayRequest
+from dashboard.acting.replay_request import ReplayRequest
 from dashboard.acting.replays import replay
 from dashboard.pages.publish import edit_letter
 from dashboard.pages.responses import download, go_to
-from dashboard.queries.letters.found import SHOWN, FoundLetters, found_by_look, found_in_inbox
+from dashboard.queries.letters.groups_and_letters import SHOWN, LettersPage, found_by_look, found_in_inbox
 from dashboard.queries.letters.letter import letter_json
 from dashboard.queries.letters.nouns import LETTERS, nouns_of
-from dashboard.queries.letters.page import MOST, USUAL, ShownPlan, count_of, shown_plan, start_of, wanted_of
-from dashboard.queries.queue.visible_queue import SeenQueue, find_queue
+from dashboard.queries.letters.page import MOST, USUAL, LookCallout, count_of, look_callout, start_of, wanted_of
+from dashboard.queries.queue.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url, queues_url
 
 # A person waits for the page no longer; what is not taken by then stays in the queue.
@@ -89,8 +89,14 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     missing = _missing(rights, Power.LOOK, broker, queue.vhost)
     if letters is None and not missing:
         letters = _in_inbox(broker, queue)
-    plan = shown_plan(
-        broker, queue.vhost, queue.name, count, missing, whole=queue.facts.whole, letters=nouns is LETTERS
+    plan = look_callout(
+        broker,
+        queue.vhost,
+        queue.name,
+        count,
+        missing,
+        sees_all_vhosts=queue.facts.sees_all_vhosts,
+        letters=nouns is LETTERS,
     )
     return _page(request, broker, queue, plan, letters, problem)
 
@@ -132,7 +138,7 @@ def whole_letter(request: HttpRequest, broker_id: int) -> HttpResponse:
     return download(letter_json(read.letters[0].letter), "application/json", f"letter-{count}.json")
 
 
-def _read(actor: Actor, broker: Broker, queue: SeenQueue, count: int, begin: str, which: WantedLetters) -> Scan:
+def _read(actor: Actor, broker: Broker, queue: VisibleQueue, count: int, begin: str, which: WantedLetters) -> Scan:
     """Look at letters; `begin` says where in a stream. Raises RefusedError and ActRefusedError."""
     if queue.detail.type != "stream":
         return acting.scan(actor, broker, queue.vhost, queue.name, count, which)
@@ -145,7 +151,7 @@ def _read(actor: Actor, broker: Broker, queue: SeenQueue, count: int, begin: str
 
 
 def _groups_before(
-    broker: Broker, queue: SeenQueue, read: Scan, which: WantedLetters
+    broker: Broker, queue: VisibleQueue, read: Scan, which: WantedLetters
 ) -> Mapping[str, FailureGroup] | None:
     """Return what was known of the queue's groups before all of its letters were read; None after any other look."""
     ready = read.looked.facts.ready
@@ -155,7 +161,12 @@ def _groups_before(
 
 
 def _page(
-    request: HttpRequest, broker: Broker, queue: SeenQueue, plan: ShownPlan, letters: FoundLetters | None, problem: str
+    request: HttpRequest,
+    broker: Broker,
+    queue: VisibleQueue,
+    plan: LookCallout,
+    letters: LettersPage | None,
+    problem: str,
 ) -> HttpResponse:
     replay_off = _missing(rights_for(request), Power.REPLAY, broker, queue.vhost)
     new_replay = reverse("pages:new_replay", args=[broker.pk])
@@ -197,19 +208,19 @@ def _page(
     return render(request, "letters/queue.html", context, status=status)
 
 
-def _queue(rights: Rights, broker_id: int, request: HttpRequest) -> tuple[SeenQueue, Broker]:
+def _queue(rights: Rights, broker_id: int, request: HttpRequest) -> tuple[VisibleQueue, Broker]:
     queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), leases.now_ms())
     if queue is None:
         raise Http404("There is no such queue, or none that you may see.")
     return queue, broker_or_404(rights, broker_id)
 
 
-def _in_inbox(broker: Broker, queue: SeenQueue) -> FoundLetters | None:
+def _in_inbox(broker: Broker, queue: VisibleQueue) -> LettersPage | None:
     rows = inbox.letters_of(broker, queue.vhost, queue.name)
     return found_in_inbox(rows, dt.datetime.now(dt.UTC)) if rows.exists() else None
 
 
-def _reads_at_once(request: HttpRequest, queue: SeenQueue, plan: ShownPlan) -> bool:
+def _reads_at_once(request: HttpRequest, queue: VisibleQueue, plan: LookCallout) -> bool:
     """Tell whether the page begins to read: a link asks for it by `look`, and reading changes nothing.
 
     Anybody can write a link.
@@ -217,7 +228,7 @@ def _reads_at_once(request: HttpRequest, queue: SeenQueue, plan: ShownPlan) -> b
     return request.method == "GET" and "look" in request.GET and queue.detail.type == "classic" and plan.can_look
 
 
-def _depth(queue: SeenQueue, plan: ShownPlan, read: int | None) -> str:
+def _depth(queue: VisibleQueue, plan: LookCallout, read: int | None) -> str:
     """Return the queue's depth as it is now, or else as it was last polled.
 
     While letters are `read`, none of these is ready.
@@ -234,11 +245,11 @@ def _missing(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:
     return "" if rights.can(power, broker.pk, vhost) else power_refusal(rights, power, broker, vhost)
 
 
-def _page_url(broker: Broker, queue: SeenQueue) -> str:
+def _page_url(broker: Broker, queue: VisibleQueue) -> str:
     return _address("pages:letters" if queue.detail.holds_letters else "pages:messages", broker, queue)
 
 
-def _address(name: str, broker: Broker, queue: SeenQueue) -> str:
+def _address(name: str, broker: Broker, queue: VisibleQueue) -> str:
     return f"{reverse(name, args=[broker.pk])}?{urlencode({'vhost': queue.vhost, 'name': queue.name})}"
 
 

@@ -19,7 +19,7 @@ from brokers import leases
 from dashboard.accounts.guards import no_such_broker
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, rights_for
-from dashboard.lists.file import lines_of
+from dashboard.lists.csv_export import csv_lines
 from dashboard.lists.listing import Listing
 from dashboard.lists.page import list_page
 from dashboard.lists.queues.columns import columns_to_keep
@@ -37,7 +37,7 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
         params = dict(request.GET.lists())
         query, now_ms = listing.read(params), leases.now_ms()
         if request.GET.get("format") == "csv":
-            lines = lines_of(listing, rights, query, now_ms, broker_id)
+            lines = csv_lines(listing, rights, query, now_ms, broker_id)
             if lines is None:
                 raise no_such_broker()
             return download(lines, CSV, f"{listing.path}.csv")
@@ -49,10 +49,10 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
             "list": page,
             "page": page,
             "unread": listing.unread(params),
-            "facts": page.one,
+            "facts": page.broker,
             "live": page.cells,
             "rights": rights,
-            "may": {"operator": page.one is not None and rights.may(Role.OPERATOR, page.one.id)},
+            "may": {"operator": page.broker is not None and rights.may(Role.OPERATOR, page.broker.id)},
         }
         if request.GET.get("part") == "rows":
             return render(request, listing.rows_template, context)

@@ -16,7 +16,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
-from dashboard.acting.many import KIND
+from dashboard.acting.batch_operations import KIND
 from dashboard.pages.responses import local_path
 
 

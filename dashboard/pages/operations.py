@@ -119,12 +119,12 @@ def undo(request: HttpRequest, broker_id: int, entry_id: int) -> HttpResponse:
     return redirect(f"{parts.path}?{parts.query}" if here else reverse("pages:broker", args=[broker_id]))
 
 
-def tell_done(request: HttpRequest, broker: Broker, done: acting.Done) -> None:
+def tell_done(request: HttpRequest, broker: Broker, done: acting.OperationResult) -> None:
     """Say on the next page what was done, with a button that undoes it."""
     messages.success(request, done.sentence, extra_tags=undo_url(broker, done))
 
 
-def undo_url(broker: Broker, done: acting.Done) -> str:
+def undo_url(broker: Broker, done: acting.OperationResult) -> str:
     """Return where an operation is undone, empty where it can't be."""
     return reverse("pages:operation_undo", args=[broker.pk, done.entry_id]) if done.undoable else ""
 

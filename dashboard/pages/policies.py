@@ -29,7 +29,7 @@ from dashboard.accounts.rights import rights_for
 from dashboard.acting import operations as acting
 from dashboard.pages.operations import tell_done
 from dashboard.queries.figures.facts import facts_of
-from dashboard.queries.policies.page import ShownTakeover, policies_page
+from dashboard.queries.policies.page import TakeoverRow, policies_page
 from dashboard.queries.topology.page import busiest_vhost
 
 _APPLIES = {
@@ -60,7 +60,7 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     operator = params.get("kind") == "operator"
     operation = OPERATIONS["operator_policy.set" if operator else "policy.set"]
     page = policies_page(broker, facts, vhost)
-    was = page.found(params.get("policy", ""), operator=operator)
+    was = page.policy(params.get("policy", ""), operator=operator)
     policy, errors = _entered(params, vhost) if "pattern" in params else (was, {})
     problem = ""
     if request.method == "POST" and policy is not None and not errors:
@@ -108,7 +108,7 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "operations/policies.html", context, status=status)
 
 
-def _counted(changes: Sequence[ShownTakeover]) -> str:
+def _counted(changes: Sequence[TakeoverRow]) -> str:
     """Return `3 queues and 1 exchange`."""
     counts = {
         "queue": sum(change.queues for change in changes),

@@ -18,7 +18,7 @@ from django.views.decorators.http import require_http_methods
 
 from brokers import leases
 from brokers.messages.models import InboxLetter, Place
-from brokers.messages.publish import Published
+from brokers.messages.publish import PublishOutcome
 from brokers.rabbitmq.amqp.letter import Letter, LetterError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
@@ -27,7 +27,7 @@ from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting import messages as acting
 from dashboard.acting import publish_form as form
 from dashboard.ids import id_of
-from dashboard.queries.letters.found import letter_of
+from dashboard.queries.letters.groups_and_letters import letter_of
 from dashboard.queries.publish.page import Outcome, outcome, queues_reached, receivers
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.replays.replay_targets import queue_names
@@ -85,9 +85,9 @@ def _sent(request: HttpRequest, broker: Broker, vhost: str, entered: form.Entere
     """Publish a message, and say what became of it. Raises RefusedError."""
     exchange, key = ("", entered.queue) if entered.to == "queue" else (entered.exchange, entered.key)
     to = entered.queue if entered.to == "queue" else exchange or "the default exchange"
-    outcomes: list[Published] = []
+    outcomes: list[PublishOutcome] = []
     try:
-        acting.publish(by_request(request), broker, vhost, exchange, [letter], key=key, told=outcomes.append)
+        acting.publish(by_request(request), broker, vhost, exchange, [letter], key=key, on_outcome=outcomes.append)
     except ActRefusedError as error:
         title = "Not confirmed. The message may have arrived." if outcomes else "Nothing was published."
         return Outcome("critical", title, str(error), to, dt.datetime.now(dt.UTC))

@@ -21,18 +21,18 @@ from dashboard.accounts.rights import Power, Rights, Role, rights_for
 from dashboard.acting import clients, newest_only
 from dashboard.charts.figures import queue_figures
 from dashboard.queries.charts.alert_marks import queue_marks
-from dashboard.queries.charts.cards import asked_points
+from dashboard.queries.charts.cards import window_points
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.queue import queue_from_broker as queue_asked
 from dashboard.queries.queue.charts import queue_charts, subject_of
 from dashboard.queries.queue.consumers import at_fault
 from dashboard.queries.queue.definition import rows
 from dashboard.queries.queue.handles import connection_of
-from dashboard.queries.queue.missing import nearest
 from dashboard.queries.queue.newest_only import purpose
 from dashboard.queries.queue.page import queue_page
-from dashboard.queries.queue.readers import ReaderTable, reading
-from dashboard.queries.queue.visible_queue import SeenQueue, find_queue
+from dashboard.queries.queue.similar_queues import nearest
+from dashboard.queries.queue.stream_readers import ReaderTable, reading
+from dashboard.queries.queue.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url, queues_url
 
 _OFFERED = ("binding.add", "queue.purge", "queue.delete")
@@ -99,11 +99,11 @@ def queue_close_connection(request: HttpRequest, broker_id: int) -> HttpResponse
     return redirect(queue_url(broker_id, queue.vhost, queue.name))
 
 
-def _readers(queue: SeenQueue) -> ReaderTable | None:
+def _readers(queue: VisibleQueue) -> ReaderTable | None:
     if queue.detail.type != "stream":
         return None
     zone = timezone.get_current_timezone()
-    return reading(queue.facts.id, queue.vhost, queue.name, zone, whole=queue.facts.whole)
+    return reading(queue.facts.id, queue.vhost, queue.name, zone, sees_all_vhosts=queue.facts.sees_all_vhosts)
 
 
 @never_cache
@@ -123,7 +123,7 @@ def queue_asked_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         "readers": _readers(queue),
         "definition": rows(
             detail,
-            whole=queue.facts.whole,
+            sees_all_vhosts=queue.facts.sees_all_vhosts,
             why="The broker does not report it.",
             nodes=[node.name for node in queue.facts.nodes],
         ),
@@ -142,13 +142,13 @@ def queue_points(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Answer the points of the queue's charts as JSON, for the window that the address names."""
     queue = _queue_or_404(request, broker_id)
     return JsonResponse(
-        asked_points(
+        window_points(
             subject_of(queue), queue_figures(), request.GET.dict(), leases.now_ms(), int(queue.facts.cadence_s * 1000)
         )
     )
 
 
-def _queue_or_404(request: HttpRequest, broker_id: int) -> SeenQueue:
+def _queue_or_404(request: HttpRequest, broker_id: int) -> VisibleQueue:
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
     queue = find_queue(rights_for(request), broker_id, vhost, name, leases.now_ms())
     if queue is None:

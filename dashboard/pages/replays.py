@@ -28,18 +28,18 @@ from dashboard.accounts.guards import broker_or_404, check_vhost, require_power
 from dashboard.accounts.rights import Power, Rights, rights_for
 from dashboard.acting import replay_form as form
 from dashboard.acting import replays as acting
-from dashboard.acting.replay_asked import NotThereError, ReplayRequest
+from dashboard.acting.replay_request import ReplayRequest, UnusableNameError
 from dashboard.ids import id_of
 from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
-from dashboard.queries.queue.visible_queue import SeenQueue, find_queue
+from dashboard.queries.queue.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url
-from dashboard.queries.replays.dry_run import Tried, TriedReplay, tried
+from dashboard.queries.replays.dry_run import DryRunSummary, StartButton, summarize
 from dashboard.queries.replays.ledger import place_of
 from dashboard.queries.replays.page import first_steps, replay_page
 from dashboard.queries.replays.params import Show, page_of, show_of
 from dashboard.queries.replays.replay_list import replay_list
 from dashboard.queries.replays.replay_targets import places, queue_names
-from dashboard.queries.replays.visible_replays import replay_seen
+from dashboard.queries.replays.visible_replays import visible_replay
 
 _SALT = "a dry run"
 # A dry run of before may be started for so long; seconds.
@@ -79,7 +79,7 @@ def replay(request: HttpRequest, replay_id: int) -> HttpResponse:
 @require_POST
 def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Pause, resume or cancel, as `do` says; resuming takes the rate along that stands beside the button."""
-    replay = replay_seen(rights_for(request), replay_id)
+    replay = visible_replay(rights_for(request), replay_id)
     verb = next((verb for verb in acting.VERBS if verb == request.POST.get("do")), None)
     if replay is None or verb is None:
         raise Http404("There is no such replay, or none that you may see.")
@@ -104,7 +104,7 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
 
     Those that are ticked (`line`), or with `all` every one. To delete takes the queue's name.
     """
-    replay = replay_seen(rights_for(request), replay_id)
+    replay = visible_replay(rights_for(request), replay_id)
     if replay is None:
         raise Http404("There is no such replay, or none that you may see.")
     again = request.POST.get("do") == "again"
@@ -154,8 +154,8 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
         if do == "start" and before is not None:
             return redirect("pages:replay", acting.replay(by_request(request), broker, spec, before).pk)
         first = spec.first if spec.select.all else None
-        dry_run = tried(acting.try_out(by_request(request), broker, spec), leases.now_ms(), first=first)
-    except NotThereError as error:
+        dry_run = summarize(acting.try_out(by_request(request), broker, spec), leases.now_ms(), first=first)
+    except UnusableNameError as error:
         return _form(request, broker, entered, errors={error.field: str(error)})
     except (ActRefusedError, JobError) as error:
         return _form(request, broker, entered, problem=str(error))
@@ -183,13 +183,13 @@ def _target(rights: Rights, entered: form.EnteredReplay) -> Broker | None:
     return broker_or_404(rights, id_of(entered.to_broker))
 
 
-def _previous_dry_run(request: HttpRequest, entered: form.EnteredReplay) -> Tried | None:
+def _previous_dry_run(request: HttpRequest, entered: form.EnteredReplay) -> DryRunSummary | None:
     """Return the dry run that the page showed, None where there was none or it was of other fields."""
     try:
         mark, stored = signing.loads(request.POST.get("tried", ""), salt=_SALT, max_age=_GOOD_FOR_S)
     except signing.BadSignature:
         return None
-    return msgspec.convert(stored, Tried) if mark == entered.mark else None
+    return msgspec.convert(stored, DryRunSummary) if mark == entered.mark else None
 
 
 def _form(
@@ -198,7 +198,7 @@ def _form(
     entered: form.EnteredReplay,
     *,
     spec: ReplayRequest | None = None,
-    dry_run: Tried | None = None,
+    dry_run: DryRunSummary | None = None,
     errors: dict[str, str] | None = None,
     **more: Any,
 ) -> HttpResponse:
@@ -235,13 +235,13 @@ def _form(
     return render(request, "replays/new.html", context, status=status)
 
 
-def _reads_at_once(entered: form.EnteredReplay, queue: SeenQueue) -> bool:
+def _reads_at_once(entered: form.EnteredReplay, queue: VisibleQueue) -> bool:
     """Tell whether the form begins with a dry run: where it has a target, and reading changes nothing."""
     named = entered.to != "exchange" and (entered.to != "queue" or bool(entered.to_queue))
     return named and (bool(entered.inbox) or queue.detail.type == "classic")
 
 
-def _reading_url(broker: Broker, entered: form.EnteredReplay, queue: SeenQueue) -> str:
+def _reading_url(broker: Broker, entered: form.EnteredReplay, queue: VisibleQueue) -> str:
     """Return the address that tells how far the dry run is."""
     of: dict[str, str | int] = {"vhost": entered.vhost, "name": entered.queue}
     total = queue.figure("total")
@@ -250,7 +250,7 @@ def _reading_url(broker: Broker, entered: form.EnteredReplay, queue: SeenQueue) 
     return f"{reverse('pages:reading', args=[broker.pk])}?{urlencode(of)}"
 
 
-def _plan(dry_run: Tried, spec: ReplayRequest, nouns: Nouns) -> TriedReplay:
+def _plan(dry_run: DryRunSummary, spec: ReplayRequest, nouns: Nouns) -> StartButton:
     ticked = None if spec.select.all else len(spec.select.digests)
     return dry_run.plan(nouns, first=spec.first, canary=spec.canary, ticked=ticked, away=spec.away)
 

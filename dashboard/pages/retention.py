@@ -21,7 +21,7 @@ from dashboard.accounts.audit import by_request
 from dashboard.accounts.guards import broker_for
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import retention as acting
-from dashboard.queries.retention.page import FIELDS, Kept, RetentionPlan, entered, plan
+from dashboard.queries.retention.page import FIELDS, LevelUsage, RetentionPlan, entered, plan
 
 
 @never_cache
@@ -87,7 +87,7 @@ def _context(broker: Broker, planned: RetentionPlan | None, errors: dict[str, st
     return context
 
 
-def _row(level: Kept) -> dict[str, Any]:
+def _row(level: LevelUsage) -> dict[str, Any]:
     zone = timezone.get_current_timezone()
     return {
         "kept": level,

@@ -23,7 +23,7 @@ from dashboard.accounts.guards import broker_or_404, check_vhost, refusal
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import retries
-from dashboard.acting.failures import told
+from dashboard.acting.failures import explain
 from dashboard.pages.operations import tell_done
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.queues.addresses import queue_url
@@ -57,7 +57,7 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
             tell_done(request, broker, retries.build(by_request(request), broker, retry))
             return redirect(queue_url(broker_id, vhost, queue))
     except BrokerError as error:
-        problem = told(rights, broker, error)
+        problem = explain(rights, broker, error)
     except (RetryRefusedError, ActRefusedError) as error:
         problem = str(error)
     context = {

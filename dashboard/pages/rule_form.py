@@ -10,11 +10,11 @@ from typing import Any
 from django.http import QueryDict
 from pydantic import ValidationError
 
+from brokers.alerts.compiled_rule import STALENESS, has_measure
 from brokers.alerts.document import STATE_MEASURE, STATES, RuleDocument, document_of, rule_of
 from brokers.alerts.durations import seconds_of, text_of
-from brokers.alerts.files import by_field
 from brokers.alerts.models import AlertSeverity, Rule
-from brokers.alerts.rule import STALENESS, has_measure
+from brokers.alerts.rules_file import by_field
 from brokers.series.metrics import Kind
 from dashboard.formats import visible
 from dashboard.queries.alerts.rule_words import meets

@@ -23,7 +23,7 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, no_such_broker
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights, rights_for
-from dashboard.acting.many import run_many
+from dashboard.acting.batch_operations import run_many
 from dashboard.lists.listing import Listing
 from dashboard.lists.registry import LISTS
 from dashboard.pages.operations import undo_url

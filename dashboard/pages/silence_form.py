@@ -78,7 +78,7 @@ def read(
         broker_id=broker_id,
         vhost=fields.get("vhost", ""),
         object=fields.get("object", "").strip(),
-        known="what" in fields,
+        vhost_exists="what" in fields,
     ), {}
 
 

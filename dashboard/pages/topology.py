@@ -23,7 +23,7 @@ from brokers.topology.reading import FRESH_S, Topology, last_topology, recent_to
 from dashboard import formats
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.rights import Role, rights_for
-from dashboard.acting.failures import told
+from dashboard.acting.failures import explain
 from dashboard.lists.shovels import links_of
 from dashboard.pages.advice import DAYS, notes_on
 from dashboard.queries.figures.facts import facts_of
@@ -54,7 +54,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     try:
         topology = _topology_for(request, broker, vhost)
     except BrokerError as error:
-        problem = told(rights, broker, error)
+        problem = explain(rights, broker, error)
     exchanges, queues = suggested(topology)
     address = request.GET.dict() | {"vhost": vhost}
     clients = clients_of(broker, vhost)

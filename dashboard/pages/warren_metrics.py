@@ -11,7 +11,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from brokers.collect.answers.costs import decode
-from brokers.collect.collector import health_of
+from brokers.collect.collector_health import health_of
 from brokers.collect.state import Condition, state_of
 from brokers.registry.models import Broker
 from brokers.series.levels import Level

@@ -12,7 +12,7 @@ from brokers import leases
 from brokers.by_broker import ByBroker
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import Clients, management_of
+from brokers.registry.connections import Clients, http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 
@@ -90,7 +90,7 @@ class WhileWatched(Generic[R]):
         if time.monotonic() >= state.due and state.lock.acquire(blocking=False):
             state.read.clear()
             try:
-                pools = management_of(broker)
+                pools = http_clients(broker)
             except (BrokerError, SealedError) as error:
                 _keep(state, self._reading_type(at_ms=leases.now_ms(), problem=str(error)))
             else:

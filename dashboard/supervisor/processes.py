@@ -52,7 +52,7 @@ def processes() -> list[Child]:
         Child("worker", worker, {**shared, **_MEMORY}, patience_s=3.0),
         # Jobs end between two steps, and give back what they hold.
         Child("jobs", jobs, {**shared, **_MEMORY}),
-        Child("beat", beat, {**shared, "CELERY_LOADER": "dashboard.no_tasks:Loader"}, patience_s=2.0),
+        Child("beat", beat, {**shared, "CELERY_LOADER": "dashboard.beat_loader:Loader"}, patience_s=2.0),
     ]
 
 

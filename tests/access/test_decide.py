@@ -7,7 +7,7 @@ import os
 import msgspec
 import pytest
 
-from brokers.rabbitmq.permissions.decide import decide
+from brokers.rabbitmq.permissions.decision import decide
 from brokers.rabbitmq.permissions.model import Definitions, access_of
 from brokers.rabbitmq.permissions.question import question_of
 from tests.access.tried import Tried

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.access.definitions import DefinitionsError, of_file
 from brokers.access.file_findings import file_findings
-from brokers.access.reading import DefinitionsError, of_file
 from brokers.rabbitmq.permissions.expression import EVERY_NAME
 from brokers.rabbitmq.permissions.findings import findings
 from dashboard.management.commands.access import Command

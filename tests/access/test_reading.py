@@ -7,7 +7,7 @@ from io import StringIO
 import pytest
 from django.core.management import call_command
 
-from brokers.access.reading import of_broker
+from brokers.access.definitions import of_broker
 from brokers.registry.details import ExchangeDetail
 from brokers.series.metrics import Kind
 from tests.support.builders import Seen, append_snapshot, make_broker

@@ -14,9 +14,9 @@ import requests
 
 from brokers import by_broker
 from brokers.access.models import Plan
-from brokers.access.plans import applying
+from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import edits_of
-from brokers.access.plans.making import make
+from brokers.access.plans.plan_storage import make
 from brokers.registry.models import Broker
 from tests.replays.conftest import worker
 from tests.support.brokers import TestBroker
@@ -97,9 +97,9 @@ class Place:
 
 def apply(plan: Plan, by_whom: str = "tester") -> tuple[Plan, dict[str, str]]:
     """Apply a plan at once."""
-    lease = applying.claim(plan, by_whom)
-    result = applying.run(plan, lease)
-    applying.finish(plan, lease, result.problem)
+    lease = plan_runner.claim(plan, by_whom)
+    result = plan_runner.run(plan, lease)
+    plan_runner.finish(plan, lease, result.problem)
     return plan, result.passwords
 
 

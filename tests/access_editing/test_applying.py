@@ -10,13 +10,13 @@ from django.test import Client
 from brokers import leases
 from brokers.access import history
 from brokers.access.models import AccessChange, Plan, PlanState, PlanStep
-from brokers.access.plans import applying
-from brokers.access.plans.applying import PlanError, StaleError
+from brokers.access.plans import plan_runner
 from brokers.access.plans.calls import carry_out
 from brokers.access.plans.edits import edits_of
 from brokers.access.plans.goal import goal_of
+from brokers.access.plans.plan_runner import PlanError, StaleError
+from brokers.access.plans.rollback import undo
 from brokers.access.plans.steps import steps
-from brokers.access.plans.undoing import undo
 from brokers.access.records import Key, RecordKind, Records
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.permissions.model import Definitions, access_of
@@ -37,8 +37,8 @@ def test_it_leaves_alone_what_others_change_meanwhile(any_place: Place) -> None:
         if done == 1:
             place.permit(user, vhosts[1], read="^theirs$")
 
-    lease = applying.claim(plan, "tester")
-    applying.finish(plan, lease, applying.run(plan, lease, check=check).problem)
+    lease = plan_runner.claim(plan, "tester")
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, check=check).problem)
     assert plan.state == PlanState.STOPPED, told(plan)
     assert place.row(user, vhosts[0]) == ROW
     assert place.row(user, vhosts[1]) == {**ROW, "read": "^theirs$"}
@@ -52,7 +52,7 @@ def test_the_first_edit_is_in_the_history(any_place: Place) -> None:
 
 def test_a_new_password_is_told_once(any_place: Place) -> None:
     plan, _ = any_place.apply({"operation": "change_password", "user": any_place.user("billing")})
-    applying.finish(plan, applying.take_over(plan))
+    plan_runner.finish(plan, plan_runner.take_over(plan))
     assert AccessChange.objects.filter(plan=plan).count() == 1
 
 
@@ -65,13 +65,13 @@ def test_a_plan_that_stopped_deletes_no_vhost_that_is_in_use_by_now(any_place: P
         if done == 1:
             raise PlanError("The broker went away.")
 
-    lease = applying.claim(plan, "tester")
-    applying.finish(plan, lease, applying.run(plan, lease, check=check).problem)
+    lease = plan_runner.claim(plan, "tester")
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, check=check).problem)
     assert plan.state == PlanState.STOPPED, told(plan)
     (left,) = [name for name in vhosts if place.is_there(name)]
     place.real.api("PUT", f"queues/{left}/payments", {"durable": True})
     with pytest.raises(StaleError, match="holds other queues"):
-        applying.claim(plan, "tester")
+        plan_runner.claim(plan, "tester")
     place.real.api("DELETE", f"queues/{left}/payments")
     apply(plan, "another")
     assert plan.state == PlanState.APPLIED, told(plan)
@@ -92,12 +92,12 @@ def test_a_plan_that_stopped_takes_no_permissions_that_were_given_since(any_plac
     def check(_: int) -> None:
         raise PlanError("The broker went away.")
 
-    lease = applying.claim(plan, "tester")
-    applying.finish(plan, lease, applying.run(plan, lease, check=check).problem)
+    lease = plan_runner.claim(plan, "tester")
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, check=check).problem)
     for user, vhost, says in ((gone[0], stays[1], "User"), (stays[0], gone[1], "Vhost")):
         place.permit(user, vhost, read="^payments$")
         with pytest.raises(StaleError, match=f"{says} .old-.* has other permissions"):
-            applying.claim(plan, "tester")
+            plan_runner.claim(plan, "tester")
         place.real.api("DELETE", f"permissions/{vhost}/{user}")
     apply(plan)
     assert plan.state == PlanState.APPLIED, told(plan)
@@ -117,7 +117,7 @@ def test_going_on_gives_no_password_to_a_user_that_somebody_else_added(
         raise UnreachableError(kind, "The broker is away.", "")
 
     with monkeypatch.context() as patch:
-        patch.setattr(applying, "carry_out", cut_off)
+        patch.setattr(plan_runner, "carry_out", cut_off)
         apply(plan)
     if arrives:
         _, passwords = apply(plan)
@@ -135,7 +135,7 @@ def test_going_on_gives_no_password_to_a_user_that_somebody_else_added(
 def test_a_new_password_is_in_the_history_though_the_plan_never_ended(any_place: Place) -> None:
     user = any_place.user("billing")
     plan = any_place.plan({"operation": "change_password", "user": user})
-    applying.run(plan, applying.claim(plan, "tester"))
+    plan_runner.run(plan, plan_runner.claim(plan, "tester"))
     row = AccessChange.objects.get(user=user)
     assert (row.password, row.by_whom, row.plan) == (True, "tester", plan)
 

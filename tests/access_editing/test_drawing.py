@@ -9,9 +9,9 @@ import msgspec
 import pytest
 from pytest_django import DjangoAssertNumQueries
 
-from brokers.access.plans import making
+from brokers.access.plans import plan_storage
 from brokers.access.plans.connections import OpenConnection, at_risk, needs_connections
-from brokers.access.plans.drawing import Draft, draft_of, fingerprint
+from brokers.access.plans.drafts import Draft, draft_of, fingerprint
 from brokers.access.plans.edits import EditError, edits_of
 from brokers.access.plans.goal import goal_of
 from brokers.access.records import DescribedVhost, Key, LimitedUser, RecordKind, records_of
@@ -113,7 +113,7 @@ def test_temporary_queues_take_one_query(django_assert_num_queries: DjangoAssert
     detail = QueueDetail(type="classic", durable=False)
     append_snapshot(broker, {Kind.QUEUE: [seen_queue(vhost, "replies", detail=detail) for vhost in VHOSTS]})
     with django_assert_num_queries(1):
-        found = making._temporary(broker, VHOSTS)
+        found = plan_storage._temporary(broker, VHOSTS)
     assert found == {vhost: [("queue", "replies")] for vhost in VHOSTS}
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from brokers.access.models import PlanState
-from brokers.access.plans import applying
-from brokers.access.plans.applying import PlanError
+from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import EditError, edits_of
-from brokers.access.plans.making import make, preview_in
-from brokers.access.plans.undoing import undo
+from brokers.access.plans.plan_runner import PlanError
+from brokers.access.plans.plan_storage import make, preview_in
+from brokers.access.plans.rollback import undo
 from brokers.registry.services import BrokerInput, add
 from tests.access_editing.conftest import Place, apply, told
 
@@ -41,8 +41,8 @@ def test_it_keeps_a_user_without_a_password_so(place: Place) -> None:
 def test_a_new_user_gets_the_password_that_was_chosen_or_none(place: Place) -> None:
     user, vhost = place.name("billing"), place.vhost("shop")
     plan = place.plan({"operation": "add_user", "user": user})
-    lease = applying.claim(plan, "tester")
-    applying.finish(plan, lease, applying.run(plan, lease, password="my own").problem)
+    lease = plan_runner.claim(plan, "tester")
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, password="my own").problem)
     place.permit(user, vhost)
     assert place.signs_in(user, "my own", vhost)
 

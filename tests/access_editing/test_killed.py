@@ -10,9 +10,9 @@ import pytest
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans.edits import edits_of
-from brokers.access.plans.making import make
+from brokers.access.plans.plan_storage import make
 from brokers.jobs.models import JobState
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
 from dashboard.accounts.audit import by_command
 from dashboard.accounts.models import AuditEntry
@@ -56,13 +56,13 @@ def test_it_resumes_and_undoes_after_the_broker_was_killed(
         return plan.steps.filter(outcome=StepOutcome.DONE).count()
 
     # Slow enough that the broker is killed in the midst of it.
-    check = Running.check
+    check = RunningJob.check
 
-    def slowly(running: Running) -> None:
+    def slowly(running: RunningJob) -> None:
         time.sleep(0.05)
         check(running)
 
-    monkeypatch.setattr(Running, "check", slowly)
+    monkeypatch.setattr(RunningJob, "check", slowly)
     # The broker comes back in time: the job goes on by itself.
     monkeypatch.setattr(jobs, "PATIENCE_S", 500.0)
     acting.apply(by_command(), plan)

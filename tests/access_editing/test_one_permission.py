@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from brokers.access.plans.drawing import draft_of, fingerprint
+from brokers.access.plans.drafts import draft_of, fingerprint
 from brokers.access.plans.edits import edits_of
 from brokers.access.plans.goal import goal_of
-from brokers.access.plans.undoing import edits_back
+from brokers.access.plans.rollback import edits_back
 from brokers.access.records import Key, RecordKind
 from tests.access_editing.test_drawing import ALL, state
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers.access.models import PlanState
-from brokers.access.plans import applying
+from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import EditError
 from tests.access_editing.conftest import Place, told
 
@@ -20,13 +20,13 @@ def test_clearing_them_never_clears_others(place: Place) -> None:
 
     clear = {"operation": "clear_topic_permissions", "user": user, "vhost": vhost}
     alone = place.plan({**clear, "exchange": ""})
-    lease = applying.claim(alone, "tester")
+    lease = plan_runner.claim(alone, "tester")
     place.real.api("PUT", rows, {"exchange": "amq.topic", "write": "a", "read": "b"})
     with pytest.raises(EditError, match="rabbitmqctl clear_topic_permissions"):
         place.plan({**clear, "exchange": ""})
     # Others may come after the plan was checked.
-    result = applying.run(alone, lease)
-    applying.finish(alone, lease, result.problem)
+    result = plan_runner.run(alone, lease)
+    plan_runner.finish(alone, lease, result.problem)
     assert "rabbitmqctl" in alone.steps.get().sentence, told(alone)
     assert exchanges() == {"", "amq.topic"}
     # All together go one by one, the one without an exchange last.

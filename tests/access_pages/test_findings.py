@@ -14,7 +14,7 @@ from django.test import Client
 from django.utils import timezone
 
 from benchmarks.access_audit import definitions as large
-from brokers.access.accepted import AcceptedRisk
+from brokers.access.accepted_risks import AcceptedRisk
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, findings
 from brokers.rabbitmq.permissions.model import Definitions, access_of
 from brokers.registry.models import Broker

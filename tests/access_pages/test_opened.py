@@ -42,11 +42,11 @@ def test_it_opens_what_the_engine_opens(engine: Engine, monkeypatch: pytest.Monk
         expression = "".join(chance.choices(PARTS, k=chance.randint(1, 5)))
         simple += is_simple(expression)
         expected = {name for name in NAMES if find(expression, name, engine).matches}
-        assert set(names.opened(expression, engine)) == expected, expression
+        assert set(names.matching(expression, engine)) == expected, expression
     assert simple > 1000
 
 
 def test_an_expression_that_takes_very_long_is_given_up() -> None:
     names = Names(f"{'a' * 40}{number}" for number in range(5_000))
-    assert not names.opened("^(a+)+$", Engine(old=True, bounded=False))
+    assert not names.matching("^(a+)+$", Engine(old=True, bounded=False))
     assert "^(a+)+$" in names.given_up

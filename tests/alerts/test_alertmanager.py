@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import requests
 
+from brokers.alerts.address_guard import networks
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import deliver_due, send_test
-from brokers.alerts.guard import networks
 from dashboard.notifying.compose import compose
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule

@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 
 from brokers.alerts.backtest import backtest
+from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.models import Alert
-from brokers.alerts.rule import evaluated
 from brokers.registry.slots import Directory
 from tests.alerts.histories import EVERY_MS, START, declare, make_rule, poll
 from tests.support.builders import make_broker
@@ -20,7 +20,7 @@ def test_a_backtest_finds_nothing_where_there_is_no_history(monkeypatch: pytest.
     monkeypatch.setattr("brokers.alerts.backtest.FEW", 1)
     broker = make_broker()
     declare(broker, ["orders", "mails"])
-    rule = evaluated(make_rule(measure="growth", above=1))
+    rule = compile_rule(make_rule(measure="growth", above=1))
     assert backtest(rule, broker, Directory(broker.id, past=True), START, START + 60_000) == []
     directory = Directory(broker.id, past=True)
     directory.refresh()
@@ -54,7 +54,7 @@ def test_a_backtest_finds_what_the_live_evaluation_wrote(monkeypatch: pytest.Mon
     for few, span_ms in ((250, 3_600_000), (5, 61_000)):
         monkeypatch.setattr("brokers.alerts.backtest.FEW", few)
         monkeypatch.setattr("brokers.alerts.backtest.SPAN_MS", span_ms)
-        found = backtest(evaluated(rule), broker, directory, first - 1, START + 240 * EVERY_MS)
+        found = backtest(compile_rule(rule), broker, directory, first - 1, START + 240 * EVERY_MS)
         assert [(one.slot, one.fired_ms, one.ended_ms) for one in found] == written, (few, span_ms)
 
 
@@ -65,5 +65,5 @@ def test_a_backtest_has_the_highest_value_of_what_still_fires() -> None:
         poll(broker, place, ready=[ready])
     directory = Directory(broker.id, past=True)
     directory.refresh()
-    [one] = backtest(evaluated(make_rule(above=100)), broker, directory, START - 1, START + 3 * EVERY_MS)
+    [one] = backtest(compile_rule(make_rule(above=100)), broker, directory, START - 1, START + 3 * EVERY_MS)
     assert (one.fired_ms, one.ended_ms, one.peak) == (START, None, 3880)

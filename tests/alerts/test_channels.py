@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 from cryptography.fernet import Fernet
 
+from brokers.alerts.address_guard import networks
 from brokers.alerts.channels import outgoing, services
 from brokers.alerts.channels.form import FormError
 from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.delivery import attempt
-from brokers.alerts.guard import networks
 from brokers.alerts.message import Message, Object
 from brokers.alerts.models import Channel
 from tests.alerts.receivers import http_receiver, mail_receiver, status

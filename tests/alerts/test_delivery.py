@@ -13,9 +13,9 @@ import pytest
 
 from brokers import leases
 from brokers.alerts import delivery
+from brokers.alerts.address_guard import networks
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import Courier, deliver_due, due, send_test, wait_ms
-from brokers.alerts.guard import networks
 from brokers.alerts.message import Message, message_of, stored
 from brokers.alerts.models import Attempt, Channel, Notification
 from dashboard.notifying.compose import compose

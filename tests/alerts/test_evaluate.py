@@ -6,15 +6,15 @@ import pytest
 
 from brokers.alerts import rule_storage, silences
 from brokers.alerts.backtest import backtest
+from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
-from brokers.alerts.rule import evaluated
 from brokers.alerts.selection import RuleScope, Selections, slots_of
 from brokers.collect.models import PollState
 from brokers.leases import now_ms
 from brokers.registry import slots
 from brokers.registry.slots import Directory, ObjectName
-from brokers.registry.unreachable_address import Away, note
+from brokers.registry.unreachable_address import UnreachableAddress, note
 from brokers.series import upkeep
 from brokers.series.metrics import Kind
 from dashboard.queries.alerts.lists import rule_rows
@@ -226,7 +226,7 @@ def test_time_that_is_not_made_up_for_counts_for_no_alert() -> None:
     assert Alert.objects.get().state == "pending"
     directory = Directory(broker.id, past=True)
     directory.refresh()
-    assert backtest(evaluated(rule), broker, directory, START - 1, START + 402 * EVERY_MS) == []
+    assert backtest(compile_rule(rule), broker, directory, START - 1, START + 402 * EVERY_MS) == []
 
 
 def test_a_rule_without_any_figure_has_no_data() -> None:
@@ -318,7 +318,7 @@ def test_a_management_address_that_does_not_answer_has_a_rule_though_another_nod
     assert not Alert.objects.exists()
     polled = {"last_tick_ms": START + EVERY_MS, "last_ok_ms": START + EVERY_MS}
     PollState.objects.update_or_create(broker=broker, defaults=polled)
-    note(broker, Away(1, "It refuses connections.", url="http://127.0.0.2:9"))
+    note(broker, UnreachableAddress(1, "It refuses connections.", url="http://127.0.0.2:9"))
     poll(broker, 1, ready=[5])
     evaluate(broker.id)
     assert Alert.objects.get().state == "firing"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts.guard import networks, refusal
+from brokers.alerts.address_guard import networks, refusal
 from tests.support.cases import all_cases
 
 NOT_PUBLIC = """

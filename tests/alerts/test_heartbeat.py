@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.guard import networks
+from brokers.alerts.address_guard import networks
 from brokers.collect.models import PollState
 from brokers.leases import now_ms
 from dashboard.notifying.heartbeat import LATE_MS, beat
@@ -28,7 +28,9 @@ def test_it_calls_an_address_while_it_polls(settings: Any) -> None:
         assert beat()
         PollState.objects.update(last_tick_ms=now_ms() - LATE_MS - 1000)
         assert not beat()
+        PollState.objects.update(last_tick_ms=now_ms(), error_kind="clock")
+        assert not beat()
         assert len(receiver.requests) == 2
-        PollState.objects.update(last_tick_ms=now_ms())
+        PollState.objects.update(error_kind="")
         receiver.answer = status(500)
         assert not beat()

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from django.db import connection
 
+from brokers.alerts.address_guard import networks
 from brokers.alerts.delivery import deliver_due
-from brokers.alerts.guard import networks
 from brokers.alerts.models import Alert, Notification
 from dashboard.notifying.compose import compose
 from tests.alerts.receivers import http_receiver

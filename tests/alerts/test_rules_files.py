@@ -10,8 +10,8 @@ from django.core.management import CommandError, call_command
 
 from brokers.alerts import rule_import
 from brokers.alerts.document import document_of, rule_of
-from brokers.alerts.files import RulesFileError, read_rules, write_rules
 from brokers.alerts.models import Alert, Channel, Rule
+from brokers.alerts.rules_file import RulesFileError, read_rules, write_rules
 from brokers.alerts.templates import TEMPLATES
 from tests.alerts.rows import make_rule
 from tests.support.cases import all_cases

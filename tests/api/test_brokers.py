@@ -11,7 +11,7 @@ from brokers.registry.credentials import unseal
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.acting import connection
-from dashboard.acting.connection import StepShown
+from dashboard.acting.connection import StepReport
 from tests.api.conftest import Api, api_of, check_problem
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
@@ -193,8 +193,8 @@ def test_it_tests_the_connection_and_changes_nothing(admin: Api, shop: Broker, m
 
     def steps(place: Any, told: Any, *_: Any) -> None:
         asked.append(place)
-        told.put(StepShown("TCP", "ok", "Connected."))
-        told.put(StepShown("Sign-in", "critical", "The password is wrong.", "Enter another.", "one\ntwo"))
+        told.put(StepReport("TCP", "ok", "Connected."))
+        told.put(StepReport("Sign-in", "critical", "The password is wrong.", "Enter another.", "one\ntwo"))
         told.put(None)
 
     monkeypatch.setattr(connection, "_run", steps)

@@ -17,7 +17,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
 from dashboard.api.lists import sorts_of
-from dashboard.api.undecoded import encoded_path, sent_path
+from dashboard.api.raw_path import encoded_path, sent_path
 from dashboard.lists.queues.listing import QUEUES
 from tests.api.conftest import Api, check_problem
 from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue

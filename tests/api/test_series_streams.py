@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.measures.read import Many
+from brokers.measures.read import SeriesByObject
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Grant, Role
@@ -173,7 +173,7 @@ def test_it_holds_one_piece_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
         asked_for.append((len(slots), end - start))
         times = np.arange(start, end + 1, 1000)
         values = {name: np.ones((len(slots), len(times))) for name in names}
-        return Many(np.array(slots, dtype=np.uint32), times, values, values, values, 1000, 0)
+        return SeriesByObject(np.array(slots, dtype=np.uint32), times, values, values, values, 1000, 0)
 
     monkeypatch.setattr(series_rows, "read_each", read_each)
     objects = tuple(ObjectName(slot, "v", f"q{slot}") for slot in range(200_000))

@@ -8,7 +8,7 @@ from dashboard.accounts.audit import Via
 from dashboard.accounts.models import AuditEntry, Power, Role
 from dashboard.accounts.rights import Rights, Scope
 from dashboard.assistants.acting_tools import purge_queue, replay_messages
-from dashboard.assistants.asker import ASKER, Asker, NoAnswerError
+from dashboard.assistants.caller import CALLER, Caller, NoAnswerError
 from tests.support.collected import wait_until
 from tests.support.letters import Shop, watched
 
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]
 
 def ask_as(role, *powers, may_act=True):
     rights = Rights(username="ada", scopes=frozenset({Scope(role, powers=frozenset(powers))}))
-    ASKER.set(Asker(rights, "", "http://warren", "warren", may_act=may_act))
+    CALLER.set(Caller(rights, "", "http://warren", "warren", may_act=may_act))
 
 
 def code(said):

@@ -9,7 +9,7 @@ from mcp.client.session import ClientSession
 from mcp.client.streamable_http import create_mcp_http_client, streamable_http_client
 
 from dashboard.assistants.acting_tools import ACTING
-from dashboard.assistants.asker import as_data
+from dashboard.assistants.caller import as_data
 from dashboard.assistants.tools import TOOLS
 from tests.support.collected import wait_until
 

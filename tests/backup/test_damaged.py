@@ -14,7 +14,7 @@ import pytest
 from dashboard.backup import contents
 from dashboard.backup.backup_writer import write_file
 from dashboard.backup.contents import BackupError
-from dashboard.backup.restoring import restore_file
+from dashboard.backup.restore import restore_file
 from tests.backup.conftest import on
 from tests.backup.filling import stored
 

@@ -19,8 +19,8 @@ from brokers.registry.models import Broker
 from dashboard.backup import databases
 from dashboard.backup.backup_writer import write_file
 from dashboard.backup.contents import BackupError
-from dashboard.backup.restoring import move_to, restore_file
-from dashboard.supervisor.guards import CannotStartError, lock_folder
+from dashboard.backup.restore import move_to, restore_file
+from dashboard.supervisor.start_checks import CannotStartError, lock_folder
 from tests.backup.conftest import on
 from tests.backup.filling import stored
 from tests.support.postgres import Postgres

@@ -18,7 +18,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.backup import rows
 from dashboard.backup.backup_writer import write_file, write_stream
 from dashboard.backup.databases import connected, read_only
-from dashboard.backup.restoring import move_to, restore_file, restore_stream
+from dashboard.backup.restore import move_to, restore_file, restore_stream
 from tests.backup.conftest import on
 from tests.backup.filling import stored
 from tests.support.postgres import Postgres

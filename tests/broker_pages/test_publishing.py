@@ -27,7 +27,7 @@ TOTALS = {
 
 
 def facts(*, whole: bool = True, condition: Condition = Condition.LIVE) -> BrokerFacts:
-    return BrokerFacts(7, "shop", condition, whole=whole, at_ms=1_000, totals=TOTALS)
+    return BrokerFacts(7, "shop", condition, sees_all_vhosts=whole, at_ms=1_000, totals=TOTALS)
 
 
 def test_it_gives_the_gap_and_what_is_published_without_confirms() -> None:

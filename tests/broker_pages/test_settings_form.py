@@ -14,7 +14,7 @@ from cryptography.x509.oid import NameOID
 from hypothesis import strategies as st
 
 from brokers.registry.settings import BrokerInput
-from dashboard.acting.broker_form import BLANK, origin, problems, read, shown, shown_again, sign_in_problems
+from dashboard.acting.broker_form import BLANK, initial_texts, origin, posted_texts, problems, read, sign_in_problems
 from tests.support.cases import all_cases
 
 pytestmark = pytest.mark.django_db
@@ -28,7 +28,7 @@ ACTING = replace(STORED, acting_username="mover", acting_password="kept-acting",
 
 def found(before: BrokerInput, **changes: str) -> dict[str, str]:
     """Return the problems of a broker's form that was posted with changes and without secrets."""
-    return problems(read({**shown(before), **changes}, before), before)
+    return problems(read({**initial_texts(before), **changes}, before), before)
 
 
 def certificate() -> tuple[str, str]:
@@ -98,7 +98,7 @@ def test_a_second_user_needs_its_password_and_a_password_its_user(user: str) -> 
 
 
 def test_it_keeps_the_stored_secret_where_the_field_is_left_blank() -> None:
-    entered = read({**shown(STORED), "management_url": "https://rabbit:15671/other"}, STORED)
+    entered = read({**initial_texts(STORED), "management_url": "https://rabbit:15671/other"}, STORED)
     assert problems(entered, STORED) == {}
     assert entered.broker.password == "kept-secret"
 
@@ -126,7 +126,7 @@ def test_the_watching_password_does_not_follow_the_acting_user_to_its_address() 
     assert found(ACTING, amqp_urls="amqps://other:5671", acting_password="anew") == {}
     assert "another AMQP address" in found(ACTING, acting_username="")["password"]
     assert found(ACTING, acting_username="", amqp_urls="") == {}
-    assert read({**shown(ACTING), "acting_username": ""}, ACTING).broker.acting_password == ""
+    assert read({**initial_texts(ACTING), "acting_username": ""}, ACTING).broker.acting_password == ""
 
 
 def test_it_takes_another_spelling_of_the_same_host_for_the_same() -> None:
@@ -137,9 +137,9 @@ def test_it_takes_another_spelling_of_the_same_host_for_the_same() -> None:
 
 def test_it_never_puts_a_secret_into_the_form() -> None:
     full = replace(ACTING, token="kept-token", client_key_pem="kept-key", prometheus_password="kept-other")
-    assert "kept" not in str(shown(full))
+    assert "kept" not in str(initial_texts(full))
     assert "kept" not in repr(full)
-    assert "typed" not in str(shown_again({**GOOD, "password": "typed", "client_key_pem": "typed"}))
+    assert "typed" not in str(posted_texts({**GOOD, "password": "typed", "client_key_pem": "typed"}))
 
 
 def test_it_drops_the_secret_of_the_other_way_to_sign_in() -> None:
@@ -158,10 +158,12 @@ def test_it_checks_that_certificate_and_key_belong_together() -> None:
     assert "a PEM key" in told["client_key_pem"]
 
 
-@hypothesis.given(st.dictionaries(st.sampled_from([*shown(BLANK), "password", "token"]), st.text(), max_size=12))
+@hypothesis.given(
+    st.dictionaries(st.sampled_from([*initial_texts(BLANK), "password", "token"]), st.text(), max_size=12)
+)
 def test_it_survives_anything_that_is_posted(data: dict[str, str]) -> None:
     entered = read(data, STORED)
     told = sign_in_problems(entered, STORED)
     assert told.keys() <= {"username", "password", "token", "prometheus_password", "acting_password"}
     assert repr(entered.broker) == "BrokerInput(…)"
-    assert set(shown_again(data)) == set(shown(STORED))
+    assert set(posted_texts(data)) == set(initial_texts(STORED))

@@ -108,6 +108,6 @@ def test_it_lets_no_page_wait_for_a_long_range() -> None:
 def test_it_holds_no_more_than_it_may() -> None:
     broker = make_broker()
     poll(broker, 0)
-    for slot in range(chart_series._HELD + 20):
+    for slot in range(chart_series._MOST_CACHED + 20):
         series_of(Subject(broker.pk, Kind.QUEUE, (slot,), METRICS), following("5m", BEGIN, BEGIN))
-    assert len(chart_series._held) == chart_series._HELD
+    assert len(chart_series._cache) == chart_series._MOST_CACHED

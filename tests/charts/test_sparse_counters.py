@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 
 from brokers.series.metrics import Kind
-from brokers.series.read import HOLDS_MS, held, read
+from brokers.series.rates import held_rates
+from brokers.series.read import HOLDS_MS, read
 from tests.support.builders import append_snapshot, make_broker, seen_queue
 
 pytestmark = pytest.mark.slow
@@ -44,7 +45,7 @@ def series(number: int) -> tuple[np.ndarray, np.ndarray]:
 
 def test_it_knows_no_rate_before_the_second_reading() -> None:
     times, counter = series(60)
-    found = held(times, counter, 12_500, np.ones(60, dtype=np.bool_))
+    found = held_rates(times, counter, 12_500, np.ones(60, dtype=np.bool_))
     assert np.isnan(found[:EVERY]).all()
     np.testing.assert_allclose(found[EVERY:], 2.0)
 
@@ -52,7 +53,7 @@ def test_it_knows_no_rate_before_the_second_reading() -> None:
 def test_it_holds_no_rate_for_longer_than_readings_are_apart() -> None:
     times, counter = series(120)
     counter[EVERY * 3 :] = np.nan
-    found = held(times, counter, 12_500, np.ones(120, dtype=np.bool_))
+    found = held_rates(times, counter, 12_500, np.ones(120, dtype=np.bool_))
     last = times[EVERY * 2]
     assert np.isnan(found[times > last + HOLDS_MS]).all()
     assert not np.isnan(found[(times >= times[EVERY]) & (times <= last + HOLDS_MS)]).any()
@@ -63,7 +64,7 @@ def test_it_holds_across_no_gap_and_in_no_incomplete_snapshot() -> None:
     times = np.where(np.arange(60) >= 30, times + 60_000, times)
     complete = np.ones(60, dtype=np.bool_)
     complete[20] = False
-    found = held(times, counter, 12_500, complete)
+    found = held_rates(times, counter, 12_500, complete)
     assert np.isnan(found[20])
     assert not np.isnan(found[[19, 21, 29]]).any()
     # The reading after the gap has none before it in its stretch of the log.
@@ -75,5 +76,5 @@ def test_it_takes_no_restart_for_a_rate() -> None:
     times, counter = series(60)
     counter[EVERY * 2 :] -= 10_000
     counter = np.where(counter < 0, counter + 9_900, counter)
-    found = held(times, np.abs(counter), 12_500, np.ones(60, dtype=np.bool_))
+    found = held_rates(times, np.abs(counter), 12_500, np.ones(60, dtype=np.bool_))
     assert (found[~np.isnan(found)] >= 0).all()

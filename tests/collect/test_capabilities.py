@@ -16,7 +16,7 @@ from brokers.collect.asking.capability_cache import (
     LOCATE_MS,
     LOOK_DOUBTED_MS,
     LOOK_MS,
-    KnownBroker,
+    CachedCapabilities,
     after_answers,
     decode,
     doubted,
@@ -26,7 +26,7 @@ from brokers.collect.asking.scrape import scrape
 from brokers.collect.models import PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.pacing.plan import plan
-from brokers.registry.connections import management_of as clients_of
+from brokers.registry.connections import http_clients as clients_of
 from brokers.registry.models import Broker
 from tests.collect.conftest import Tick
 from tests.support.brokers import TestBroker
@@ -54,7 +54,7 @@ def found(row: Broker, now_ms: int = NOW) -> capabilities.CapabilityCheck:
     return told
 
 
-def remember(row: Broker, known: KnownBroker, looked_ms: int) -> None:
+def remember(row: Broker, known: CachedCapabilities, looked_ms: int) -> None:
     PollState.objects.filter(broker=row).update(
         capabilities=encode(known), capabilities_ms=looked_ms, capabilities_revision=row.revision
     )

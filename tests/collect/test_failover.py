@@ -9,7 +9,7 @@ from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.state import Condition, state_of
 from brokers.registry.models import Broker
-from brokers.registry.unreachable_address import away_of
+from brokers.registry.unreachable_address import unreachable_address_of
 from brokers.series.metrics import Kind
 from tests.collect.conftest import Tick, directory, newest
 from tests.support.builders import make_broker
@@ -36,7 +36,7 @@ def test_it_asks_another_node_and_goes_back(tick: Tick, monkeypatch: pytest.Monk
         row.refresh_from_db()
         assert tick(row) is PollOutcome.STORED
         row.refresh_from_db()
-        away = away_of(row)
+        away = unreachable_address_of(row)
         assert away is not None
         assert (away.node, away.instead in {TWO, THREE}) == (ONE, True)
         assert "refuses connections" in away.sentence
@@ -48,11 +48,11 @@ def test_it_asks_another_node_and_goes_back(tick: Tick, monkeypatch: pytest.Monk
         cluster.start(ONE)
         assert tick(row) is PollOutcome.STORED
         row.refresh_from_db()
-        assert away_of(row) is not None
+        assert unreachable_address_of(row) is not None
         monkeypatch.setattr(failover, "TRY_RUNNING_MS", 0)
         assert tick(row) is PollOutcome.STORED
         row.refresh_from_db()
-        assert away_of(row) is None
+        assert unreachable_address_of(row) is None
         asked = len(cluster.nodes[ONE].asked)
         assert tick(row) is PollOutcome.STORED
         assert "/api/nodes" in cluster.nodes[ONE].asked[asked:]
@@ -66,11 +66,11 @@ def test_it_says_so_where_no_other_node_can_be_asked(tick: Tick) -> None:
         prometheus.declare("orders", ONE, ready=3)
         row = make_broker(management_url=cluster.url())
         assert tick(row) is PollOutcome.STORED
-        assert away_of(row) is None
+        assert unreachable_address_of(row) is None
         cluster.hang_up(ONE)
         assert tick(row) is PollOutcome.STORED
         row.refresh_from_db()
-        away = away_of(row)
+        away = unreachable_address_of(row)
         assert away is not None
         assert (away.url, away.node) == ("", ONE)
 

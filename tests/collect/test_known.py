@@ -16,7 +16,7 @@ from brokers.collect.asking.capability_cache import (
     LOOK_MS,
     PATIENCE,
     REFUSED_MS,
-    KnownBroker,
+    CachedCapabilities,
     after_answers,
     decode,
     doubted,
@@ -31,16 +31,16 @@ NOW_MS = 1_800_000_000_000
 A = NodeReport("a", running=True, uptime_s=86_400, runs="4.3.6 basic rabbitmq_management rabbitmq_prometheus")
 B = replace(A, name="b", uptime_s=5000)
 AWAY = NodeReport("c", running=False)
-KNOWN = KnownBroker("4.3.6", {"a": "http://a:15692"}, nodes={"a": A.runs, "b": B.runs, "c": ""})
+KNOWN = CachedCapabilities("4.3.6", {"a": "http://a:15692"}, nodes={"a": A.runs, "b": B.runs, "c": ""})
 
 
 def after(
     *nodes: NodeReport,
-    known: KnownBroker = KNOWN,
+    known: CachedCapabilities = KNOWN,
     later_ms: int = 5000,
     silent: tuple[str, ...] = (),
     untold: Mapping[str, BrokerError] | None = None,
-) -> KnownBroker:
+) -> CachedCapabilities:
     """Ask at `NOW_MS` what it can do, and get these answers later."""
     unanswered = dict.fromkeys(silent, "It refuses connections.")
     return after_answers(known, NOW_MS, NOW_MS + later_ms, nodes or None, unanswered, untold or {})

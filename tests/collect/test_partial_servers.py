@@ -81,7 +81,7 @@ def test_it_shows_what_another_make_of_server_tells(tick: Tick) -> None:
         assert math.isnan(frame.table(Kind.VHOST).value(0, "published"))
         total = frame.table(Kind.BROKER)
         assert [total.value(0, name) for name in ("ready", "unacked", "queues", "connections")] == [10, 2, 2, 1]
-        assert state.unknown["queue.redelivered"] == "LavinMQ does not tell it."
+        assert state.unknown["queue.redelivered"] == "LavinMQ does not report it."
         assert "does not have that" in state.unknown["node.memory_used"]
         assert "no Prometheus endpoint" in state.unknown["broker.dead_lettered"]
         assert any("LavinMQ" in sentence for sentence in costs.decode(state.measures).plan)
@@ -102,8 +102,8 @@ def test_it_reads_the_definitions_that_it_gets(tick: Tick, read: Tick) -> None:
         tick(row)
         assert read(row) == poll.PollOutcome.STORED
         state = PollState.objects.get(broker=row)
-        assert "did not tell its operator policies" in state.definitions_error
-        assert "did not tell its nodes" in state.definitions_error
+        assert "did not report its operator policies" in state.definitions_error
+        assert "did not report its nodes" in state.definitions_error
         assert detail(row, Kind.QUEUE, "/", "graveyard").dead_letters_of == ("orders",)
         assert detail(row, Kind.VHOST, "", "/").readable is True
 
@@ -120,7 +120,7 @@ def test_it_keeps_what_it_knew_where_a_list_fails(tick: Tick, read: Tick) -> Non
         assert read(row) == poll.PollOutcome.STORED
     assert all(known.gone_ms is None for known in directory(row).by_slot[Kind.QUEUE].values())
     assert detail(row, Kind.QUEUE, "/", "graveyard").dead_letters_of == ("orders",)
-    assert "did not tell its queues" in PollState.objects.get(broker=row).definitions_error
+    assert "did not report its queues" in PollState.objects.get(broker=row).definitions_error
 
 
 def test_it_says_what_a_user_without_the_monitoring_tag_does_not_see(tick: Tick) -> None:

@@ -78,8 +78,8 @@ def test_it_does_not_ask_for_what_was_refused_and_says_what_that_costs() -> None
 
 
 def test_it_tells_why_a_server_of_another_make_has_no_counts() -> None:
-    chosen = plan(Abilities("2.4", {}, counts=False, counts_missing="It does not tell."))
-    assert chosen.unknown["queue.redelivered"] == "It does not tell."
+    chosen = plan(Abilities("2.4", {}, counts=False, counts_missing="It does not report."))
+    assert chosen.unknown["queue.redelivered"] == "It does not report."
     assert not chosen.reading.counted
 
 

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from brokers.collect import claims
 from brokers.collect.claims import LONGEST_CLAIM_MS, NEVER_MS, PollType
+from brokers.collect.due_check import anything_due
 from brokers.collect.models import PollState
-from brokers.collect.waiting import anything_due
 from brokers.registry import services
 from brokers.registry.models import Broker
 

@@ -147,7 +147,7 @@ def test_it_says_that_a_broker_without_statistics_does_not_name_its_prometheus(t
         without_statistics(cluster)
         row = make_broker(management_url=cluster.url())
         assert tick(row) is PollOutcome.STORED
-        assert "keeps no statistics does not tell where its Prometheus listens. Enter the nodes'" in said(row)
+        assert "keeps no statistics does not report where its Prometheus listens. Enter the nodes'" in said(row)
         entered = make_broker(management_url=cluster.url(), prometheus_urls=cluster.url())
         steady(tick, entered, {"parcels": 6, "all": 6}, 2)
         # Prometheus counts all the same: nothing is blamed on the rates mode.

@@ -10,7 +10,7 @@ import pytest
 
 from brokers.rabbitmq.dead_letter_problems import Code, Fault
 from brokers.rabbitmq.dead_letter_routes import Reason
-from brokers.rabbitmq.dead_letters import Dying, dying
+from brokers.rabbitmq.dead_letters import DeadLettering, dead_lettering
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from tests.collect.conftest import Tick, detail, read, register, tick
@@ -23,12 +23,17 @@ WEEK_MS = 604_800_000
 
 
 def test_a_missing_exchange_loses_letters() -> None:
-    found = search([Dying("orders", "dlx")]).faults
+    found = search([DeadLettering("orders", "dlx")]).faults
     assert found == {"orders": (Fault(Code.NO_EXCHANGE, exchange="dlx"),)}
 
 
 def test_an_exchange_without_a_binding_for_the_key_loses_letters() -> None:
-    queues = [Dying("orders", "dlx", "dead"), Dying("parcels", "dlx"), Dying("fine", "dlx", "graves"), Dying("graves")]
+    queues = [
+        DeadLettering("orders", "dlx", "dead"),
+        DeadLettering("parcels", "dlx"),
+        DeadLettering("fine", "dlx", "graves"),
+        DeadLettering("graves"),
+    ]
     found = search(queues, [exchange("dlx")], [bound("dlx", "graves", "graves")]).faults
     assert found == {
         "orders": (Fault(Code.NO_ROUTE, exchange="dlx", key="dead"),),
@@ -37,7 +42,7 @@ def test_an_exchange_without_a_binding_for_the_key_loses_letters() -> None:
 
 
 def test_one_key_without_a_binding_is_enough() -> None:
-    queues = [Dying("orders", "dlx"), Dying("graves")]
+    queues = [DeadLettering("orders", "dlx"), DeadLettering("graves")]
     exchanges = [exchange("shop", "topic"), exchange("dlx", "topic")]
     bindings = [bound("shop", "orders", "order.paid"), bound("shop", "orders", "refund.*")]
     found = search(queues, exchanges, [*bindings, bound("dlx", "graves", "order.#")])
@@ -45,28 +50,32 @@ def test_one_key_without_a_binding_is_enough() -> None:
 
 
 def test_letters_evaporate_where_a_dead_letter_queue_has_a_ttl_and_no_way_on() -> None:
-    queues = [Dying("orders", "", "graves"), Dying("graves", expires=True, ttl_ms=WEEK_MS)]
+    queues = [DeadLettering("orders", "", "graves"), DeadLettering("graves", expires=True, ttl_ms=WEEK_MS)]
     assert search(queues).faults == {"graves": (Fault(Code.EVAPORATES, ttl_ms=WEEK_MS),)}
 
 
 def test_letters_that_go_on_to_an_archive_do_not_evaporate() -> None:
-    queues = [Dying("orders", "", "orders.dlq"), Dying("orders.dlq", "", "archive", True, WEEK_MS), Dying("archive")]
+    queues = [
+        DeadLettering("orders", "", "orders.dlq"),
+        DeadLettering("orders.dlq", "", "archive", True, WEEK_MS),
+        DeadLettering("archive"),
+    ]
     assert search(queues).faults == {}
 
 
 @pytest.mark.parametrize("graves", [("graves",), ("archive", "graves")])
 def test_a_policy_that_applies_to_the_dead_letter_queue_makes_letters_evaporate(graves: tuple[str, ...]) -> None:
-    queues = [Dying(name, "dlx", None, True, WEEK_MS, policy="all") for name in ("orders", *graves)]
+    queues = [DeadLettering(name, "dlx", None, True, WEEK_MS, policy="all") for name in ("orders", *graves)]
     found = search(queues, [exchange("dlx", "fanout")], [bound("dlx", name) for name in graves])
     both = (Fault(Code.EVAPORATES, ttl_ms=WEEK_MS), Fault(Code.CAUGHT, policy="all"))
     assert found.faults == dict.fromkeys(graves, both)
 
 
-def ring(*names: str, first: tuple[Reason, ...]) -> list[Dying]:
+def ring(*names: str, first: tuple[Reason, ...]) -> list[DeadLettering]:
     """Queues that dead-letter in a circle; all but the first have a TTL."""
     on = (*names[1:], names[0])
     return [
-        Dying(name, "", to, expires=place > 0, reasons=(Reason.REJECTED, Reason.EXPIRED) if place else first)
+        DeadLettering(name, "", to, expires=place > 0, reasons=(Reason.REJECTED, Reason.EXPIRED) if place else first)
         for place, (name, to) in enumerate(zip(names, on, strict=True))
     ]
 
@@ -87,7 +96,7 @@ def test_a_retry_over_two_queues_loses_rejected_messages_too_before_3_13_3() -> 
 
 
 def test_a_queue_that_dead_letters_to_itself_loses_what_expires() -> None:
-    looped = Dying("orders", "", expires=True, reasons=(Reason.REJECTED, Reason.EXPIRED))
+    looped = DeadLettering("orders", "", expires=True, reasons=(Reason.REJECTED, Reason.EXPIRED))
     assert search([looped]).faults == {"orders": (Fault(Code.CYCLE, queues=("orders",), reasons=(Reason.EXPIRED,)),)}
 
 
@@ -107,14 +116,14 @@ def test_a_queue_that_dead_letters_to_itself_loses_what_expires() -> None:
 def test_it_tells_for_which_reasons_messages_can_die(
     kind: str, version: str, arguments: dict[str, Any], policy: dict[str, Any], expected: str
 ) -> None:
-    assert " ".join(dying("orders", arguments, policy, kind, version=version).reasons) == expected
+    assert " ".join(dead_lettering("orders", arguments, policy, kind, version=version).reasons) == expected
 
 
 def test_a_dead_letter_queue_has_the_reasons_of_all_its_sources() -> None:
     queues = [
-        Dying("a", "", "graves", reasons=(Reason.REJECTED, Reason.MAXLEN)),
-        Dying("b", "", "graves", reasons=(Reason.REJECTED, Reason.EXPIRED)),
-        Dying("graves"),
+        DeadLettering("a", "", "graves", reasons=(Reason.REJECTED, Reason.MAXLEN)),
+        DeadLettering("b", "", "graves", reasons=(Reason.REJECTED, Reason.EXPIRED)),
+        DeadLettering("graves"),
     ]
     found = search(queues).dead_letter_queues["graves"]
     assert found.reasons == (Reason.REJECTED, Reason.EXPIRED, Reason.MAXLEN)
@@ -126,7 +135,7 @@ def test_nothing_is_lost_where_a_queue_dead_letters_at_least_once() -> None:
         "x-dead-letter-strategy": "at-least-once",
         "x-overflow": "reject-publish",
     }
-    assert search([dying("orders", arguments, {}, "quorum")]).faults == {
+    assert search([dead_lettering("orders", arguments, {}, "quorum")]).faults == {
         "orders": (Fault(Code.NO_EXCHANGE, exchange="dlx", kept=True),)
     }
 
@@ -135,7 +144,7 @@ def test_nothing_is_lost_where_a_queue_dead_letters_at_least_once() -> None:
 def test_a_delay_queue_that_deletes_itself_first_loses_its_messages(expires: int | None, lost: bool) -> None:
     arguments = {"x-message-ttl": 1_800_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "reminders"}
     policy = {"expires": expires} if expires else {}
-    found = search([Dying("reminders"), dying("reminders.delay", arguments, policy, "classic")])
+    found = search([DeadLettering("reminders"), dead_lettering("reminders.delay", arguments, policy, "classic")])
     assert found.faults == (
         {"reminders.delay": (Fault(Code.DELETED, ttl_ms=1_800_000, unused_ms=expires),)} if lost else {}
     )

@@ -7,7 +7,7 @@ from typing import Any
 import pika
 import pytest
 
-from brokers.rabbitmq.dead_letters import Dying
+from brokers.rabbitmq.dead_letters import DeadLettering
 from brokers.rabbitmq.structs import Binding
 from brokers.series.metrics import Kind
 from tests.collect.conftest import Tick, detail, read, register, tick
@@ -20,7 +20,7 @@ FANOUT = [exchange("dlx", "fanout")]
 
 
 def test_it_finds_a_dead_letter_queue_that_the_policy_of_its_work_queues_applies_to() -> None:
-    queues = [Dying(name, "dlx", expires=True) for name in ("jobs.one", "jobs.two", "jobs.dlq")]
+    queues = [DeadLettering(name, "dlx", expires=True) for name in ("jobs.one", "jobs.two", "jobs.dlq")]
     found = search(queues, FANOUT, [bound("dlx", "jobs.dlq")])
     assert sources(found) == {"jobs.dlq": ("jobs.one", "jobs.two")}
     assert found.waiting == set()
@@ -29,8 +29,8 @@ def test_it_finds_a_dead_letter_queue_that_the_policy_of_its_work_queues_applies
 @pytest.mark.parametrize("expires", [True, False], ids=["by policy", "by argument"])
 def test_it_finds_several_dead_letter_queues_that_the_policy_applies_to(expires: bool) -> None:
     queues = [
-        *(Dying(name, "dlx", expires=expires) for name in ("one", "two")),
-        *(Dying(name, "dlx", expires=True) for name in ("archive", "graves")),
+        *(DeadLettering(name, "dlx", expires=expires) for name in ("one", "two")),
+        *(DeadLettering(name, "dlx", expires=True) for name in ("archive", "graves")),
     ]
     found = search(queues, FANOUT, [bound("dlx", "archive"), bound("dlx", "graves")])
     assert sources(found) == {"archive": ("one", "two"), "graves": ("one", "two")}
@@ -39,9 +39,9 @@ def test_it_finds_several_dead_letter_queues_that_the_policy_applies_to(expires:
 
 def test_it_finds_the_dead_letters_of_a_work_queue_with_a_ttl_that_a_retry_queue_leads_back_to() -> None:
     queues = [
-        Dying("mail.send", "dlx", "expired", expires=True),
-        Dying("mail.send.retry", "", "mail.send", expires=True),
-        Dying("mail.too-late"),
+        DeadLettering("mail.send", "dlx", "expired", expires=True),
+        DeadLettering("mail.send.retry", "", "mail.send", expires=True),
+        DeadLettering("mail.too-late"),
     ]
     found = search(queues, [exchange("dlx")], [bound("dlx", "mail.too-late", "expired")])
     assert sources(found) == {"mail.too-late": ("mail.send",)}
@@ -50,21 +50,29 @@ def test_it_finds_the_dead_letters_of_a_work_queue_with_a_ttl_that_a_retry_queue
 
 @pytest.mark.parametrize("name", ["orders.30s", "orders_5m", "delay.10min", "orders.wait.1h"])
 def test_it_knows_the_names_that_people_give_delay_queues(name: str) -> None:
-    queues = [Dying("orders", "", "graves", expires=True), Dying(name, "", "orders", expires=True), Dying("graves")]
+    queues = [
+        DeadLettering("orders", "", "graves", expires=True),
+        DeadLettering(name, "", "orders", expires=True),
+        DeadLettering("graves"),
+    ]
     found = search(queues)
     assert sources(found) == {"graves": ("orders",)}
     assert found.waiting == {name}
 
 
 def test_it_finds_both_of_two_dead_letter_queues_in_a_row() -> None:
-    queues = [Dying("orders", "", "orders.dlq"), Dying("orders.dlq", "", "archive", expires=True), Dying("archive")]
+    queues = [
+        DeadLettering("orders", "", "orders.dlq"),
+        DeadLettering("orders.dlq", "", "archive", expires=True),
+        DeadLettering("archive"),
+    ]
     found = search(queues)
     assert sources(found) == {"orders.dlq": ("orders",), "archive": ("orders.dlq",)}
     assert found.waiting == set()
 
 
 def test_a_dead_letter_queue_that_gives_letters_back_after_a_while_delays_them() -> None:
-    found = search([Dying("orders", "", "orders.dlq"), Dying("orders.dlq", "", "orders", expires=True)])
+    found = search([DeadLettering("orders", "", "orders.dlq"), DeadLettering("orders.dlq", "", "orders", expires=True)])
     assert sources(found) == {}
     assert found.waiting == {"orders.dlq"}
 
@@ -72,35 +80,43 @@ def test_a_dead_letter_queue_that_gives_letters_back_after_a_while_delays_them()
 @pytest.mark.parametrize("name", ["orders.retry", "orders-dlq", "retry.orders"])
 def test_it_does_not_take_a_work_queue_for_the_dead_letter_queue_of_one_that_gives_its_letters_back(name: str) -> None:
     # Each message brings its own expiration, so the queue has no TTL.
-    assert "orders" not in sources(search([Dying("orders", "", name), Dying(name, "", "orders")]))
+    assert "orders" not in sources(search([DeadLettering("orders", "", name), DeadLettering(name, "", "orders")]))
 
 
 def test_it_does_not_take_work_queues_for_the_dead_letter_queues_of_a_delay_queue_that_clients_send_to() -> None:
-    queues = [Dying("later", "events", expires=True), Dying("orders", "", "orders.dlq"), Dying("orders.dlq")]
+    queues = [
+        DeadLettering("later", "events", expires=True),
+        DeadLettering("orders", "", "orders.dlq"),
+        DeadLettering("orders.dlq"),
+    ]
     found = search(queues, [exchange("events", "fanout")], [bound("events", "orders")])
     assert sources(found) == {"orders.dlq": ("orders",)}
 
 
 def test_the_last_word_of_a_name_counts() -> None:
-    queues = [Dying(name, "dlx", expires=True) for name in ("orders", "orders.retry.dlq", "archive")]
+    queues = [DeadLettering(name, "dlx", expires=True) for name in ("orders", "orders.retry.dlq", "archive")]
     found = search(queues, FANOUT, [bound("dlx", "orders.retry.dlq"), bound("dlx", "archive")])
     assert sources(found) == {"orders.retry.dlq": ("orders",), "archive": ("orders",)}
 
 
 def test_letters_that_stay_for_a_day_do_not_just_pass_through() -> None:
-    queues = [Dying("orders", "", "graves"), Dying("graves", "", "archive", True, 86_400_000), Dying("archive")]
+    queues = [
+        DeadLettering("orders", "", "graves"),
+        DeadLettering("graves", "", "archive", True, 86_400_000),
+        DeadLettering("archive"),
+    ]
     assert sources(search(queues)) == {"graves": ("orders",), "archive": ("graves",)}
 
 
 def test_a_common_dead_letter_queue_may_have_the_name_that_others_end_with() -> None:
-    assert sources(search([Dying("orders.dlq", "", "dlq"), Dying("dlq")])) == {"dlq": ("orders.dlq",)}
+    assert sources(search([DeadLettering("orders.dlq", "", "dlq"), DeadLettering("dlq")])) == {"dlq": ("orders.dlq",)}
 
 
 def test_other_queues_letters_in_a_work_queue_with_a_retry_are_no_dead_letters() -> None:
     queues = [
-        Dying("orders", "", "orders.retry", expires=True),
-        Dying("orders.retry", "", "orders", expires=True),
-        Dying("parcels", "", "orders.retry"),
+        DeadLettering("orders", "", "orders.retry", expires=True),
+        DeadLettering("orders.retry", "", "orders", expires=True),
+        DeadLettering("parcels", "", "orders.retry"),
     ]
     found = search(queues)
     assert sources(found) == {}
@@ -114,7 +130,8 @@ def test_the_steps_of_a_ladder_of_delays_are_no_dead_letter_queues(name: str) ->
     steps = [name.format(step) for step in range(28)]
     onward = ["due", *steps]
     queues = [
-        Dying(queue, onward[step], expires=True, ttl_ms=1000 * 2**step, keeps=True) for step, queue in enumerate(steps)
+        DeadLettering(queue, onward[step], expires=True, ttl_ms=1000 * 2**step, keeps=True)
+        for step, queue in enumerate(steps)
     ]
     bindings = []
     for step, queue in enumerate(steps):
@@ -130,19 +147,23 @@ def test_the_steps_of_a_ladder_of_delays_are_no_dead_letter_queues(name: str) ->
             )
         )
     bindings.append(bound("due", "thumbnails", "#.thumbnails"))
-    work = [Dying("thumbnails", "", "thumbnails.dlq"), Dying("thumbnails.dlq")]
+    work = [DeadLettering("thumbnails", "", "thumbnails.dlq"), DeadLettering("thumbnails.dlq")]
     found = search([*queues, *work], [exchange(one, "topic") for one in onward], bindings)
     assert found.waiting == set(steps)
     assert sources(found) == {"thumbnails.dlq": ("thumbnails",)}
 
 
 def test_work_queues_with_numbers_are_no_ladder() -> None:
-    queues = [Dying(f"jobs.{number}", "", "graves", expires=True) for number in range(5)]
-    assert sources(search([*queues, Dying("graves")])) == {"graves": tuple(f"jobs.{number}" for number in range(5))}
+    queues = [DeadLettering(f"jobs.{number}", "", "graves", expires=True) for number in range(5)]
+    assert sources(search([*queues, DeadLettering("graves")])) == {
+        "graves": tuple(f"jobs.{number}" for number in range(5))
+    }
 
 
 def test_messages_may_wait_for_days_in_a_queue_that_is_named_for_it() -> None:
-    found = search([Dying("reminders.delay", "", "reminders", True, 3 * 86_400_000), Dying("reminders")])
+    found = search(
+        [DeadLettering("reminders.delay", "", "reminders", True, 3 * 86_400_000), DeadLettering("reminders")]
+    )
     assert (found.waiting, sources(found)) == ({"reminders.delay"}, {})
 
 

@@ -17,7 +17,7 @@ from brokers.measures import read as lag_read
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.latest_snapshot import present
-from brokers.series.read import Many
+from brokers.series.read import SeriesByObject
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import rights_of
 from dashboard.lists.dead_letters import last_day
@@ -137,7 +137,7 @@ def test_the_day_of_a_queue_is_read_once_and_then_what_came_since(
 ) -> None:
     asked = []
 
-    def read_each(*arguments: Any, **more: Any) -> Many:
+    def read_each(*arguments: Any, **more: Any) -> SeriesByObject:
         asked.append((list(arguments[2]), (arguments[5] - arguments[4]) // last_day.STEP_MS))
         return lag_read.read_each(*arguments, **more)
 

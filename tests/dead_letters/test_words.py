@@ -72,5 +72,5 @@ def test_it_names_two_sources_and_counts_the_rest() -> None:
 def test_it_says_why_messages_died() -> None:
     said = words.reasons((Reason.REJECTED, Reason.MAXLEN))
     assert said.short == "rejected +1"
-    assert said.whole == "Messages are dead-lettered when a consumer rejects them or the queue is full."
+    assert said.full == "Messages are dead-lettered when a consumer rejects them or the queue is full."
     assert words.reasons(()).short == ""

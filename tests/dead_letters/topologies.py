@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from brokers.rabbitmq.dead_letters import Dying, LetterRoutes, find
+from brokers.rabbitmq.dead_letters import DeadLettering, LetterRoutes, find
 from brokers.rabbitmq.routing import Router
 from brokers.rabbitmq.structs import Binding, Exchange
 
@@ -19,7 +19,10 @@ def bound(source: str, queue: str, key: str = "") -> Binding:
 
 
 def search(
-    queues: Sequence[Dying], exchanges: Sequence[Exchange] = (), bindings: Sequence[Binding] = (), version: str = ""
+    queues: Sequence[DeadLettering],
+    exchanges: Sequence[Exchange] = (),
+    bindings: Sequence[Binding] = (),
+    version: str = "",
 ) -> LetterRoutes:
     return find(queues, Router([one.name for one in queues], exchanges, bindings), version=version)
 

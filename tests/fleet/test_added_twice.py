@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from brokers.collect.asking.capability_cache import KnownBroker, encode
+from brokers.collect.asking.capability_cache import CachedCapabilities, encode
 from brokers.collect.models import PollState
 from brokers.health.duplicate_clusters import Cluster, is_same
 from brokers.rabbitmq.identity import Identity
@@ -62,7 +62,7 @@ def polled(name: str, at_ms: int, started_ms: int) -> Broker:
         whole={"ready": 7, "unacked": 0, "queues": 1},
         at_ms=at_ms,
     )
-    known = KnownBroker("4.3.6", {}, located_ms=at_ms, entered="http://a", home="rabbit@a", cluster="rabbit@a")
+    known = CachedCapabilities("4.3.6", {}, located_ms=at_ms, entered="http://a", home="rabbit@a", cluster="rabbit@a")
     PollState.objects.filter(broker=broker).update(capabilities=encode(known))
     return broker
 

@@ -17,7 +17,7 @@ from brokers.health.queues import QueueGroup
 from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.errors import grant_command
-from brokers.registry.unreachable_address import Away
+from brokers.registry.unreachable_address import UnreachableAddress
 from dashboard.queries.attention.broker import headline, problem_notices, quiet, worst_first
 from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts
@@ -260,7 +260,9 @@ def test_who_sees_no_nodes_hears_that_publishers_are_blocked() -> None:
     assert (found.severity, found.sentence) == (Severity.CRITICAL, "blocks all publishers")
 
 
-AWAY = Away(5000, "rabbit-1:15672 refuses connections.", "rabbit@rabbit-1", "http://rabbit-2:15672", "rabbit@rabbit-2")
+AWAY = UnreachableAddress(
+    5000, "rabbit-1:15672 refuses connections.", "rabbit@rabbit-1", "http://rabbit-2:15672", "rabbit@rabbit-2"
+)
 
 
 def test_it_says_that_the_entered_address_does_not_answer_and_who_is_asked() -> None:

@@ -12,7 +12,7 @@ from brokers.health.message_loss import loss_rates
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.codec import Frame, Table
-from brokers.series.latest_snapshot import LatestSnapshot, PresentTable
+from brokers.series.latest_snapshot import LatestSnapshot, LatestTable
 from brokers.series.metrics import Kind
 
 FULL, RATE, SLOTS = 2500, 10.0, np.array([4], dtype=np.uint32)
@@ -39,7 +39,7 @@ def lost(
         frames.append(Frame(second * 1000, {Kind.QUEUE: Table(SLOTS, _columns(figures))}))
     detail = QueueDetail(type="classic", arguments=limit or {"x-max-length": FULL})
     figures = {"ready": FULL, "consumers": float(taken > 0), "publish_rate": RATE, "deliver_rate": taken} | now
-    table = PresentTable(SLOTS, [KnownObject(4, "/", "a", msgspec.json.encode(detail), 0, None)], _columns(figures))
+    table = LatestTable(SLOTS, [KnownObject(4, "/", "a", msgspec.json.encode(detail), 0, None)], _columns(figures))
     none = np.empty(0, dtype=np.int64)
     shown = LatestSnapshot(1, 1, now_s * 1000, 5_000, True, 1, {Kind.QUEUE: table}, none, (), tuple(frames))
     return loss_rates(shown, before=before).get(0, 0.0)

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from brokers.registry.models import Broker
-from dashboard.install import place, process_health, stores
+from dashboard.install import local_checks, process_health, service_checks
 from tests.support.collected import wait_until
 from tests.support.dashboard_server import DashboardServer
 
@@ -77,22 +77,22 @@ def test_it_knows_every_setting_that_the_code_reads() -> None:
     read = re.compile(r"""(?:environ\[|environ(?:ment)?\.get\(|_(?:text|flag|number)\()["'](WARREN_[A-Z_]+)""")
     sources = [path for folder in ("dashboard", "brokers") for path in (ROOT / folder).rglob("*.py")]
     found = {name for path in sources for name in read.findall(path.read_text())}
-    assert found == place.VARIABLES
+    assert found == local_checks.VARIABLES
 
 
 @pytest.mark.django_db
 def test_it_names_what_no_key_opens(settings: Any, tmp_path: Path) -> None:
     settings.WARREN_DATA_DIR = tmp_path
     (tmp_path / "secret-keys").touch(mode=0o644)
-    assert "Other users of this machine can read" in place.keys().sentence
+    assert "Other users of this machine can read" in local_checks.keys().sentence
     Broker.objects.create(name="depot", management_url="http://127.0.0.1:1", sealed=b"under another key")
-    assert place.keys().sentence == "No key opens the credentials of depot."
+    assert local_checks.keys().sentence == "No key opens the credentials of depot."
 
 
 def test_it_names_hosts_and_origins_that_match_no_address(settings: Any) -> None:
     settings.ALLOWED_HOSTS = ["https://a.example", "b.example:8443", "fd00::5", "c.example", ".d.example", "[fd00::6]"]
     settings.CSRF_TRUSTED_ORIGINS = ["e.example", "https://f.example"]
-    said = [one.sentence.split(",")[0] for one in place.settings_findings({"WARREN_ALLOWED_HOSTS": "…"})]
+    said = [one.sentence.split(",")[0] for one in local_checks.settings_findings({"WARREN_ALLOWED_HOSTS": "…"})]
     assert said == [
         "WARREN_ALLOWED_HOSTS has https://a.example",
         "WARREN_ALLOWED_HOSTS has b.example:8443",
@@ -118,7 +118,7 @@ def test_it_says_that_browsers_on_other_machines_are_refused(
 ) -> None:
     code = (
         "import django; django.setup()\n"
-        "from dashboard.install.place import settings_findings\n"
+        "from dashboard.install.local_checks import settings_findings\n"
         "for one in settings_findings(): print(one.sentence, one.remedy)"
     )
     others = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
@@ -129,7 +129,7 @@ def test_it_says_that_browsers_on_other_machines_are_refused(
 
 def test_it_says_that_redis_does_not_answer(settings: Any) -> None:
     settings.WARREN_REDIS_URL = "redis://:secret@127.0.0.1:1/0"
-    found = stores.redis()
+    found = service_checks.redis()
     assert found.sentence.startswith("127.0.0.1:1 does not answer")
     assert "secret" not in found.sentence
     assert found.remedy
@@ -147,5 +147,5 @@ def test_it_leaves_no_job_behind_where_no_process_runs(monkeypatch: pytest.Monke
 
 def test_it_says_that_there_is_no_data_folder_yet(settings: Any, tmp_path: Path) -> None:
     settings.WARREN_DATA_DIR = str(tmp_path / "none")
-    found = place.data_folder()
+    found = local_checks.data_folder()
     assert found.sentence == f"There is no folder {tmp_path / 'none'}."

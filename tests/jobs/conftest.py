@@ -6,18 +6,18 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from brokers.jobs import kinds, running
-from brokers.jobs.running import Running
+from brokers.jobs import kinds, running_job
+from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
 
-RunFunction = Callable[[Running], None]
+RunFunction = Callable[[RunningJob], None]
 
 
 @pytest.fixture
 def runs(monkeypatch: pytest.MonkeyPatch) -> Callable[[RunFunction], None]:
     """Return a function that sets what jobs of the kind `test` do."""
     monkeypatch.setattr(kinds, "_kinds", {})
-    monkeypatch.setattr(running, "SYNC_S", 0.01)
+    monkeypatch.setattr(running_job, "SYNC_S", 0.01)
     return lambda run: kinds.register("test", run)
 
 

@@ -11,13 +11,13 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 django.setup()
 
 from brokers.jobs import kinds, worker  # noqa: E402 - settings come first
-from brokers.jobs.running import Running  # noqa: E402 - as above
+from brokers.jobs.running_job import RunningJob  # noqa: E402 - as above
 from dashboard.celery import app  # noqa: E402 - as above
 
 __all__ = ["app"]
 
 
-def count(running: Running) -> None:
+def count(running: RunningJob) -> None:
     """Note the worker's process, and count until somebody stops it."""
     running.save(progress={"pids": [*running.progress.get("pids", []), os.getpid()]})
     while True:

@@ -13,7 +13,7 @@ from django.utils import timezone
 
 from brokers.jobs import services
 from brokers.jobs.models import Job, JobState
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
 from dashboard.accounts import trail
 from dashboard.accounts.audit import Act, ActRefusedError, act, by_command
@@ -58,7 +58,7 @@ def an_hour_passes() -> None:
 def test_its_entry_is_under_way_until_the_job_ends(
     runs: Callable[[RunFunction], None], worker: Worker, client: Client
 ) -> None:
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         running.sentence = "3 letters were sent."
 
     runs(run)
@@ -81,7 +81,7 @@ def test_its_entry_is_under_way_until_the_job_ends(
 
 
 def test_its_entry_says_why_the_job_failed(runs: Callable[[RunFunction], None], worker: Worker) -> None:
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         raise ValueError
 
     runs(run)

@@ -13,7 +13,7 @@ from brokers import leases
 from brokers.jobs import kinds, services
 from brokers.jobs import worker as worker_module
 from brokers.jobs.models import Job, JobState
-from brokers.jobs.running import Reason, Running, Stop
+from brokers.jobs.running_job import Reason, RunningJob, Stop
 from brokers.jobs.services import BusyError, EndedError
 from brokers.jobs.signals import job_ended
 from brokers.jobs.waiting import any_job_waits
@@ -37,7 +37,7 @@ def wait_for(job: Job, *states: JobState) -> Job:
     return job
 
 
-def works_until_stopped(run: Running) -> None:
+def works_until_stopped(run: RunningJob) -> None:
     """Count on from where the job was, until somebody stops it."""
     while True:
         run.save(counts={"steps": run.counts.get("steps", 0) + 1})
@@ -46,7 +46,7 @@ def works_until_stopped(run: Running) -> None:
 
 
 def test_it_runs_a_job_and_keeps_what_it_counted(runs: Runs, worker: Worker) -> None:
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         running.save(counts={"sent": running.params["first"]}, progress={"offset": 7})
         running.save(counts={"held": 1})
         running.sentence = "3 letters were sent."
@@ -125,7 +125,7 @@ def test_it_pauses_resumes_and_cancels_a_job_that_does_not_run(worker: Worker) -
 def test_it_cancels_a_running_job_between_two_steps(runs: Runs, worker: Worker) -> None:
     asked = threading.Event()
 
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         assert asked.wait(20)
         works_until_stopped(running)
 
@@ -140,7 +140,7 @@ def test_it_cancels_a_running_job_between_two_steps(runs: Runs, worker: Worker) 
 
 
 def test_it_waits_for_a_yes_and_then_goes_on(runs: Runs, worker: Worker) -> None:
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         running.save(counts={"sent": running.counts.get("sent", 0) + 3})
         running.need_yes("3 letters were sent. Send the other 97?")
 
@@ -187,7 +187,7 @@ def test_another_worker_goes_on_where_one_died(runs: Runs, worker: Worker) -> No
 def test_a_job_stops_where_another_worker_took_it(runs: Runs, worker: Worker) -> None:
     stopped: list[Reason] = []
 
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         running.check()
         Job.objects.update(claim="other")
         try:
@@ -248,7 +248,7 @@ class BlockedError(Exception):
 def test_it_says_why_a_job_failed(
     error: Exception, sentence: str, runs: Runs, worker: Worker, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         running.save(counts={"sent": 5})
         raise error
 
@@ -261,7 +261,7 @@ def test_it_says_why_a_job_failed(
 
 
 def test_it_goes_on_after_the_database_was_away(runs: Runs, worker: Worker) -> None:
-    def run(running: Running) -> None:
+    def run(running: RunningJob) -> None:
         if running.job.interruptions == 0:
             raise OperationalError("server closed the connection unexpectedly")
 

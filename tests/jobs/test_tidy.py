@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.deleting import DAY_MS
+from brokers.batch_delete import DAY_MS
 from brokers.jobs import tasks
 from brokers.jobs.models import Job, JobState
 from brokers.leases import now_ms

@@ -118,7 +118,7 @@ def told(
 def misses(moments: list[tuple], queue: SimulatedQueue) -> list[tuple]:
     """Return those that no moment of the beat before would excuse: further off than one tick + 5 %.
 
-    Of what left in the next half a second the beat does not tell either: the last few messages of a backlog.
+    Of what left in the next half a second the beat does not report either: the last few messages of a backlog.
     """
     wrong = []
     for at, estimate, true, source in moments:

@@ -11,7 +11,7 @@ from django.test import Client
 from brokers.jobs import services as jobs
 from brokers.leases import now_ms
 from brokers.messages.models import InboxLetter, QueueHold
-from brokers.messages.replay.starting import source_of
+from brokers.messages.replay.replay_job import source_of
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.letter_pages.conftest import known

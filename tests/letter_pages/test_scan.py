@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.messages import groups
 from brokers.messages import scan as scanning
-from brokers.messages.grouping import group_key
-from brokers.messages.look import FoundLetter, Looked, look
+from brokers.messages.look import FoundLetter, LookReport, look
 from brokers.messages.look_plan import QueueFacts, plan
 from brokers.messages.scan import MOST_GROUPS, SPANS, GroupTally, WantedLetters, grouped, scan
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -78,7 +78,7 @@ def test_each_letter_is_on_one_page_however_large_some_are(monkeypatch: pytest.M
     sizes = [1, 4, 30, 1, 1, 9, 2, 12, 11, 0]
     letters = [FoundLetter(place, Letter(b"", b"\0\0", b"x" * size)) for place, size in enumerate(sizes, 1)]
     facts = QueueFacts("4.0.5", "classic", 10)
-    looked = Looked(facts, plan(facts), letters)
+    looked = LookReport(facts, plan(facts), letters)
     shown: list[int] = []
     while page := grouped(looked, WantedLetters(skip=len(shown), keep=4)).letters:
         shown += [one.position for one in page]
@@ -95,7 +95,7 @@ def test_a_scan_leaves_the_letters_in_the_queue(broker: TestBroker, vhost: str) 
     (group,) = found.groups
     assert (group.count, found.looked.count, len(found.letters)) == (300, 300, 20)
     assert [one.letter.body for one in look(here, vhost, "dlq", 1000).letters] == bodies
-    assert group.key == group_key(_delivery(found.letters[0]))
+    assert group.key == groups.group((first := _delivery(found.letters[0])).properties, first.body).key
     # Those of a text alone, and the second page of them.
     found = scan(here, vhost, "dlq", 1000, which=WantedLetters("29", skip=3, keep=5))
     assert (found.looked.count, found.matching, found.groups[0].count) == (300, 13, 13)

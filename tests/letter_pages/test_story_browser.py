@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from brokers.messages.replay.dry import EXAMINED_AT_MOST
+from brokers.messages.replay.dry_run import EXAMINED_AT_MOST
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.dashboard_server import DashboardServer

@@ -10,7 +10,7 @@ from brokers.messages.replay import departures as found
 from brokers.messages.replay import ledger
 from brokers.messages.replay.departures import CAME_AGAIN, Verdict, departures
 from brokers.messages.replay.ledger import Entry, LetterOutcome
-from brokers.messages.replay.starting import source_of
+from brokers.messages.replay.replay_job import source_of
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode
 from tests.support.builders import make_broker

@@ -11,7 +11,7 @@ from brokers.leases import now_ms
 from brokers.messages import inbox, inbox_storage, look, queue_lock
 from brokers.messages.look_plan import Guard, Method
 from brokers.messages.models import InboxLetter, Place, QueueHold
-from brokers.messages.publish import Fate, Published
+from brokers.messages.publish import Fate, PublishOutcome
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -317,9 +317,9 @@ def slow(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[int]]:
     """Let letters go back one by one, each in more time than a hold lasts. Returns how long it was to last; ms."""
     lasted: list[int] = []
 
-    def publish(*_: object, **__: object) -> Iterator[Published]:
+    def publish(*_: object, **__: object) -> Iterator[PublishOutcome]:
         lasted.append(QueueHold.objects.get().claimed_until_ms - now_ms())
-        yield Published(1, Fate.ROUTED)
+        yield PublishOutcome(1, Fate.ROUTED)
         QueueHold.objects.update(claimed_until_ms=0)
 
     monkeypatch.setattr(inbox, "_BACK_AT_ONCE", 1)
@@ -340,7 +340,7 @@ def test_it_puts_no_more_letters_back_once_another_process_has_the_queue(
     here, _ = stored(b"1", b"2", b"3")
     publish = inbox.publish
 
-    def overtaken(*_: object, **__: object) -> Iterator[Published]:
+    def overtaken(*_: object, **__: object) -> Iterator[PublishOutcome]:
         yield from publish()
         queue_lock.end_abandoned()
 

@@ -72,7 +72,7 @@ def test_looks_in_a_row_change_what_the_plan_announced(
     returns = (limit or 20) if counted and broker.release < (4, 3) else None
     counts = 0
     for number in range(LOOKS if returns is None else min(returns, LOOKS)):
-        plan = look.planned(here, vhost, "dlq", 12)[1]
+        plan = look.plan_look(here, vhost, "dlq", 12)[1]
         assert plan.returns_left == (None if returns is None else returns - number)
         found = look.look(here, vhost, "dlq", 12)
         assert [one.letter.body for one in found.letters] == BODIES[:12]
@@ -145,7 +145,7 @@ def test_a_letter_with_headers_larger_than_a_frame_is_read_as_others(broker: Tes
 def test_a_consumer_that_came_a_moment_ago_and_leaves_no_letter_is_noticed(
     any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection
 ) -> None:
-    """The management API does not tell it yet, and Warren would wait for letters without end."""
+    """The management API does not report it yet, and Warren would wait for letters without end."""
     channel = amqp.channel()
     channel.queue_declare("dlq", durable=True, arguments={"x-single-active-consumer": True})
     here = watched(any_broker)

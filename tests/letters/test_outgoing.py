@@ -6,7 +6,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode, encode
 from dashboard.acting import replay_form
-from dashboard.acting.replay_asked import ReplayRequest
+from dashboard.acting.replay_request import ReplayRequest
 from tests.support.cases import all_cases
 
 DEATH = Field(

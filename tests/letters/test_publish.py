@@ -10,7 +10,7 @@ import pika
 import pytest
 
 from brokers.messages import look
-from brokers.messages.publish import Fate, Published, publish
+from brokers.messages.publish import Fate, PublishOutcome, publish
 from brokers.messages.publish_checks import Rules, check_properties
 from brokers.rabbitmq.amqp.fields import Decimal, Field, Table
 from brokers.rabbitmq.amqp.letter import Letter, from_json, to_json
@@ -132,7 +132,7 @@ def test_many_messages_stay_in_order_and_are_all_told(
     channel.queue_declare("many", durable=True)
     letters = (Letter(b"", b"other", b"\0\0", b"%d" % number) for number in range(5000))
     told = list(publish(watched(broker), vhost, "", letters, key="many"))
-    assert told == [Published(number, Fate.ROUTED) for number in range(1, 5001)]
+    assert told == [PublishOutcome(number, Fate.ROUTED) for number in range(1, 5001)]
     got = [body for _, (_, _, body) in zip(range(5000), channel.consume("many", auto_ack=True), strict=False)]
     assert got == [b"%d" % number for number in range(5000)]
 

@@ -6,7 +6,7 @@ import pytest
 
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay import mover, queue_pass
-from brokers.messages.replay.dry import dry_run
+from brokers.messages.replay.dry_run import dry_run
 from brokers.messages.replay.spec import ChosenLetters, Spec, Target
 from brokers.messages.scan import WantedLetters, scan
 from tests.support.letters import Shop, go_on, replay, start, watched

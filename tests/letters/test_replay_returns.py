@@ -7,8 +7,8 @@ import pytest
 
 from brokers.jobs.models import Job, JobState
 from brokers.messages.replay import dead_lettered_again
+from brokers.messages.replay.replay_job import source_of
 from brokers.messages.replay.spec import Target
-from brokers.messages.replay.starting import source_of
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases
 from tests.support.letters import Rejecting, Shop, go_on, start, watched

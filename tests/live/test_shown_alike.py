@@ -37,7 +37,7 @@ KINDS: dict[str, Cell] = {
     "zero": Cell(text="0", zero=True),
     "unit": Cell(text="846", unit="/s", exact="846.31 /s"),
     "zero unit": Cell(text="0", unit="/s", zero=True),
-    "unknown": Cell(text="—", unknown=f"{NASTY} does not tell it."),
+    "unknown": Cell(text="—", unknown=f"{NASTY} does not report it."),
     "unknown of a share": Cell(unknown="No.", share=0.5, state="ok", zero=True),
     "share": Cell(text="61 %", share=0.61),
     "share of nothing": Cell(text="0 %", share=0),

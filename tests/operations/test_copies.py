@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from brokers import leases
-from brokers.deleting import DAY_MS
+from brokers.batch_delete import DAY_MS
 from brokers.topology import copies
 from brokers.topology.models import DefinitionsCopy
 from tests.collect.conftest import register

@@ -14,7 +14,7 @@ from brokers.jobs.worker import Worker
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.acting import many
+from dashboard.acting import batch_operations
 from tests.collect.conftest import Tick, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
@@ -144,7 +144,7 @@ def test_all_that_match_are_deleted_together_after_their_number_is_typed_and_com
 def test_more_than_a_few_go_on_in_a_job_that_says_how_far_it_is_and_can_be_undone(
     shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(many, "AT_ONCE", 1)
+    monkeypatch.setattr(batch_operations, "AT_ONCE", 1)
     page = f"/brokers/{shop.pk}/queues/chosen?vhost={vhost}"
     rows = admin.post(page, {"operation": "queue.delete", "all": "1"}).context["chosen"].joined
     any_broker.api("DELETE", f"queues/{quote(vhost, safe='')}/mails")

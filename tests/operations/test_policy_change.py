@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from brokers.rabbitmq.policy_change import Governed, KeyChange, in_force, takeovers
+from brokers.rabbitmq.policy_change import KeyChange, PolicyTarget, in_force, takeovers
 from brokers.rabbitmq.structs import Policy
 
-QUEUES = [Governed("orders.created", type="quorum"), Governed("orders.archive", type="classic"), Governed("mails")]
+QUEUES = [
+    PolicyTarget("orders.created", type="quorum"),
+    PolicyTarget("orders.archive", type="classic"),
+    PolicyTarget("mails"),
+]
 
 
 def policy(name: str, pattern: str, priority: int = 0, **definition: Any) -> Policy:

@@ -12,7 +12,7 @@ from brokers.probe.load import processes
 from brokers.probe.load.runs import LoadRun
 from brokers.probe.load.settings import Load
 from brokers.probe.load.tally import Tally
-from brokers.registry.connections import amqp_address, management_of
+from brokers.registry.connections import amqp_address, http_clients
 from dashboard.accounts.models import AuditEntry, Role
 from tests.api.conftest import api_of
 from tests.support.builders import append_snapshot, make_user
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.
 def run_until(broker, vhost, is_enough, **settings):
     """Return the total of a load test, and its seconds, once the total is enough."""
     row, total, load = watched(broker), Tally(), Load(vhost, rate=50, window=100, seconds=120, **settings)
-    with closing(processes.run(management_of(row).endpoint, amqp_address(row, vhost).url, load)) as tallies:
+    with closing(processes.run(http_clients(row).endpoint, amqp_address(row, vhost).url, load)) as tallies:
         for seconds, tally in enumerate(tallies, 1):
             total.add(tally)
             if is_enough(total):

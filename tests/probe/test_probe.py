@@ -14,7 +14,7 @@ from brokers.probe.models import ProbePlan, ProbeRound
 from brokers.probe.services import Probe
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Node
-from brokers.registry.connections import amqp_address, management_of
+from brokers.registry.connections import amqp_address, http_clients
 from brokers.registry.details import VhostDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.django_db(transaction=True)
 
 
 def queues(row, vhost):
-    found = management_of(row)
+    found = http_clients(row)
     return Management(found.endpoint, client=found.management).queue_definitions(vhost)
 
 

@@ -9,10 +9,10 @@ import pytest
 from django.test import Client
 from pika.exceptions import ConnectionClosedByBroker
 
-from brokers.rabbitmq.closing import close_connection
+from brokers.rabbitmq.connection_close import close_connection
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import management_of
+from brokers.registry.connections import http_clients
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.words import grant_words
@@ -36,7 +36,7 @@ def operator(broker: Broker, vhost: str = "", *, may_close: bool) -> Client:
 
 def name_of(broker: Broker, vhost: str, queue: str) -> str:
     """Return the name of the connection of a queue's consumer, once the broker tells it."""
-    clients = management_of(broker)
+    clients = http_clients(broker)
     api = Management(clients.endpoint, client=clients.management)
     found: list[str] = []
 
@@ -85,7 +85,7 @@ def test_it_says_which_tag_is_missing(broker: TestBroker, vhost: str, amqp: pika
     user, password = broker.make_watcher()
     try:
         shop = register(TestBroker(**{**vars(broker), "username": user, "password": password}))
-        client = management_of(shop).management
+        client = http_clients(shop).management
         with pytest.raises(ForbiddenError) as refused:
             close_connection(client, name_of(register(broker, "whole"), vhost, "mails"), "a test")
         assert refused.value.remedy == (

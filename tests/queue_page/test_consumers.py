@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from brokers.health.stuck import HeldMessages, stuck
+from brokers.health.stuck_consumers import HeldMessages, stuck
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, Rate
 from brokers.rabbitmq.structs import ChannelDetails, Consumer
 from dashboard.queries.queue.consumers import at_fault, consumer_row, with_channel, without_hosts

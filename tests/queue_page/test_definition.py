@@ -28,7 +28,7 @@ QUORUM = QueueDetail(
 
 
 def text(detail: QueueDetail, *, whole: bool = True) -> dict[str, str]:
-    return {row.label: f"{row.text} {row.note}".strip() for row in rows(detail, whole=whole, why="not told")}
+    return {row.label: f"{row.text} {row.note}".strip() for row in rows(detail, sees_all_vhosts=whole, why="not told")}
 
 
 def test_it_names_members_to_those_who_see_the_whole_broker() -> None:
@@ -42,7 +42,7 @@ def test_it_names_nodes_of_one_host_in_full() -> None:
     assert text(queue)["Members"] == "rabbit-1@localhost, rabbit-2@localhost, far, all online"
     classic = QueueDetail(type="classic", node=nodes[0])
     assert text(classic)["Node"] == "localhost"
-    [_, row, _] = rows(classic, whole=True, why="", nodes=nodes)
+    [_, row, _] = rows(classic, sees_all_vhosts=True, why="", nodes=nodes)
     assert row.text == "rabbit-1@localhost"
 
 
@@ -54,7 +54,7 @@ def test_it_names_no_node_to_others() -> None:
 
 
 def test_it_calls_a_definition_unknown_that_was_not_told() -> None:
-    [row] = rows(QueueDetail(), whole=True, why="not told")
+    [row] = rows(QueueDetail(), sees_all_vhosts=True, why="not told")
     assert row.unknown == "not told"
 
 

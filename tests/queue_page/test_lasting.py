@@ -14,7 +14,7 @@ from django.test.utils import CaptureQueriesContext
 
 from brokers.health.queues import SLOTS_KEPT
 from brokers.lag.state import ConsumerState
-from brokers.measures.read import Many, read_each
+from brokers.measures.read import SeriesByObject, read_each
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
@@ -125,7 +125,7 @@ def test_later_it_reads_only_what_came_since(monkeypatch: pytest.MonkeyPatch) ->
     first = state_starts(broker.pk, {slot: float(STALLED)}, now_ms)
     begins: list[int] = []
 
-    def read_from(*asked: Any, **more: Any) -> Many:
+    def read_from(*asked: Any, **more: Any) -> SeriesByObject:
         begins.append(asked[4])
         return read_each(*asked, **more)
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
-from brokers.series.latest_snapshot import PresentTable
+from brokers.series.latest_snapshot import LatestTable
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import select
 from dashboard.queries.queues.table import BrokerPart, Rows, traits
@@ -40,7 +40,7 @@ def part(
     ]
     metrics = sorted({metric for *_, figures in queues for metric in figures})
     columns = {metric: np.array([figures.get(metric, NAN) for *_, figures in queues]) for metric in metrics}
-    table = PresentTable(np.arange(len(queues), dtype=np.uint32), objects, columns)
+    table = LatestTable(np.arange(len(queues), dtype=np.uint32), objects, columns)
     rows = np.arange(len(queues)) if seen is None else np.array(seen, dtype=np.intp)
     return BrokerPart(broker_id, broker, table, traits(objects), rows, fresh=fresh, why="It does not say.")
 

@@ -62,7 +62,7 @@ def figures(user_rights: object, broker: Broker, vhost: str) -> dict[str, tuple[
 
 
 def told(broker: TestBroker, vhost: str) -> dict[str, tuple[str, str, str]]:
-    """Return the same as the broker's own API tells it; what it does not tell yet is empty."""
+    """Return the same as the broker's own API tells it; what it does not report yet is empty."""
     rows = broker.api("GET", f"queues/{quote(vhost, safe='')}")
     return {
         row["name"]: tuple(

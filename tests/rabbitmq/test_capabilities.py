@@ -5,7 +5,7 @@ from __future__ import annotations
 import hypothesis
 import hypothesis.strategies as st
 
-from brokers.rabbitmq.capabilities import capabilities, located, release_of
+from brokers.rabbitmq.capabilities import capabilities, reach_nodes, release_of
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.identity import Identity
@@ -58,7 +58,7 @@ def test_it_takes_counters_from_prometheus_once_every_node_has_them(
     [
         (Overview(rabbitmq_version="3.8.1"), "older than 3.10"),
         (Overview(rabbitmq_version="4.4.0"), "newer than 4.3"),
-        (Overview(), "does not tell its version"),
+        (Overview(), "does not report its version"),
         (Overview(lavinmq_version="2.1.0"), "LavinMQ speaks a part"),
         (Overview(rabbitmq_version="4.0.1", rates_mode="none"), "count no messages"),
         (Overview(rabbitmq_version="4.0.1", disable_stats=True), "keep no statistics"),
@@ -121,23 +121,23 @@ def test_it_takes_what_a_person_entered_in_place_of_all() -> None:
     told = capabilities(Overview(listeners=[listener("r@h")]), endpoint)
     assert told.addresses == {"": ("http://p1:1", "http://p2:2/metrics")}
     answers = {"http://p1:1": Identity("r@one"), "http://p2:2/metrics": REFUSED}
-    assert located(told.addresses, answers) == ({"r@one": "http://p1:1"}, {})
-    assert located(told.addresses, dict.fromkeys(answers, REFUSED)) == ({}, {"": REFUSED})
+    assert reach_nodes(told.addresses, answers) == ({"r@one": "http://p1:1"}, {})
+    assert reach_nodes(told.addresses, dict.fromkeys(answers, REFUSED)) == ({}, {"": REFUSED})
 
 
 def test_it_keeps_a_node_that_is_down_in_a_cluster_that_answers() -> None:
     told = capabilities(Overview(listeners=[listener("r@a"), listener("r@b")]), Endpoint("http://balancer"))
     answers = {"http://a:15692": Identity("r@a"), "http://b:15692": REFUSED, "http://balancer:15692": Identity("r@a")}
-    reached, failed = located(told.addresses, answers)
+    reached, failed = reach_nodes(told.addresses, answers)
     assert reached == {"r@a": "http://a:15692", "r@b": "http://b:15692"}
     assert failed == {"r@b": REFUSED}
-    assert located(told.addresses, dict.fromkeys(answers, REFUSED)) == ({}, {"r@a": REFUSED, "r@b": REFUSED})
+    assert reach_nodes(told.addresses, dict.fromkeys(answers, REFUSED)) == ({}, {"r@a": REFUSED, "r@b": REFUSED})
 
 
 def test_it_goes_by_the_node_that_answers_and_not_by_the_one_that_was_meant() -> None:
     told = capabilities(Overview(listeners=[listener("r@a"), listener("r@b")]), Endpoint("http://balancer"))
     answers = {"http://a:15692": REFUSED, "http://b:15692": Identity("r@b"), "http://balancer:15692": Identity("r@a")}
-    assert located(told.addresses, answers) == ({"r@a": "http://balancer:15692", "r@b": "http://b:15692"}, {})
+    assert reach_nodes(told.addresses, answers) == ({"r@a": "http://balancer:15692", "r@b": "http://b:15692"}, {})
 
 
 @hypothesis.given(st.text(max_size=30), st.text(max_size=20), st.integers(-5, 70000))

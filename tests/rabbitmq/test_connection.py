@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.rabbitmq.connection import gives_credentials
+from brokers.rabbitmq.deadline_sockets import gives_credentials
 
 
 @pytest.mark.parametrize(

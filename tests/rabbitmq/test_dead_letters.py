@@ -9,9 +9,9 @@ import pika
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.rabbitmq.dead_letters import NAMED, Dying, LetterRoutes, dying, find, named_like_one
-from brokers.rabbitmq.keys import StepBudget
+from brokers.rabbitmq.dead_letters import NAMED, DeadLettering, LetterRoutes, dead_lettering, find, named_like_one
 from brokers.rabbitmq.routing import Router
+from brokers.rabbitmq.routing_keys import StepBudget
 from brokers.rabbitmq.structs import Binding, Exchange
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
@@ -26,45 +26,56 @@ def bound(source: str, queue: str, key: str = "") -> Binding:
 
 
 def search(
-    queues: list[Dying], exchanges: list[Exchange], bindings: list[Binding], steps: int = 2_000_000
+    queues: list[DeadLettering], exchanges: list[Exchange], bindings: list[Binding], steps: int = 2_000_000
 ) -> LetterRoutes:
     return find(queues, Router([one.name for one in queues], exchanges, bindings), StepBudget(steps))
 
 
-def found(queues: list[Dying], exchanges: list[Exchange], bindings: list[Binding]) -> dict[str, tuple[str, ...]]:
+def found(
+    queues: list[DeadLettering], exchanges: list[Exchange], bindings: list[Binding]
+) -> dict[str, tuple[str, ...]]:
     return {name: sources.names for name, sources in search(queues, exchanges, bindings).dead_letter_queues.items()}
 
 
 def test_it_takes_exchange_and_key_from_the_argument_before_the_policy_each_by_itself() -> None:
     policy = {"dead-letter-exchange": "by-policy", "dead-letter-routing-key": "policy-key", "message-ttl": 5}
-    assert dying("q", {}, policy) == Dying("q", "by-policy", "policy-key", expires=True)
-    assert dying("q", {"x-dead-letter-exchange": "own"}, policy) == Dying("q", "own", "policy-key", expires=True)
-    assert dying("q", {"x-dead-letter-routing-key": "own"}, policy) == Dying("q", "by-policy", "own", expires=True)
-    assert dying("q", {"x-message-ttl": 1}, {}) == Dying("q", expires=True)
-    assert dying("q", {"x-dead-letter-exchange": 7}, {}) == Dying("q")
+    assert dead_lettering("q", {}, policy) == DeadLettering("q", "by-policy", "policy-key", expires=True)
+    assert dead_lettering("q", {"x-dead-letter-exchange": "own"}, policy) == DeadLettering(
+        "q", "own", "policy-key", expires=True
+    )
+    assert dead_lettering("q", {"x-dead-letter-routing-key": "own"}, policy) == DeadLettering(
+        "q", "by-policy", "own", expires=True
+    )
+    assert dead_lettering("q", {"x-message-ttl": 1}, {}) == DeadLettering("q", expires=True)
+    assert dead_lettering("q", {"x-dead-letter-exchange": 7}, {}) == DeadLettering("q")
 
 
 def test_it_finds_the_queue_behind_a_dead_letter_key() -> None:
     assert found(
-        [Dying("orders", "dlx", "orders.dead"), Dying("parcels", "dlx"), Dying("o"), Dying("p")],
+        [
+            DeadLettering("orders", "dlx", "orders.dead"),
+            DeadLettering("parcels", "dlx"),
+            DeadLettering("o"),
+            DeadLettering("p"),
+        ],
         [exchange("dlx")],
         [bound("dlx", "o", "orders.dead"), bound("dlx", "p", "parcels")],
     ) == {"o": ("orders",), "p": ("parcels",)}
 
 
 def test_it_finds_nothing_behind_an_exchange_that_leads_nowhere() -> None:
-    queues = [Dying("orders", "dlx"), Dying("lost", "missing"), Dying("orders.dlq")]
+    queues = [DeadLettering("orders", "dlx"), DeadLettering("lost", "missing"), DeadLettering("orders.dlq")]
     assert found(queues, [exchange("dlx")], [bound("dlx", "orders.dlq", "orders.dead")]) == {}
 
 
 def test_it_finds_a_queue_by_the_default_exchange() -> None:
-    queues = [Dying("orders", "", "orders.dlq"), Dying("own", ""), Dying("orders.dlq")]
+    queues = [DeadLettering("orders", "", "orders.dlq"), DeadLettering("own", ""), DeadLettering("orders.dlq")]
     assert found(queues, [], []) == {"orders.dlq": ("orders",)}
 
 
 def test_it_lets_letters_keep_the_key_that_they_came_with() -> None:
     assert found(
-        [Dying("eu", "dlx"), Dying("all", "dlx"), Dying("eu.dead"), Dying("us.dead")],
+        [DeadLettering("eu", "dlx"), DeadLettering("all", "dlx"), DeadLettering("eu.dead"), DeadLettering("us.dead")],
         [exchange("events", "topic"), exchange("dlx", "topic")],
         [
             bound("events", "eu", "eu.#"),
@@ -77,9 +88,9 @@ def test_it_lets_letters_keep_the_key_that_they_came_with() -> None:
 
 def test_it_does_not_take_a_queue_in_which_letters_wait_for_their_grave() -> None:
     queues = [
-        Dying("orders", "dlx", "wait"),
-        Dying("orders.wait", "dlx", "dead", expires=True),
-        Dying("grave"),
+        DeadLettering("orders", "dlx", "wait"),
+        DeadLettering("orders.wait", "dlx", "dead", expires=True),
+        DeadLettering("grave"),
     ]
     bindings = [bound("dlx", "orders.wait", "wait"), bound("dlx", "grave", "dead")]
     result = search(queues, [exchange("dlx")], bindings)
@@ -88,50 +99,55 @@ def test_it_does_not_take_a_queue_in_which_letters_wait_for_their_grave() -> Non
 
 
 def test_it_tells_a_wait_queue_from_the_work_queue_that_gets_its_letters_back() -> None:
-    by_name = [Dying("work", "", "work.retry", expires=True), Dying("work.retry", "", "work", expires=True)]
+    by_name = [
+        DeadLettering("work", "", "work.retry", expires=True),
+        DeadLettering("work.retry", "", "work", expires=True),
+    ]
     assert search(by_name, [], []).waiting == {"work.retry"}
-    by_topology = [Dying("work", "", "work.5s"), Dying("work.5s", "", "work", expires=True)]
+    by_topology = [DeadLettering("work", "", "work.5s"), DeadLettering("work.5s", "", "work", expires=True)]
     assert search(by_topology, [], []).waiting == {"work.5s"}
     # Of two alike nobody can tell which of them somebody is to consume.
-    alike = [Dying("a", "", "b", expires=True), Dying("b", "", "a", expires=True)]
+    alike = [DeadLettering("a", "", "b", expires=True), DeadLettering("b", "", "a", expires=True)]
     assert search(alike, [], []).waiting == set()
 
 
 def test_it_takes_no_queue_for_a_wait_queue_that_leads_nowhere() -> None:
-    queues = [Dying("work", "", "work.retry"), Dying("work.retry", "missing", expires=True)]
+    queues = [DeadLettering("work", "", "work.retry"), DeadLettering("work.retry", "missing", expires=True)]
     assert search(queues, [], []).waiting == set()
 
 
 def test_it_does_not_take_a_retry_for_a_dead_letter() -> None:
-    queues = [Dying("work", "retry"), Dying("work.5s", "back", expires=True), Dying("beside")]
+    queues = [DeadLettering("work", "retry"), DeadLettering("work.5s", "back", expires=True), DeadLettering("beside")]
     bindings = [bound("retry", "work.5s"), bound("back", "work"), bound("back", "beside")]
     assert found(queues, [exchange("retry", "fanout"), exchange("back", "fanout")], bindings) == {}
 
 
 def test_it_tells_a_queue_with_a_limited_rest_from_one_in_which_letters_wait() -> None:
     # A TTL and no way on: what lies there evaporates, and it is a dead-letter queue all the same.
-    assert found([Dying("work", "", "late"), Dying("late", expires=True)], [], []) == {"late": ("work",)}
+    assert found([DeadLettering("work", "", "late"), DeadLettering("late", expires=True)], [], []) == {
+        "late": ("work",)
+    }
 
 
 def test_it_names_a_few_sources_and_counts_all() -> None:
-    many = [Dying(f"q{number:03d}", "dlx") for number in range(100)]
-    result = search([*many, Dying("all")], [exchange("dlx", "fanout")], [bound("dlx", "all")])
+    many = [DeadLettering(f"q{number:03d}", "dlx") for number in range(100)]
+    result = search([*many, DeadLettering("all")], [exchange("dlx", "fanout")], [bound("dlx", "all")])
     assert result.dead_letter_queues["all"].count == 100
     assert result.dead_letter_queues["all"].names == tuple(f"q{number:03d}" for number in range(NAMED))
 
 
 def test_it_says_when_a_topology_was_too_large() -> None:
-    many = [Dying(f"q{number}", "dlx") for number in range(100)]
+    many = [DeadLettering(f"q{number}", "dlx") for number in range(100)]
     targets = [bound("dlx", f"q{number}") for number in range(100)]
-    assert search(many, [exchange("dlx", "fanout")], targets).whole
-    assert not search(many, [exchange("dlx", "fanout")], targets, steps=500).whole
+    assert search(many, [exchange("dlx", "fanout")], targets).complete
+    assert not search(many, [exchange("dlx", "fanout")], targets, steps=500).complete
 
 
 def test_it_takes_steps_in_proportion_to_the_bindings_and_not_to_their_square() -> None:
     def steps(size: int) -> int:
         budget = StepBudget()
-        queues = [Dying(f"q{number}", "dlx") for number in range(size)] + [
-            Dying(f"d{number}") for number in range(size)
+        queues = [DeadLettering(f"q{number}", "dlx") for number in range(size)] + [
+            DeadLettering(f"d{number}") for number in range(size)
         ]
         bindings = [bound("work", f"q{number}", f"tenant.{number}.#") for number in range(size)]
         bindings += [bound("dlx", f"d{number}", f"tenant.{number}.#") for number in range(size)]
@@ -147,19 +163,21 @@ NAMES = st.sampled_from(["a", "b", "c", "d", "dlx", "retry"])
 
 @given(
     st.lists(
-        st.builds(Dying, NAMES, st.one_of(st.none(), NAMES, st.just("")), st.one_of(st.none(), NAMES), st.booleans()),
+        st.builds(
+            DeadLettering, NAMES, st.one_of(st.none(), NAMES, st.just("")), st.one_of(st.none(), NAMES), st.booleans()
+        ),
         max_size=6,
         unique_by=lambda one: one.name,
     ),
     st.lists(st.tuples(NAMES, NAMES, NAMES), max_size=8),
 )
 def test_it_ends_whatever_leads_where_and_never_finds_a_queue_to_be_its_own(
-    queues: list[Dying], bindings: list[tuple[str, str, str]]
+    queues: list[DeadLettering], bindings: list[tuple[str, str, str]]
 ) -> None:
     kinds = ["direct", "fanout", "topic", "headers", "x-strange", "direct"]
     exchanges = [exchange(name, kind) for name, kind in zip(["a", "b", "c", "d", "dlx", "retry"], kinds, strict=True)]
     result = search(queues, exchanges, [bound(*one) for one in bindings])
-    assert result.whole
+    assert result.complete
     names = {one.name for one in queues}
     for target, sources in result.dead_letter_queues.items():
         assert target in names - set(sources.names)
@@ -239,7 +257,7 @@ def test_it_finds_where_letters_really_go(broker: TestBroker, vhost: str, amqp: 
                 method, _, body = channel.basic_get(name, auto_ack=True)
                 if method is not None:
                     really.setdefault(name, set()).add(body.decode())
-    queues = [dying(one["name"], one["arguments"], {}) for one in broker.api("GET", f"queues/{vhost}")]
+    queues = [dead_lettering(one["name"], one["arguments"], {}) for one in broker.api("GET", f"queues/{vhost}")]
     router = Router(
         [one.name for one in queues],
         [Exchange(name=one["name"], vhost=vhost, type=one["type"]) for one in broker.api("GET", f"exchanges/{vhost}")],

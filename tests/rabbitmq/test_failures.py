@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from brokers.rabbitmq import connection
+from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import (
     AnswerError,
@@ -232,7 +232,7 @@ def test_it_waits_for_a_resolver_no_longer_than_it_may(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(socket, "getaddrinfo", resolver)
     with pytest.raises(socket.gaierror):
-        connection.resolve("rabbit.example", 1, 0.1)
+        deadline_sockets.resolve("rabbit.example", 1, 0.1)
     assert not released.is_set()
     released.set()
 

@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.rabbitmq.policy import Candidate, Effective, effective, matching, merged, pattern_matches
+from brokers.rabbitmq.policy import Candidate, Setting, effective, matching, merged, pattern_matches
 from brokers.rabbitmq.structs import Policy
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
@@ -19,17 +19,17 @@ def policy(name: str = "p", pattern: str = ".*", priority: int = 0, apply_to: st
     return Policy(vhost="v", name=name, pattern=pattern, apply_to=apply_to, definition=definition, priority=priority)
 
 
-def one(name: str, *args: Any, **more: Any) -> Effective:
+def one(name: str, *args: Any, **more: Any) -> Setting:
     return next(found for found in effective(*args, **more) if found.name == name)
 
 
 def test_it_lets_the_argument_go_before_the_policy_for_exchange_and_key_each_by_itself() -> None:
     rules = policy(dead_letter_exchange="theirs", dead_letter_routing_key="their-key")
     own = {"x-dead-letter-exchange": "mine"}
-    assert one("dead-letter-exchange", own, rules, None, "classic", "4.0.5") == Effective(
+    assert one("dead-letter-exchange", own, rules, None, "classic", "4.0.5") == Setting(
         "dead-letter-exchange", "mine", "argument", (Candidate("theirs", "policy p"),)
     )
-    assert one("dead-letter-routing-key", own, rules, None, "classic", "4.0.5") == Effective(
+    assert one("dead-letter-routing-key", own, rules, None, "classic", "4.0.5") == Setting(
         "dead-letter-routing-key", "their-key", "policy p"
     )
 
@@ -76,21 +76,21 @@ def test_it_knows_the_delivery_limit(
 
 def test_it_tells_an_operator_policy_that_limits_a_policy() -> None:
     found = one("max-length", {}, policy(max_length=100), policy("house", max_length=10), "classic", "4.0.5")
-    assert found == Effective("max-length", 10, "operator policy house", (Candidate(100, "policy p"),))
+    assert found == Setting("max-length", 10, "operator policy house", (Candidate(100, "policy p"),))
     found = one("max-length", {}, policy(max_length=5), policy("house", max_length=10), "classic", "4.0.5")
-    assert found == Effective("max-length", 5, "policy p", (Candidate(10, "operator policy house"),))
+    assert found == Setting("max-length", 5, "policy p", (Candidate(10, "operator policy house"),))
 
 
 def test_it_believes_what_the_broker_tells_before_its_own_merging() -> None:
     told = {"max-length": 7, "message-ttl": 1}
-    found = effective({}, policy(max_length=7), policy("house", max_length=3), "classic", "4.0.5", told=told)
+    found = effective({}, policy(max_length=7), policy("house", max_length=3), "classic", "4.0.5", reported=told)
     assert [(each.name, each.value, each.source) for each in found if each.source != "default"] == [
         ("max-length", 7, "policy p"),
         ("message-ttl", 1, "policy p"),
     ]
     by_name_only = Policy(vhost="v", name="house")
     assert one("max-length", {}, None, by_name_only, "classic", "", told=told).source == "operator policy house"
-    assert effective({}, policy(max_length=7), None, "classic", "", told={}) == ()
+    assert effective({}, policy(max_length=7), None, "classic", "", reported={}) == ()
 
 
 def test_it_says_what_has_no_effect() -> None:

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.amqp.json_fields import table_from_json
-from brokers.rabbitmq.keys import ANY_KEY, BudgetSpentError, Key, StepBudget, TopicIndex, exact, topic
 from brokers.rabbitmq.routing import Router
+from brokers.rabbitmq.routing_keys import ANY_KEY, BudgetSpentError, Key, StepBudget, TopicIndex, exact, topic
 from brokers.rabbitmq.structs import Binding, Exchange, Policy
 from tests.support.brokers import TestBroker
 

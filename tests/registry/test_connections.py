@@ -89,7 +89,7 @@ def test_the_acting_user_signs_in_where_there_is_one(any_broker: TestBroker) -> 
         assert (address.username, address.password) == (name, password)
         client = connections.acting_client(row)
         assert Management(client.endpoint, client=client).whoami().name == name
-        watching = connections.management_of(row)
+        watching = connections.http_clients(row)
         assert Management(watching.endpoint, client=watching.management).whoami().name == any_broker.username
     finally:
         any_broker.delete_user(name)

@@ -11,8 +11,8 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import BusyError, create
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import Entry, LetterOutcome
+from brokers.messages.replay.replay_job import source_of, start
 from brokers.messages.replay.spec import REPLAY, Spec, Target, params_of
-from brokers.messages.replay.starting import source_of, start
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role, User
 from tests.api.conftest import api_of

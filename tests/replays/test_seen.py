@@ -8,7 +8,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.spec import REPLAY
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
-from dashboard.queries.replays.visible_replays import replay_seen
+from dashboard.queries.replays.visible_replays import visible_replay
 from tests.support.builders import make_broker, make_user
 
 
@@ -36,6 +36,6 @@ def test_addresses_of_nodes_are_for_those_who_see_the_whole_broker(said: str, to
         (make_user("root", Role.ADMINISTRATOR), said),
         (make_user("milo", (Role.OPERATOR, broker, "a")), told),
     ):
-        replay = replay_seen(rights_of(person), job.pk)
+        replay = visible_replay(rights_of(person), job.pk)
         assert replay is not None
         assert replay.sentence == sentence

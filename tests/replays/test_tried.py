@@ -1,7 +1,7 @@
 """What the button that starts a replay says of a dry run."""
 
 from dashboard.queries.letters.nouns import LETTERS, MESSAGES
-from dashboard.queries.replays.dry_run import Tried
+from dashboard.queries.replays.dry_run import DryRunSummary
 from tests.support.cases import all_cases
 
 
@@ -22,9 +22,9 @@ from tests.support.cases import all_cases
 )
 def test_it_names_no_more_letters_than_can_go(tried, asked, button):
     total, examined, go, stay = tried
-    plan = Tried(0, total, examined, go, stay).plan(LETTERS, **{"first": None, "canary": 0, **asked})
+    plan = DryRunSummary(0, total, examined, go, stay).plan(LETTERS, **{"first": None, "canary": 0, **asked})
     assert plan.button == button
 
 
 def test_messages_are_moved():
-    assert Tried(0, 1, 1, 1, 0).plan(MESSAGES, first=None, canary=0).button == "Move 1 message"
+    assert DryRunSummary(0, 1, 1, 1, 0).plan(MESSAGES, first=None, canary=0).button == "Move 1 message"

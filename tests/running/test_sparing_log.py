@@ -6,8 +6,8 @@ import logging
 
 import pytest
 
-from dashboard import sparing_log
-from dashboard.sparing_log import OnceAMinute
+from dashboard import log_filter
+from dashboard.log_filter import OnceAMinute
 
 
 def record(sentence: str, *arguments: object, error: Exception | None = None, name: str = "a") -> logging.LogRecord:
@@ -20,7 +20,7 @@ def record(sentence: str, *arguments: object, error: Exception | None = None, na
 def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The time in seconds, to be set."""
     now = [1000.0]
-    monkeypatch.setattr(sparing_log.time, "monotonic", lambda: now[0])
+    monkeypatch.setattr(log_filter.time, "monotonic", lambda: now[0])
     return now
 
 

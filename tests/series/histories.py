@@ -14,7 +14,7 @@ from brokers.series.codec import Frame, Table
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot, Span
-from brokers.series.read import Many, read_each
+from brokers.series.read import SeriesByObject, read_each
 
 # The beginning of a day, so that windows of every length begin here: some day in 2023.
 BEGIN = 1_699_920_000_000 // (30 * 86_400_000) * (30 * 86_400_000)
@@ -87,14 +87,14 @@ def encode_block(slots: np.ndarray, samples: int, columns: Mapping[str, np.ndarr
     return builder.payload()
 
 
-def everything(written: Written, until_ms: int = BEGIN + 150 * MINUTE) -> list[Many]:
+def everything(written: Written, until_ms: int = BEGIN + 150 * MINUTE) -> list[SeriesByObject]:
     return [
         read_each(written.broker.id, Kind.QUEUE, SLOTS, METRICS, BEGIN, until_ms, step_ms=step)
         for step in (1000, MINUTE, 10 * MINUTE)
     ]
 
 
-def assert_same(before: list[Many], after: list[Many]) -> None:
+def assert_same(before: list[SeriesByObject], after: list[SeriesByObject]) -> None:
     for one, two in zip(before, after, strict=True):
         assert one.times_ms.tolist() == two.times_ms.tolist()
         for name in METRICS:

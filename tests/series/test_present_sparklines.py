@@ -97,3 +97,15 @@ def test_it_draws_the_older_part_of_the_hour_from_blocks() -> None:
     np.testing.assert_array_equal(hour(broker, 0, 1)[:, 1:], before[:, 1:])
     frames = module._caches[broker.pk].sparks
     assert {name for frame in frames for name in frame.table(Kind.QUEUE).columns} == {"ready", "total"}
+
+
+def test_it_has_no_gap_for_the_time_in_which_nobody_looked() -> None:
+    broker = make_broker("shop")
+    end = time.time_ns() // 1_000_000
+    for age in range(50, -1, -1):
+        append_snapshot(broker, {Kind.QUEUE: [seen_queue("/", "q", ready=7.0)]}, at_ms=end - age * MINUTE)
+        if age == 45:
+            hour(broker, 0)
+    upkeep.run(broker.pk)
+    assert Snapshot.objects.count() < 25
+    assert hour(broker, 0)[0][-50:].tolist() == [7.0] * 50

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from brokers.leases import now_ms
-from brokers.rabbitmq.amqp.channel import Confirm, Delivery, Returned
+from brokers.rabbitmq.amqp.channel import Confirm, Delivery, ReturnedMessage
 from brokers.rabbitmq.amqp.errors import lost
 
 
@@ -218,7 +218,7 @@ class ModelChannel:
     def _route(self, number, exchange, key, properties, body):
         queue = self._queues().get(key)
         if queue is None:
-            self.returned.append(Returned(312, "NO_ROUTE", exchange, key, properties, body))
+            self.returned.append(ReturnedMessage(312, "NO_ROUTE", exchange, key, properties, body))
         else:
             self._sent[number] = queue, Delivery(0, False, exchange, key, properties, body)
             queue.ready.append(self._sent[number][1])

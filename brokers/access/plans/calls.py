@@ -107,7 +107,7 @@ class _Calls:
         except msgspec.MsgspecError:
             kept = _Secret()
         if kept.password_hash is None:
-            sentence = f"{self.client.endpoint.address} does not tell how the password of {quoted(name)} is stored."
+            sentence = f"{self.client.endpoint.address} does not report how the password of {quoted(name)} is stored."
             remedy = "The tags were left alone, since changing them would clear the password. Use rabbitmqctl."
             raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, remedy)
         body = {"password_hash": kept.password_hash, "tags": tags}
@@ -136,7 +136,7 @@ class _Calls:
         try:
             rows = msgspec.json.decode(answer.body, type=tuple[_Topic, ...])
         except msgspec.MsgspecError:
-            sentence = f"{self.client.endpoint.address} does not tell which topic permissions {quoted(key.user)} has."
+            sentence = f"{self.client.endpoint.address} does not report which topic permissions {quoted(key.user)} has."
             raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, "They were left alone.") from None
         if any(row.exchange for row in rows):
             raise AnswerError(ErrorKind.REFUSED_REQUEST, clears_others(key.user, key.vhost), "")

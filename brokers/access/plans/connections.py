@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.access.plans.drawing import ConnectionsAtRisk
+from brokers.access.plans.drafts import ConnectionsAtRisk
 from brokers.access.plans.effects import Effect, who_loses
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import RecordKind

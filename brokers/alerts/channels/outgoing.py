@@ -20,12 +20,12 @@ from urllib.parse import urlsplit
 
 from django.conf import settings
 
+from brokers.alerts.address_guard import refusal
 from brokers.alerts.channels.kind import DeliveryError
-from brokers.alerts.guard import refusal
-from brokers.rabbitmq.connection import CALL, DeadlineSocket, DeadlineSSLSocket, connect, resolve
+from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect, resolve
 from brokers.rabbitmq.endpoint import address_of
 from brokers.rabbitmq.errors import clipped
-from brokers.rabbitmq.failures import explain
+from brokers.rabbitmq.network_errors import explain
 
 TOTAL_S = 10.0
 CONNECT_S = 5.0

@@ -31,7 +31,7 @@ _SUMS = (
 
 
 def by_protocol(answers: Scrape) -> ByProtocol:
-    """Return what the nodes counted of messages by other protocols; unknown where one of them did not tell."""
+    """Return what the nodes counted of messages by other protocols; unknown where one of them did not report."""
     nodes = list((answers.exposed or {}).values())
     if not nodes or answers.uncounted or not all(_RECEIVED in node and _DELIVERED in node for node in nodes):
         return ByProtocol()

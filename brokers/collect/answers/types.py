@@ -38,7 +38,7 @@ class NodeReport:
     processes_limit: float = float("nan")
     uptime_s: float = float("nan")
     partitions: tuple[str, ...] | None = None
-    # Version, rates mode and plugins: what it can be asked hangs on them. Empty: it does not tell.
+    # Version, rates mode and plugins: what it can be asked hangs on them. Empty: it does not report.
     runs: str = ""
 
     @property

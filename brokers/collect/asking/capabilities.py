@@ -6,11 +6,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from brokers.collect.answers.costs import CallMeasure
-from brokers.collect.asking.capability_cache import KnownBroker, abilities_of, decode, locate_due, look_due, tried_again
+from brokers.collect.asking.capability_cache import (
+    CachedCapabilities,
+    abilities_of,
+    decode,
+    locate_due,
+    look_due,
+    tried_again,
+)
 from brokers.collect.asking.prometheus_discovery import LIMITS, locate_nodes
 from brokers.collect.models import PollState
 from brokers.collect.pacing.plan import Abilities
-from brokers.rabbitmq.capabilities import capabilities, unlisted
+from brokers.rabbitmq.capabilities import capabilities, no_listener_reason
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.management import Management, Measure
@@ -30,8 +37,8 @@ class CapabilityCheck:
     `looked_ms` is when its overview was asked for last, `before` what was known before.
     """
 
-    capabilities: KnownBroker
-    before: KnownBroker | None
+    capabilities: CachedCapabilities
+    before: CachedCapabilities | None
     abilities: Abilities
     looked_ms: int
     looked: bool = False
@@ -45,7 +52,7 @@ def find(
     now_ms: int,
     asking: Callable[[], None] = lambda: None,
 ) -> CapabilityCheck:
-    """Return what the broker can be asked. Raises BrokerError where it has to be asked and does not tell.
+    """Return what the broker can be asked. Raises BrokerError where it has to be asked and does not report.
 
     `asking` is called before anything is asked, which may take `LONGEST_S`.
     """
@@ -68,7 +75,7 @@ def find(
     return CapabilityCheck(cached, before, abilities_of(cached), state.capabilities_ms, measures=tuple(taken))
 
 
-def _looked(clients: Clients, before: KnownBroker | None, measured: Measured) -> KnownBroker:
+def _looked(clients: Clients, before: CachedCapabilities | None, measured: Measured) -> CachedCapabilities:
     """Return what the broker says of itself, and nothing yet of who answers where. Raises BrokerError."""
     management = Management(clients.endpoint, client=clients.management, measured=measured)
     overview = management.overview()
@@ -78,7 +85,7 @@ def _looked(clients: Clients, before: KnownBroker | None, measured: Measured) ->
     home = abilities.identity
     if clients.instead and before is not None:
         home = Identity(before.home, before.cluster)
-    return KnownBroker(
+    return CachedCapabilities(
         version=abilities.version,
         prometheus={},
         counters_exposed=abilities.counters_exposed,
@@ -86,7 +93,7 @@ def _looked(clients: Clients, before: KnownBroker | None, measured: Measured) ->
         counts=abilities.counts and abilities.product == "RabbitMQ",
         statistics=abilities.statistics,
         # Elsewhere nobody knows whether a count that is not shown is zero or is not kept.
-        counts_missing="" if abilities.product == "RabbitMQ" else f"{abilities.product} does not tell it.",
+        counts_missing="" if abilities.product == "RabbitMQ" else f"{abilities.product} does not report it.",
         remarks=abilities.remarks,
         addresses=dict(abilities.addresses),
         upgrading=abilities.release >= (4, 0) and not abilities.counters_exposed,
@@ -95,7 +102,7 @@ def _looked(clients: Clients, before: KnownBroker | None, measured: Measured) ->
         cluster=home.cluster,
         managements=dict(abilities.managements),
         members=tuple(sorted(abilities.members)),
-        prometheus_missing=" ".join(unlisted(overview)),
+        prometheus_missing=" ".join(no_listener_reason(overview)),
         # An address that led elsewhere once may be right by now.
         unfit={},
         unexposed={} if before is None else before.unexposed,

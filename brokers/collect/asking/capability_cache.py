@@ -18,7 +18,7 @@ from brokers.collect.answers.types import NodeReport
 from brokers.collect.pacing.plan import Abilities
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.identity import Identity
-from brokers.rabbitmq.prometheus import by_turns
+from brokers.rabbitmq.prometheus import load_balancer_error
 
 # The overview is looked at again so long after the last time, and where nothing shows that a node restarted, or the
 # whole cluster is not upgraded yet.
@@ -38,7 +38,7 @@ _FOR_GOOD = frozenset(
 )
 
 
-class KnownBroker(msgspec.Struct, frozen=True):
+class CachedCapabilities(msgspec.Struct, frozen=True):
     """What is remembered of a broker's abilities. `whole` is False where a node could not be reached."""
 
     version: str
@@ -83,22 +83,22 @@ class KnownBroker(msgspec.Struct, frozen=True):
     silent: dict[str, int] = {}
 
 
-def decode(stored: bytes | memoryview) -> KnownBroker | None:
+def decode(stored: bytes | memoryview) -> CachedCapabilities | None:
     """Return what was remembered; None where that is nothing, or of another version of ours."""
     try:
-        cached = msgspec.json.decode(bytes(stored), type=KnownBroker) if stored else None
+        cached = msgspec.json.decode(bytes(stored), type=CachedCapabilities) if stored else None
     except msgspec.MsgspecError:
         return None
     # Before addresses were remembered nobody could have been asked at them.
     return cached if cached is not None and cached.located_ms and cached.entered else None
 
 
-def encode(cached: KnownBroker) -> bytes:
+def encode(cached: CachedCapabilities) -> bytes:
     """Return it as it is stored."""
     return msgspec.json.encode(cached)
 
 
-def look_due(cached: KnownBroker, looked_ms: int, now_ms: int) -> bool:
+def look_due(cached: CachedCapabilities, looked_ms: int, now_ms: int) -> bool:
     """Tell whether the overview is to be looked at again."""
     every_ms = LOOK_MS
     if cached.doubted:
@@ -109,12 +109,12 @@ def look_due(cached: KnownBroker, looked_ms: int, now_ms: int) -> bool:
     return not 0 <= now_ms - looked_ms < every_ms
 
 
-def locate_due(cached: KnownBroker, failures: int, now_ms: int) -> bool:
+def locate_due(cached: CachedCapabilities, failures: int, now_ms: int) -> bool:
     """Tell whether the nodes' Prometheus are to be looked for again; `failures` polls in a row brought nothing."""
     return bool(failures) or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
 
 
-def tried_again(cached: KnownBroker, now_ms: int) -> KnownBroker:
+def tried_again(cached: CachedCapabilities, now_ms: int) -> CachedCapabilities:
     """Return it without what was refused, where that is to be tried again."""
     if not cached.refused or 0 <= now_ms - cached.refused_ms < REFUSED_MS:
         return cached
@@ -122,14 +122,14 @@ def tried_again(cached: KnownBroker, now_ms: int) -> KnownBroker:
 
 
 def after_answers(
-    cached: KnownBroker,
+    cached: CachedCapabilities,
     looked_ms: int,
     at_ms: int,
     nodes: Iterable[NodeReport] | None,
     silent: Mapping[str, str],
     untold: Mapping[str, BrokerError],
     unfit: Mapping[str, str] = MappingProxyType({}),
-) -> KnownBroker:
+) -> CachedCapabilities:
     """Return it after a tick's answers: with what was refused, and with a doubt where they contradict it.
 
     `looked_ms` is when the overview was asked for last, `at_ms` when the tick began. `silent` has the nodes that run
@@ -159,19 +159,19 @@ def after_answers(
     return msgspec.structs.replace(cached, doubted=True) if changed and not cached.doubted else cached
 
 
-def astray(cached: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
+def astray(cached: CachedCapabilities, calls: Iterable[CallMeasure]) -> dict[str, str]:
     """Return the Prometheus addresses that led to another node or broker than was meant, with the reason."""
     reasons: dict[str, str] = {}
     for call in calls:
         address = cached.prometheus.get(call.node, "")
         if address and call.kind == ErrorKind.WRONG_NODE:
-            reasons[address] = with_remedy(by_turns(address))
+            reasons[address] = with_remedy(load_balancer_error(address))
         elif address and call.kind == ErrorKind.WRONG_CLUSTER:
             reasons[address] = call.error
     return reasons
 
 
-def _without(cached: KnownBroker, unfit: Mapping[str, str]) -> KnownBroker:
+def _without(cached: CachedCapabilities, unfit: Mapping[str, str]) -> CachedCapabilities:
     """Return it without Prometheus addresses that can't be used, by which reason."""
     kept = {node: address for node, address in cached.prometheus.items() if address not in unfit}
     dropped = {node: unfit[address] for node, address in cached.prometheus.items() if address in unfit}
@@ -184,7 +184,9 @@ def _without(cached: KnownBroker, unfit: Mapping[str, str]) -> KnownBroker:
     )
 
 
-def _after_silence(cached: KnownBroker, nodes: Mapping[str, NodeReport], silent: Mapping[str, str]) -> KnownBroker:
+def _after_silence(
+    cached: CachedCapabilities, nodes: Mapping[str, NodeReport], silent: Mapping[str, str]
+) -> CachedCapabilities:
     """Count how often nodes did not answer; those whose Prometheus is not there are told by the management API.
 
     A node is given some time, since it may be busy; one that runs without the plugin is not.
@@ -218,7 +220,7 @@ def plugin_off(node: str) -> str:
     return f"The Prometheus plugin is off on {node}. Switch it on there: rabbitmq-plugins enable rabbitmq_prometheus"
 
 
-def doubted(cached: KnownBroker, calls: Iterable[CallMeasure] = ()) -> KnownBroker:
+def doubted(cached: CachedCapabilities, calls: Iterable[CallMeasure] = ()) -> CachedCapabilities:
     """Return it with a doubt: a poll brought nothing, and what the broker can be asked may have changed with that."""
     calls = tuple(calls)
     broken = _broken(cached, calls)
@@ -229,7 +231,7 @@ def doubted(cached: KnownBroker, calls: Iterable[CallMeasure] = ()) -> KnownBrok
     return msgspec.structs.replace(_without(cached, unfit) if unfit else cached, doubted=True)
 
 
-def _broken(cached: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]:
+def _broken(cached: CachedCapabilities, calls: Iterable[CallMeasure]) -> dict[str, str]:
     """Return the Prometheus addresses that fail though their broker's management API answers, with the reason."""
     if not any(call.what.startswith("/api/nodes") and not call.error for call in calls):
         return {}
@@ -243,7 +245,7 @@ def _broken(cached: KnownBroker, calls: Iterable[CallMeasure]) -> dict[str, str]
     }
 
 
-def without_prometheus(cached: KnownBroker) -> str:
+def without_prometheus(cached: CachedCapabilities) -> str:
     """Say why nodes can't be read by Prometheus, and what to do; blank where they can, or have no such endpoint."""
     if cached.prometheus:
         return " ".join(f"{why.rstrip('.')}." for why in cached.unexposed.values())
@@ -251,7 +253,7 @@ def without_prometheus(cached: KnownBroker) -> str:
     return cached.prometheus_missing if broken else ""
 
 
-def abilities_of(cached: KnownBroker) -> Abilities:
+def abilities_of(cached: CachedCapabilities) -> Abilities:
     """Return it as the plan needs it."""
     return Abilities(
         version=cached.version,

@@ -14,17 +14,17 @@ from ipaddress import ip_address
 
 import msgspec
 
-from brokers.collect.asking.capability_cache import KnownBroker, decode
+from brokers.collect.asking.capability_cache import CachedCapabilities, decode
 from brokers.collect.frame.events import seen_of
-from brokers.rabbitmq.connection import resolve
+from brokers.rabbitmq.deadline_sockets import resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.identity import Identity, may_be_one_cluster
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import Clients, management_of
+from brokers.registry.connections import Clients, http_clients
 from brokers.registry.models import Broker
-from brokers.registry.unreachable_address import Away, away_of, note
+from brokers.registry.unreachable_address import UnreachableAddress, note, unreachable_address_of
 
 # Where nobody can be asked, the others are tried this often, and so is the entered address while another is asked.
 TRY_MS = 60_000
@@ -58,24 +58,24 @@ def moved(broker: Broker, error: BrokerError, hold: Callable[[int], None], now_m
 
     `hold` is called with the milliseconds that finding one may take.
     """
-    before = away_of(broker)
+    before = unreachable_address_of(broker)
     if before is not None and not before.url and not _due(before, now_ms, running=False):
         return False  # nobody was there a moment ago
-    clients, cached = management_of(broker), _remembered(broker)
+    clients, cached = http_clients(broker), _remembered(broker)
     other = None
     if cached is not None and cached.managements:
         hold(int(LONGEST_S * 1000))
         other = _other(cached, clients)
     instead, url = other or ("", "")
     home = cached.home if cached is not None else ""
-    first = before or Away(now_ms, error.sentence, home)
-    note(broker, Away(first.since_ms, first.sentence, home or first.node, url, instead, now_ms))
+    first = before or UnreachableAddress(now_ms, error.sentence, home)
+    note(broker, UnreachableAddress(first.since_ms, first.sentence, home or first.node, url, instead, now_ms))
     return bool(url)
 
 
 def go_back(broker: Broker, hold: Callable[[int], None], now_ms: int) -> None:
     """Ask at the entered address again where that answers; it is tried now and then while another node is asked."""
-    away = away_of(broker)
+    away = unreachable_address_of(broker)
     if away is None or not away.url:
         return
     polled = seen_of(broker.poll_state.facts)
@@ -83,29 +83,29 @@ def go_back(broker: Broker, hold: Callable[[int], None], now_ms: int) -> None:
     if not _due(away, now_ms, running=home is not None and home.running is True):
         return
     hold(int(_LIMITS.total * 1000))
-    is_back = _signs_in(management_of(broker).entered)
+    is_back = _signs_in(http_clients(broker).entered)
     note(broker, None if is_back else msgspec.structs.replace(away, tried_ms=now_ms))
 
 
 def answered(broker: Broker) -> None:
     """Note that the address that is asked answers: where that is the entered one, it is not away any more."""
-    away = away_of(broker)
+    away = unreachable_address_of(broker)
     if away is not None and not away.url:
         note(broker, None)
 
 
-def _due(away: Away, now_ms: int, *, running: bool) -> bool:
+def _due(away: UnreachableAddress, now_ms: int, *, running: bool) -> bool:
     """Tell whether to try again; `running`: the cluster says that the node of the entered address runs."""
     return not 0 <= now_ms - away.tried_ms < (TRY_RUNNING_MS if running else TRY_MS)
 
 
-def _remembered(broker: Broker) -> KnownBroker | None:
+def _remembered(broker: Broker) -> CachedCapabilities | None:
     """Return what the cluster at the entered address last told of itself; None where it never did."""
     cached = decode(broker.poll_state.capabilities)
     return cached if cached is not None and cached.entered == broker.management_url else None
 
 
-def _other(cached: KnownBroker, clients: Clients) -> tuple[str, str] | None:
+def _other(cached: CachedCapabilities, clients: Clients) -> tuple[str, str] | None:
     """Return a node and its address where the same cluster lets us in; None where there is none."""
     current_url = clients.endpoint.management_url
     here = _is_here(clients.entered)

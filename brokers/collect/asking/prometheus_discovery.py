@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from brokers.collect.asking.capability_cache import PATIENCE, KnownBroker, plugin_off, with_remedy
-from brokers.rabbitmq.capabilities import Answers, located, of_one_broker
+from brokers.collect.asking.capability_cache import PATIENCE, CachedCapabilities, plugin_off, with_remedy
+from brokers.rabbitmq.capabilities import Answers, of_one_broker, reach_nodes
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.management import Measure
-from brokers.rabbitmq.prometheus import by_turns, locate
+from brokers.rabbitmq.prometheus import load_balancer_error, locate
 from brokers.registry.connections import Clients
 
 # What a Prometheus endpoint says that is there and can't cope. It is not absent.
@@ -27,12 +27,12 @@ _AGAIN = 2
 
 def locate_nodes(
     clients: Clients,
-    cached: KnownBroker,
-    before: KnownBroker | None,
+    cached: CachedCapabilities,
+    before: CachedCapabilities | None,
     failures: int,
     now_ms: int,
     measured: Callable[[Measure], None],
-) -> KnownBroker:
+) -> CachedCapabilities:
     """Return what is known with who answers where.
 
     Raises BrokerError where its Prometheus is too slow to say who it is.
@@ -51,7 +51,7 @@ def locate_nodes(
         if isinstance(error, BrokerError) and error.kind is ErrorKind.WRONG_NODE
     }
     answers = of_one_broker(answers, Identity(cached.home, cached.cluster), cached.members)
-    reached, failed = located(addresses, answers)
+    reached, failed = reach_nodes(addresses, answers)
     confirmed = {answer.node for answer in answers.values() if isinstance(answer, Identity)}
     misses = 0
     if not reached:
@@ -95,7 +95,7 @@ def _by_turns(
         with Client(clients.prometheus.endpoint, LIMITS) as client:
             again = locate(client, first.keys() - errors.keys(), LIMITS, measured)
         errors |= {
-            address: by_turns(address)
+            address: load_balancer_error(address)
             for address, answer in again.items()
             if isinstance(answer, Identity) and answer.node != first[address]
         }
@@ -103,7 +103,7 @@ def _by_turns(
 
 
 def _unexposed(
-    cached: KnownBroker, reached: Mapping[str, str], failed: Mapping[str, BrokerError], confirmed: set[str]
+    cached: CachedCapabilities, reached: Mapping[str, str], failed: Mapping[str, BrokerError], confirmed: set[str]
 ) -> dict[str, str]:
     """Return the nodes whose Prometheus is not there for us, with the reason.
 
@@ -149,7 +149,10 @@ def _believed(
 
 
 def _why_missing(
-    cached: KnownBroker, failed: Mapping[str, BrokerError], unfit: Mapping[str, str], unexposed: Mapping[str, str]
+    cached: CachedCapabilities,
+    failed: Mapping[str, BrokerError],
+    unfit: Mapping[str, str],
+    unexposed: Mapping[str, str],
 ) -> str:
     """Say why no node's Prometheus can be asked, and what to do."""
     reasons = [*unfit.values(), *map(with_remedy, failed.values()), *unexposed.values()]

@@ -270,7 +270,7 @@ def _ask_depth(
 def _ask_counters(
     clients: Clients, chosen: PollPlan, front: AskingJob[dict[str, Samples]], address: str, ends: float
 ) -> Callable[[list[CallMeasure]], dict[str, Samples] | None]:
-    """Ask what a node counted once its depth is told; None where it does not tell."""
+    """Ask what a node counted once its depth is told; None where it does not report."""
 
     def ask(taken: list[CallMeasure]) -> dict[str, Samples] | None:
         if not _has_depth(front, ends):

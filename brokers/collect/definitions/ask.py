@@ -90,7 +90,7 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
         if time.monotonic() > ends:
             raise _SpentError(
                 ErrorKind.TOO_SLOW,
-                f"{clients.endpoint.address} did not tell its definitions within {deadline_s:g} s.",
+                f"{clients.endpoint.address} did not report its definitions within {deadline_s:g} s.",
                 "Check the broker's load and the network in between.",
             )
         if left < 0:
@@ -147,7 +147,7 @@ class _Asking:
             # A user who was let in before may not see this one thing; one who never was will not be.
             refused = isinstance(error, UnauthorisedError) and not self.answered
             self.ended = refused or isinstance(error, UnreachableError | _SpentError)
-            self.declared.remarks.append(f"The broker did not tell {what}: {error.sentence}")
+            self.declared.remarks.append(f"The broker did not report {what}: {error.sentence}")
             self.declared.measures.append(CallMeasure(what, "", time.perf_counter() - began, 0, 0, error.sentence))
             return None
         self.answered += 1
@@ -179,7 +179,8 @@ def _ask_streams(declared: Declared, asking: _Asking) -> None:
                 raise
             # A plugin that is not enabled is no fault of the broker's.
             declared.streams_missing = (
-                "The broker does not tell who reads its streams: its plugin rabbitmq_stream_management is not enabled."
+                "The broker does not report who reads its streams: "
+                "its plugin rabbitmq_stream_management is not enabled."
             )
             return None
 

@@ -13,9 +13,9 @@ from brokers.collect.answers.protocols import consumers_counted
 from brokers.collect.definitions.ask import Declared
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_problems import Fault
-from brokers.rabbitmq.dead_letters import Dying, Sources
-from brokers.rabbitmq.keys import StepBudget
+from brokers.rabbitmq.dead_letters import DeadLettering, Sources
 from brokers.rabbitmq.routing import Router
+from brokers.rabbitmq.routing_keys import StepBudget
 from brokers.rabbitmq.structs import Binding, Exchange, Node, Policy, Queue
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.slots import KnownObject, ObjectName
@@ -140,16 +140,16 @@ def _queues(
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = _by_vhost(declared.operator_policies)
     drafts: dict[ObjectName, QueueDetail] = {}
-    dying: dict[str, list[Dying]] = {}
+    dying: dict[str, list[DeadLettering]] = {}
     version = _version(declared)
     for queue in declared.queues or ():
         draft = _queue(queue, policies, operators.get(queue.vhost, ()), version)
         drafts[ObjectName(queue.vhost, queue.name)] = draft
         dying.setdefault(queue.vhost, []).append(
             # Nothing dies in a stream, whatever a policy for all queues says [RabbitMQ's source].
-            Dying(queue.name)
+            DeadLettering(queue.name)
             if draft.type == "stream"
-            else dead_letters.dying(
+            else dead_letters.dead_lettering(
                 queue.name,
                 draft.arguments,
                 draft.effective_policy,
@@ -182,7 +182,7 @@ def _queues(
 
 
 def _version(declared: Declared) -> str:
-    """Return the version that the broker runs, empty where it does not tell."""
+    """Return the version that the broker runs, empty where it does not report."""
     overview = declared.overview
     versions = [overview.rabbitmq_version] if overview is not None else []
     return next(filter(None, [*versions, *(node.rabbitmq_version for node in declared.nodes or ())]), "")
@@ -241,7 +241,7 @@ _NONE = _Part(_NOBODY)
 
 
 def _letters(
-    declared: Declared, dying: Mapping[str, list[Dying]], remarks: list[str], version: str
+    declared: Declared, dying: Mapping[str, list[DeadLettering]], remarks: list[str], version: str
 ) -> dict[ObjectName, _Part] | None:
     """Return each queue's part, without those that have none; None where bindings or exchanges were not told."""
     if not declared.bindings_wanted:
@@ -263,7 +263,7 @@ def _letters(
             policies.get(vhost, ()),
         )
         result = dead_letters.find(queues, router, budget, version)
-        if not result.whole:
+        if not result.complete:
             remarks.append(
                 f"The bindings of the vhost {vhost!r} are too many to be followed to their end: "
                 "some of its dead-letter queues may not be marked as such."

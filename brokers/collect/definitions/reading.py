@@ -28,7 +28,7 @@ from brokers.lag.time_lag_tracker import ages_of
 from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry import slots
-from brokers.registry.connections import management_of as clients_of
+from brokers.registry.connections import http_clients as clients_of
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from brokers.registry.slots import Directory, KnownObject, ObjectName

@@ -32,7 +32,7 @@ _COUNTED = frozenset(family for names in _FAMILIES.values() for several in names
 
 
 def tallies(scrape: Scrape, before: Tallies) -> Tallies:
-    """Return what is to be remembered after a tick: that of `before` where this one did not tell all counts."""
+    """Return what is to be remembered after a tick: that of `before` where this one did not report all counts."""
     if scrape.uncounted or not scrape.exposed or len(scrape.exposed) < 2:
         return before
     kept = {

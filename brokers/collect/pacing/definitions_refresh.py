@@ -44,7 +44,7 @@ def signs(built: BuiltSnapshot, answers: Scrape, labels: LabelCache) -> Definiti
 def _deleted(answers: Scrape, labels: LabelCache) -> tuple[int, ...]:
     """Return the slots of vhosts that the definitions have and the nodes have no more."""
     by_node = [families[VHOST_STATUS][0] for families in (answers.exposed or {}).values() if VHOST_STATUS in families]
-    if not any(by_node):  # no version is without vhosts: it does not tell
+    if not any(by_node):  # no version is without vhosts: it does not report
         return ()
     existing = set(labels.slots(Kind.VHOST, max(by_node, key=len)).tolist())
     vhosts = labels.directory.by_slot.get(Kind.VHOST, {})

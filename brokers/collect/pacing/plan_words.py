@@ -159,7 +159,7 @@ def _without_prometheus(unknown: dict[str, str], missing: str) -> None:
     for name in ("received_confirm", "dead_lettered", *reasons, "unconfirmed", "unconfirmed_highest"):
         unknown[f"{Kind.BROKER}.{name}"] = f"The management API does not count this. {why}"
     for name in ("connections", "leaders", "received", "confirmed"):
-        unknown[f"{Kind.NODE}.{name}"] = f"The management API does not tell this by node. {why}"
+        unknown[f"{Kind.NODE}.{name}"] = f"The management API does not report this by node. {why}"
     unknown[f"{Kind.QUEUE}.stream_lag"] = f"The management API is not asked for this. {why}"
 
 

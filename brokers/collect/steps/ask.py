@@ -17,7 +17,7 @@ from brokers.collect.pacing.plan_words import explained
 from brokers.collect.poll_context import PollContext
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import Clients
-from brokers.registry.connections import management_of as clients_of
+from brokers.registry.connections import http_clients as clients_of
 from brokers.series.metrics import Kind
 
 

@@ -59,7 +59,7 @@ def _by_queue(doubts: list[LedgerLine], target: Broker, vhost: str) -> dict[str,
 
 def _found_in(queue: str, lines: list[LedgerLine], token: str, target: Broker, vhost: str) -> list[tuple[int, int]]:
     """Return the places in the ledger of the letters that are in a queue."""
-    facts, plan = look.planned(target, vhost, queue, _READ_AT_MOST)
+    facts, plan = look.plan_look(target, vhost, queue, _READ_AT_MOST)
     if not _is_harmless(facts, plan):
         return []
     places: defaultdict[bytes, list[tuple[int, int]]] = defaultdict(list)

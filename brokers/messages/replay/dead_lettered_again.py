@@ -13,8 +13,8 @@ from brokers.messages.look_plan import Guard
 from brokers.messages.reader import Reader
 from brokers.messages.replay.outgoing import SENT_BY
 from brokers.messages.replay.queue_source import QueueSource
+from brokers.messages.replay.replay_job import source_of
 from brokers.messages.replay.spec import REPLAY
-from brokers.messages.replay.starting import source_of
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import raw_headers

@@ -23,14 +23,14 @@ from brokers.leases import now_ms
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LedgerLine, LetterOutcome
+from brokers.messages.replay.replay_job import source_of
 from brokers.messages.replay.spec import REPLAY
-from brokers.messages.replay.starting import source_of
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import raw_text
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import management_of
+from brokers.registry.connections import http_clients
 from brokers.registry.models import Broker
 
 # The note of a letter that this replay may have sent already: it is one more than there were at its start.
@@ -145,7 +145,7 @@ def last_restart(broker: Broker) -> int | None:
 
     None where a node is down, and where the broker doesn't tell.
     """
-    client = management_of(broker).patient
+    client = http_clients(broker).patient
     try:
         nodes = Management(client.endpoint, client=client).nodes()
     except BrokerError:

@@ -15,8 +15,8 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.errors import ReplayError
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LetterOutcome
+from brokers.messages.replay.replay_job import start
 from brokers.messages.replay.spec import HOLD_NONE, ChosenLetters, Settles, Target, spec_of
-from brokers.messages.replay.starting import start
 from brokers.registry.models import Broker
 
 

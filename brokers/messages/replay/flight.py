@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.outgoing import Outgoing, key_of
 from brokers.messages.replay.page import Page, PageLetter
-from brokers.rabbitmq.amqp.channel import Channel, Returned
+from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 
 _PRECONDITION_FAILED = 406
@@ -64,7 +64,7 @@ class Flight:
                 letter.outcome = LetterOutcome.REFUSED if refused else LetterOutcome.DOUBT
         self._under_way.clear()
 
-    def _returned(self, returned: Returned) -> None:
+    def _returned(self, returned: ReturnedMessage) -> None:
         key = key_of(returned.properties)
         for letter in self._under_way.values():
             if letter.outgoing.key == key and letter.outcome is LetterOutcome.INTENT:

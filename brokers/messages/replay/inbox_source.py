@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.messages import inbox_storage
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay.ledger import LetterOutcome
@@ -33,7 +33,7 @@ class InboxSource:
 
     one_at_a_time = owes = False
 
-    def __init__(self, running: Running, vhost: str, queue: str, newest: int | None, *, settles: bool) -> None:
+    def __init__(self, running: RunningJob, vhost: str, queue: str, newest: int | None, *, settles: bool) -> None:
         self.exhausted = False
         self._job = running.job
         here = InboxLetter.objects.filter(broker=running.job.broker, vhost=vhost, queue=queue, place=Place.HERE)

@@ -6,9 +6,9 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from brokers.messages.grouping import group_key
+from brokers.messages.death_history import with_deaths
+from brokers.messages.groups import group
 from brokers.messages.identity import digest_of
-from brokers.messages.kept_deaths import with_deaths
 from brokers.messages.replay.spec import ChosenLetters
 from brokers.messages.text_search import forms_of
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -48,7 +48,7 @@ class LetterFilter:
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
         if any((chosen.headers, chosen.routing_key, *by_death)) and not self._by_headers(letter):
             return False
-        return not chosen.groups or group_key(letter) in chosen.groups
+        return not chosen.groups or group(letter.properties, letter.body).key in chosen.groups
 
     def _asked_for(self, letter: Delivery) -> bool:
         digest = digest_of(letter)

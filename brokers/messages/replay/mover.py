@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.jobs.running import Reason, Running, Stop
+from brokers.jobs.running_job import Reason, RunningJob, Stop
 from brokers.messages.replay import ledger
 from brokers.messages.replay.departures import CAME_AGAIN, Departures
 from brokers.messages.replay.flight import Flight
@@ -59,7 +59,7 @@ class Mover:
 
     def __init__(
         self,
-        running: Running,
+        running: RunningJob,
         source: LetterSource,
         flight: Flight,
         reading: Connection,

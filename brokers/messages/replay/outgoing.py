@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.kept_deaths import DEATH, DEATHS
+from brokers.messages.death_history import DEATH, DEATHS
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field, decode_value, encode_value

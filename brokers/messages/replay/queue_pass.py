@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 
-from brokers.jobs.running import Running, Stop
+from brokers.jobs.running_job import RunningJob, Stop
 from brokers.leases import now_ms
 from brokers.messages import facts, look
 from brokers.messages.errors import ReplayError
@@ -35,7 +35,7 @@ _ASKED_AGAIN_AFTER_S = 2.0
 class QueuePass(ReplayPass):
     """Sends letters of a queue."""
 
-    def __init__(self, running: Running, spec: Spec, source: Broker, target: Broker, pace: Pace) -> None:
+    def __init__(self, running: RunningJob, spec: Spec, source: Broker, target: Broker, pace: Pace) -> None:
         super().__init__(running, spec, source, target, pace)
         # A pass has returned letters since somebody started the replay, or let it go on.
         self._has_read = False

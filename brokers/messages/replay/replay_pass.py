@@ -6,7 +6,7 @@ import logging
 import time
 
 from brokers.jobs.models import Job
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import acting_management
 from brokers.messages.models import InboxLetter
@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 class ReplayPass:
     """The base of `QueuePass` and `InboxPass`. `moved_at`: when something was last sent, by the monotonic clock."""
 
-    def __init__(self, running: Running, spec: Spec, source: Broker, target: Broker, pace: Pace) -> None:
+    def __init__(self, running: RunningJob, spec: Spec, source: Broker, target: Broker, pace: Pace) -> None:
         self.running = running
         self.spec = spec
         self.source = source

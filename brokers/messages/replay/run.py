@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 
-from brokers.jobs.running import Running
+from brokers.jobs.running_job import RunningJob
 from brokers.messages.durable import durable
 from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
@@ -31,7 +31,7 @@ _STARTING_S = 75.0
 _LONGEST_REST_S = 15.0
 
 
-def run(running: Running) -> None:
+def run(running: RunningJob) -> None:
     """Run a replay, or go on with it. Raises Stop, ReplayError and BrokerError."""
     spec = spec_of(running.params)
     source = running.job.broker
@@ -45,7 +45,7 @@ def run(running: Running) -> None:
         _run(running, kind(running, spec, source, target, Pace(running.job.pk, spec.rate)))
 
 
-def _run(running: Running, one_pass: InboxPass | QueuePass) -> None:
+def _run(running: RunningJob, one_pass: InboxPass | QueuePass) -> None:
     # Somebody started the replay or let it go on: letters may have been sent whose confirms nobody heard.
     broke_off, rest_s, away_at = True, 0.5, one_pass.moved_at
     while True:
@@ -83,7 +83,7 @@ def _run(running: Running, one_pass: InboxPass | QueuePass) -> None:
             rest_s = min(rest_s * 2, _LONGEST_REST_S)
 
 
-def _doubts_gone(running: Running, one_pass: InboxPass | QueuePass) -> str:
+def _doubts_gone(running: RunningJob, one_pass: InboxPass | QueuePass) -> str:
     """Count and name the letters in doubt that the queue can't have any more: people rely on finding them there."""
     spec, counts = one_pass.spec, running.counts
     if spec.inbox or not spec.target.publishes or not counts.get("in_doubt") or "left" not in counts:
@@ -98,14 +98,14 @@ def _doubts_gone(running: Running, one_pass: InboxPass | QueuePass) -> str:
     )
 
 
-def _rest(running: Running, seconds: float) -> None:
+def _rest(running: RunningJob, seconds: float) -> None:
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         running.check()
         time.sleep(0.1)
 
 
-def _recognise(running: Running, one_pass: InboxPass | QueuePass) -> None:
+def _recognise(running: RunningJob, one_pass: InboxPass | QueuePass) -> None:
     """Look for letters in doubt at their target, once after each time that a pass broke off."""
     spec, job = one_pass.spec, running.job
     first = next(ledger.lines(job.pk, {LetterOutcome.DOUBT}), None)
@@ -118,7 +118,7 @@ def _recognise(running: Running, one_pass: InboxPass | QueuePass) -> None:
     recognise(job.pk, spec.token, one_pass.target, one_pass.target_vhost)
 
 
-def _tell_left(running: Running, one_pass: InboxPass | QueuePass) -> None:
+def _tell_left(running: RunningJob, one_pass: InboxPass | QueuePass) -> None:
     """Count what a replay that gives up leaves in its queue, if the broker still tells."""
     spec = one_pass.spec
     if spec.inbox:

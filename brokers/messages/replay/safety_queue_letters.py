@@ -16,8 +16,8 @@ from brokers.messages.identity import lasting
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LedgerLine, LetterOutcome
+from brokers.messages.replay.replay_job import source_of
 from brokers.messages.replay.spec import REPLAY
-from brokers.messages.replay.starting import source_of
 
 MAY_BE_SENT = "Perhaps a double: a replay was cut off after it had sent this letter, or one like it."
 # What a line of the ledger becomes once its letter is in the inbox; the first of these that fits is the letter.

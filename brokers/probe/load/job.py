@@ -7,7 +7,7 @@ from collections import defaultdict
 from contextlib import closing
 from dataclasses import asdict
 
-from brokers.jobs.running import JobFailedError, Running
+from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.leases import now_ms
 from brokers.measures.read import read
 from brokers.probe.load import processes
@@ -15,7 +15,7 @@ from brokers.probe.load.runs import INTERRUPTED
 from brokers.probe.load.settings import Load
 from brokers.probe.load.tally import Tally
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.connections import amqp_address, management_of
+from brokers.registry.connections import amqp_address, http_clients
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 
@@ -24,7 +24,7 @@ _BEGINS_WITHIN_MS = 60_000
 _BROKER_EVERY_S = 3
 
 
-def run(running: Running) -> None:
+def run(running: RunningJob) -> None:
     """Run a load test once. Raises JobFailedError."""
     job = running.job
     if job.interruptions or running.progress:
@@ -41,10 +41,10 @@ def run(running: Running) -> None:
         raise JobFailedError(f"{error.sentence} {error.remedy}") from error
 
 
-def _measure(running: Running, broker: Broker, load: Load) -> None:
+def _measure(running: RunningJob, broker: Broker, load: Load) -> None:
     url = amqp_address(broker, load.vhost).url
     total, seconds, began_ms = Tally(), [], 0
-    with closing(processes.run(management_of(broker).endpoint, url, load)) as tallies:
+    with closing(processes.run(http_clients(broker).endpoint, url, load)) as tallies:
         for elapsed_s, tally in enumerate(tallies, 1):
             began_ms = began_ms or now_ms() - 1000
             total.add(tally)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from brokers.rabbitmq import tls
-from brokers.rabbitmq.connection import CALL, connect, resolve
+from brokers.rabbitmq.deadline_sockets import CALL, connect, resolve
 from brokers.rabbitmq.endpoint import AMQP_PORTS, Endpoint, bracketed
 from brokers.rabbitmq.errors import AnswerError, ErrorKind, UnauthorisedError, UnreachableError
 from brokers.rabbitmq.node_addresses import is_loopback, own_hosts
@@ -118,7 +118,7 @@ def _listener_urls(endpoint: Endpoint, overview: Overview, node: str | None) -> 
     if not urls:
         raise AnswerError(
             ErrorKind.NOT_FOUND,
-            f"{endpoint.address} does not tell where it listens for AMQP.",
+            f"{endpoint.address} does not report where it listens for AMQP.",
             "Enter its AMQP address on the broker's settings page, like amqp://rabbit.example.org:5672.",
         )
     if endpoint.scheme == "https" and urls[0].startswith("amqp:") and not is_loopback(endpoint.host):

@@ -39,7 +39,7 @@ class Delivery:
 
 
 @dataclass(slots=True)
-class Returned:
+class ReturnedMessage:
     """A mandatory message that no queue took; the confirm follows it and means nothing."""
 
     code: int
@@ -73,13 +73,13 @@ class Channel:
         self.connection = connection
         self.number = number
         self.deliveries: deque[Delivery] = deque()
-        self.returned: deque[Returned] = deque()
+        self.returned: deque[ReturnedMessage] = deque()
         self.confirms: deque[Confirm] = deque()
         self.cancelled = False
         self.error: BrokerError | None = None
         self.published = 0
         self._transacted = False
-        self._content: Delivery | Returned | None = None
+        self._content: Delivery | ReturnedMessage | None = None
         self._got = False
         self._missing = 0
         self._parts: list[bytes] = []
@@ -246,7 +246,7 @@ class Channel:
         if content is None:
             return
         content.body = body
-        if isinstance(content, Returned):
+        if isinstance(content, ReturnedMessage):
             self.returned.append(content)
             return
         self.deliveries.append(content)
@@ -285,11 +285,11 @@ def _delivery(payload: bytes, position: int) -> Delivery:
     )
 
 
-def _returned(payload: bytes) -> Returned:
+def _returned(payload: bytes) -> ReturnedMessage:
     texts: list[bytes] = []
     position = 6
     for _ in range(3):
         end = position + 1 + payload[position]
         texts.append(payload[position + 1 : end])
         position = end
-    return Returned(int.from_bytes(payload[4:6], "big"), texts[0].decode(errors="replace"), texts[1], texts[2])
+    return ReturnedMessage(int.from_bytes(payload[4:6], "big"), texts[0].decode(errors="replace"), texts[1], texts[2])

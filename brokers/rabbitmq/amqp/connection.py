@@ -23,7 +23,7 @@ from brokers.rabbitmq.amqp.errors import no_vhost, not_signed_in
 from brokers.rabbitmq.amqp.fields import Field, Table, encode_table
 from brokers.rabbitmq.amqp.wire import FRAME_MAX, Wire
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
-from brokers.rabbitmq.failures import explain
+from brokers.rabbitmq.network_errors import explain
 
 _HEARTBEAT_S = 60
 _ABILITIES = (

@@ -4,17 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from brokers.rabbitmq.operations.bindings import (
-    bindings_of_exchange,
-    bindings_of_queue,
-    find_binding,
-    find_link,
-    find_node,
-    find_protected_vhost,
-    find_replica,
-    find_shovel,
-    find_topic_permission,
-)
 from brokers.rabbitmq.operations.fields import (
     BINDING,
     EXCHANGE,
@@ -33,6 +22,17 @@ from brokers.rabbitmq.operations.fields import (
     UPSTREAM,
     USER,
     VHOST,
+)
+from brokers.rabbitmq.operations.lookups import (
+    bindings_of_exchange,
+    bindings_of_queue,
+    find_binding,
+    find_link,
+    find_node,
+    find_protected_vhost,
+    find_replica,
+    find_shovel,
+    find_topic_permission,
 )
 from brokers.rabbitmq.operations.operation import Field, Operation, Right
 

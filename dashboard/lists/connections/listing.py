@@ -124,7 +124,7 @@ def _plain(name: str, under: str, *, words: tuple[str, str], empty: str = "") ->
 
 def _from(line: ConnectionLine) -> Plain:
     # Hosts are for people who see the whole broker.
-    hosts = line.each("host") if line.facts.whole else [""]
+    hosts = line.each("host") if line.facts.sees_all_vhosts else [""]
     return Plain(line.broker, sub=hosts[0] if len(hosts) == 1 else f"{len(hosts):,} hosts")
 
 
@@ -280,7 +280,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         )
 
     def why_unknown(self, rows: ConnectionRows) -> str:
-        """Say why brokers did not tell their connections."""
+        """Say why brokers did not report their connections."""
         return rows.why_unknown
 
     def options(self, rows: ConnectionRows) -> Mapping[str, Mapping[str, str]]:
@@ -304,7 +304,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
 
 def _searched(line: ConnectionLine) -> str:
     connection: ClientConnection = line.first
-    return f"{connection.client}\n{connection.user}\n{connection.host if line.facts.whole else ''}".casefold()
+    return f"{connection.client}\n{connection.user}\n{connection.host if line.facts.sees_all_vhosts else ''}".casefold()
 
 
 CONNECTIONS = Connections()

@@ -58,7 +58,7 @@ class ConnectionLine(BrokerLine):
         values = [value for member in self.members if not math.isnan(value := getattr(member, name))]
         return sum(values) if values else math.nan
 
-    def told(self, measure: str) -> float:
+    def api_figure(self, measure: str) -> float:
         """Return a figure of it for programs."""
         return self.figure(measure)
 
@@ -84,14 +84,18 @@ class ConnectionRows:
 
     @property
     def why_unknown(self) -> str:
-        """Say which brokers did not tell their connections, and why; their addresses are for who sees all of them."""
+        """Say which brokers did not report their connections, and why; their addresses are for who sees all of them."""
         sentences = []
         for facts, reading in self.readings:
             if reading is None:
                 paused = facts.condition is Condition.PAUSED
                 sentences.append(f"{facts.name} is {'paused' if paused else 'listing them. They appear in a moment'}.")
             elif reading.problem:
-                why = f"{reading.problem} {reading.remedy}".strip() if facts.whole else "It does not tell them now."
+                why = (
+                    f"{reading.problem} {reading.remedy}".strip()
+                    if facts.sees_all_vhosts
+                    else "It does not report them now."
+                )
                 sentences.append(f"{facts.name}: {why}")
         return " ".join(sentences)
 

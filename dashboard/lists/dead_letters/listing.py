@@ -34,8 +34,8 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import ABOUT, AT_LEAST, source_of
 from dashboard.queries.queues.addresses import letters_url
-from dashboard.queries.queues.for_person import rows_of
 from dashboard.queries.queues.table import BrokerPart, Flags, Floats, Rows
+from dashboard.queries.queues.visible_queues import rows_of
 
 OLD_S = 7 * 86_400
 _HOUR_MS = 3_600_000
@@ -132,8 +132,8 @@ def _oldest(line: QueueLine) -> Cell:
 
 
 COLUMNS: tuple[QueueColumn, ...] = (
-    QueueColumn(key="name", head="Queue", order=by_text("name"), value=lambda line: line.known.name),
-    QueueColumn(key="vhost", value=lambda line: line.known.vhost),
+    QueueColumn(key="name", head="Queue", order=by_text("name"), value=lambda line: line.queue.name),
+    QueueColumn(key="vhost", value=lambda line: line.queue.vhost),
     QueueColumn(key="type", says="Null is unknown.", value=lambda line: line.detail.type, kind=str | None),
     figure(
         "letters",
@@ -183,13 +183,13 @@ COLUMNS: tuple[QueueColumn, ...] = (
         key="faults",
         says="What is wrong, as the definitions tell it.",
         value=lambda line: [
-            _fault_fields(fault, words.of_dead_letter_queue(fault).whole) for fault in line.detail.letter_faults
+            _fault_fields(fault, words.of_dead_letter_queue(fault).full) for fault in line.detail.letter_faults
         ],
         kind=list[LetterFault],
     ),
     figure("oldest", "Oldest", "How long ago the oldest letter came", _oldest, measure="time_lag", css="p2"),
     QueueColumn(key="lag_source", says="Where the age of the oldest letter is known from.", measure="lag_source"),
-    QueueColumn(key="looking", head="Looking", cell=lambda line: looking(line.part, line.known.name, line.detail)),
+    QueueColumn(key="looking", head="Looking", cell=lambda line: looking(line.part, line.queue.name, line.detail)),
 )
 
 
@@ -222,7 +222,7 @@ class LetterRow(Row):
     @property
     def lasting(self) -> object:
         """What is drawn of it that no live cell changes."""
-        return self.stale, self.detail.type or "", self.sources.whole, self.reasons.whole, str(self.wrong)
+        return self.stale, self.detail.type or "", self.sources.full, self.reasons.full, str(self.wrong)
 
 
 class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
@@ -274,7 +274,7 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         return with_past(rows, lines, days)
 
     def row(self, line: QueueLine, *, several: bool) -> LetterRow:
-        queue, part = line.known, line.part
+        queue, part = line.queue, line.part
         return LetterRow(
             key=line.key,
             name=queue.name,

@@ -35,7 +35,7 @@ class Wording:
     """Something in a few words, and in whole sentences for hover and focus."""
 
     short: str
-    whole: str
+    full: str
 
 
 def reasons(possible: Sequence[Reason]) -> Wording:
@@ -100,7 +100,7 @@ def of_queue(fault: Fault, set_by: str) -> str:
             f"Messages are lost: they wait here for {waits}, but the queue deletes itself with them after {unused} "
             "without use. Publishing is no use of a queue. Set x-expires to more than its time to live."
         )
-    return of_dead_letter_queue(fault).whole
+    return of_dead_letter_queue(fault).full
 
 
 def _after(ttl_ms: int | None) -> str:

@@ -16,7 +16,7 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.queues.capacity_words import full_text
-from dashboard.queries.queues.states import SAYINGS, WITH_EVIDENCE, State, ranks, seen_from
+from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, ranks, seen_from
 from dashboard.queries.queues.table import features
 
 _EVIDENCE = tuple(QueueSigns.__dataclass_fields__)
@@ -28,7 +28,7 @@ _FEATURES = {
 
 
 def _state(line: QueueLine) -> Cell:
-    badge = SAYINGS[line.state]
+    badge = STATE_BADGES[line.state]
     word = line.detail.state
     judged = line.state in WITH_EVIDENCE or (line.state is State.UNKNOWN and not np.isnan(line.figure("ready")))
     exact = _evidence(line) if judged else badge.says
@@ -40,7 +40,7 @@ def _state(line: QueueLine) -> Cell:
 def _evidence(line: QueueLine) -> str:
     """Say what the state of its consumers was seen from."""
     signs = QueueSigns(**{name: line.figure(name) for name in _EVIDENCE})
-    lost = line.part.lost.get(line.known.slot, 0.0)
+    lost = line.part.lost.get(line.queue.slot, 0.0)
     no_more = full_text(full(line.detail, signs.ready, line.figure("message_bytes"), loses=lost > 0), lost)
     return seen_from(line.figure("consumer_state"), signs, line.detail, no_more)
 
@@ -99,9 +99,9 @@ def _text(key: str, head: str, says: str, css: str, **more: object) -> QueueColu
 _flag = partial(QueueColumn, kind=bool | None)
 _ALL: tuple[QueueColumn, ...] = (
     QueueColumn(
-        key="name", head="Queue", says="Name of the queue", order=by_text("name"), value=lambda line: line.known.name
+        key="name", head="Queue", says="Name of the queue", order=by_text("name"), value=lambda line: line.queue.name
     ),
-    _text("vhost", "Vhost", "Vhost of the queue", "m0", value=lambda line: line.known.vhost),
+    _text("vhost", "Vhost", "Vhost of the queue", "m0", value=lambda line: line.queue.vhost),
     _text("broker", "Broker", "Broker of the queue", "p2", several=True),
     _text("type", "Type", "Classic, quorum or stream", "p2", value=lambda line: line.detail.type, kind=str | None),
     QueueColumn(

@@ -23,9 +23,9 @@ from dashboard.lists.selection import Selection
 from dashboard.queries.collector.broker_polling import poll_state, polled
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import queue_url
-from dashboard.queries.queues.for_person import rows_of
-from dashboard.queries.queues.states import SAYINGS, State
+from dashboard.queries.queues.states import STATE_BADGES, State
 from dashboard.queries.queues.table import BrokerPart, Rows
+from dashboard.queries.queues.visible_queues import rows_of
 from dashboard.queries.wording import and_more
 
 # So many sources of dead letters are named.
@@ -64,7 +64,7 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         return with_past(rows, lines, hour)
 
     def values_of(self, line: QueueLine) -> Mapping[str, dict[str, str]]:
-        return {line.key: {"vhost": line.known.vhost, "name": line.known.name}}
+        return {line.key: {"vhost": line.queue.vhost, "name": line.queue.name}}
 
     def at_stake(self, lines: Sequence[QueueLine]) -> str:
         """Say how many messages are in some queues, and who reads them."""
@@ -72,14 +72,14 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         return f"{formats.count(ready)} messages ready, {formats.count(consumers)} consumers."
 
     def row(self, line: QueueLine, *, several: bool) -> Row:
-        queue = line.known
+        queue = line.queue
         return Row(
             key=line.key,
             name=queue.name,
             url=queue_url(line.broker_id, queue.vhost, queue.name),
             vhost=queue.vhost,
             broker=line.broker if several else "",
-            edge=SAYINGS[line.state].edge,
+            edge=STATE_BADGES[line.state].edge,
             stale=line.state is State.STALE,
             tags=_tags(line),
         )
@@ -87,7 +87,7 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
     def options(self, rows: Rows) -> Mapping[str, Mapping[str, str]]:
         """Return the vhosts and types that there are, and all states."""
         present = {name: {value: value for value in _present(rows, name)} for name in ("vhost", "type")}
-        return {**present, "state": {state.value: SAYINGS[state].word for state in State}}
+        return {**present, "state": {state.value: STATE_BADGES[state].word for state in State}}
 
     def sentences(self, rows: Rows, selection: Selection, query: QueuesQuery, broker: BrokerFacts | None) -> Cells:
         """Say how many queues match, what they hold, and how many wait."""
@@ -104,7 +104,7 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         if broker is None or poll is None:
             return {}, {}
         keys = {"often_key": f"b.{broker.id}.poll.often", "share_key": f"b.{broker.id}.poll.share"}
-        return {"polled": keys}, polled(poll, now_ms, broker.shown).cells
+        return {"polled": keys}, polled(poll, now_ms, broker.snapshot).cells
 
 
 def _present(rows: Rows, name: str) -> list[str]:

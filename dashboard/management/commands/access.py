@@ -14,26 +14,26 @@ import msgspec
 from django.core.management.base import CommandError, CommandParser
 from django.utils import timezone
 
-from brokers.access import reading
+from brokers.access import definitions
 from brokers.access.file_findings import file_findings
 from brokers.access.models import PlanState
 from brokers.access.plans.edits import Edit, EditError, edits_of
-from brokers.access.plans.making import preview_in
+from brokers.access.plans.plan_storage import preview_in
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.permissions.decide import Answer
+from brokers.rabbitmq.permissions.decision import Answer
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity
 from brokers.rabbitmq.permissions.model import Access
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, OPERATIONS, QuestionError, question_of
-from brokers.texts import encoding_of
+from brokers.text_encoding import encoding_of
 from dashboard.accounts.audit import ActRefusedError, by_command
 from dashboard.acting.access import apply, plan_edits
 from dashboard.api.access_shapes import plan_item
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import broker_named
 from dashboard.queries.access.all_findings import all_findings
-from dashboard.queries.access.ask import decided
 from dashboard.queries.access.findings import open_findings
 from dashboard.queries.access.index import Index
+from dashboard.queries.access.question_box import decide_in_full
 from dashboard.queries.access.visible_permissions import external
 from dashboard.queries.access_edits.words import counted
 
@@ -127,7 +127,7 @@ class Command(WarrenCommand):
         elif options["verb"] == "findings":
             findings = self._open_findings(access, options["broker"])
             if options["definitions"]:
-                findings += file_findings(reading.in_utf8(Path(options["definitions"]).read_bytes()))
+                findings += file_findings(definitions.in_utf8(Path(options["definitions"]).read_bytes()))
             self._print_findings(findings, options["fail_on"], as_json=options["json"])
         else:
             fields = {"user": options["user"], "vhost": options["vhost"], "operation": options["operation"]}
@@ -179,7 +179,7 @@ class Command(WarrenCommand):
             raise SystemExit(_NO_ANSWER)
 
     def _answer(self, access: Access, fields: dict[str, Any]) -> Answer:
-        return decided(access, question_of(fields), self.external)
+        return decide_in_full(access, question_of(fields), self.external)
 
     def _print(self, fields: dict[str, Any], answer: Answer) -> None:
         line = {**fields, "allowed": answer.allowed, "why": " ".join(answer.why)}
@@ -221,15 +221,15 @@ def _lines(stream: BinaryIO) -> Iterator[bytes]:
 def _access(options: dict[str, Any]) -> Access:
     if options["broker"]:
         try:
-            return reading.of_broker(broker_named(options["broker"]))
+            return definitions.of_broker(broker_named(options["broker"]))
         except BrokerError as error:
             raise CommandError(f"{error.sentence} {error.remedy}".strip()) from error
     try:
         data = Path(options["definitions"]).read_bytes()
-        return reading.of_file(data, options["rabbitmq"], options["erlang"])
+        return definitions.of_file(data, options["rabbitmq"], options["erlang"])
     except OSError as error:
         raise CommandError(f"{options['definitions']} can't be read: {error.strerror}.") from error
-    except reading.DefinitionsError as error:
+    except definitions.DefinitionsError as error:
         text = data.decode(encoding_of(data[:4]), "replace")
         if not text.strip():
             raise CommandError(f"{options['definitions']} is empty.") from error

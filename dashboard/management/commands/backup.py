@@ -9,7 +9,7 @@ from typing import Any
 from django.core.management.base import CommandError, CommandParser
 
 from dashboard.backup.backup_writer import write_file, write_stream
-from dashboard.backup.command_words import listed, told
+from dashboard.backup.command_output import command_errors, row_counts
 from dashboard.management.base import WarrenCommand
 
 
@@ -26,11 +26,11 @@ class Command(WarrenCommand):
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Write it, and say how many rows of each table it has."""
-        with told("The backup was not written"):
+        with command_errors("The backup was not written"):
             if options["file"] == "-":
                 if sys.stdout.isatty():
                     raise CommandError("A backup is binary. Name a file, or redirect standard output to one.")
                 counts = write_stream(sys.stdout.buffer)
             else:
                 counts = write_file(Path(options["file"]))
-        self.say(f"Backed up:\n{listed(counts)}")
+        self.say(f"Backed up:\n{row_counts(counts)}")

@@ -25,8 +25,8 @@ from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ, LocalRabbi
 from dashboard.demo.shop import OPEN_FILE
 from dashboard.demo.topology import ACTOR, WATCHER, password_of
 from dashboard.management.commands.up import Command as Up
-from dashboard.supervisor.guards import CannotStartError
 from dashboard.supervisor.plan import Child
+from dashboard.supervisor.start_checks import CannotStartError
 
 BROKER_NAME = "demo-shop"
 _SIGN_IN = "demo-sign-in"

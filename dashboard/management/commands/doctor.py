@@ -8,7 +8,7 @@ from typing import Any
 
 from django.db import DatabaseError
 
-from dashboard.install import place, stores
+from dashboard.install import local_checks, service_checks
 from dashboard.install.broker_check import brokers
 from dashboard.install.finding import Finding
 from dashboard.install.process_health import alive
@@ -40,17 +40,17 @@ class Command(WarrenCommand):
 
 
 def _look() -> Iterator[Finding]:
-    yield from place.settings_findings()
-    yield place.data_folder()
-    database, redis = stores.database(), stores.redis()
+    yield from local_checks.settings_findings()
+    yield local_checks.data_folder()
+    database, redis = service_checks.database(), service_checks.redis()
     yield database
     yield redis
     if database.remedy:
         # All the rest stands in its tables.
         return
     try:
-        yield place.keys()
-        yield stores.clock()
+        yield local_checks.keys()
+        yield service_checks.clock()
         if not redis.remedy:
             yield from alive()
         yield from brokers()

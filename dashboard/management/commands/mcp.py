@@ -31,14 +31,14 @@ class Command(WarrenCommand):
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
         """Serve until the assistant hangs up."""
-        from dashboard.assistants.asker import ASKER, Asker  # noqa: PLC0415 - takes a second to import
+        from dashboard.assistants.caller import CALLER, Caller  # noqa: PLC0415 - takes a second to import
         from dashboard.assistants.server import server  # noqa: PLC0415 - as above
 
         user = person(options["user"])
         token, row = tokens.create(user, "warren mcp", timezone.now() + timedelta(days=1))
         place = f"{settings.WARREN_HOST}:{settings.WARREN_PORT}"
         origin = settings.PUBLIC_URL or f"http://{place}"
-        ASKER.set(Asker(rights_of(user), token, origin, place, may_act=options["may_act"]))
+        CALLER.set(Caller(rights_of(user), token, origin, place, may_act=options["may_act"]))
         try:
             server().run("stdio")
         finally:

@@ -12,7 +12,7 @@ from django.core.management.base import CommandError, CommandParser
 
 from brokers.messages.lines import LineError, read_lines
 from brokers.messages.look import FoundLetter
-from brokers.messages.publish import Fate, Published
+from brokers.messages.publish import Fate, PublishOutcome
 from brokers.messages.spool import Spool
 from brokers.messages.streams import BadStartError, start_of
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -122,7 +122,7 @@ class Command(WarrenCommand):
     def _publish(self, broker: Broker, vhost: str, exchange: str, key: str | None) -> None:
         failed = 0
 
-        def name_failure(outcome: Published) -> None:
+        def name_failure(outcome: PublishOutcome) -> None:
             nonlocal failed
             if outcome.fate is not Fate.ROUTED:
                 failed += 1
@@ -132,7 +132,7 @@ class Command(WarrenCommand):
         with Spool() as spool:
             lines = self._stdin(spool)
             letters = (message.letter for message in spool)
-            counts = acting.publish(by_command(), broker, vhost, exchange, letters, key=key, told=name_failure)
+            counts = acting.publish(by_command(), broker, vhost, exchange, letters, key=key, on_outcome=name_failure)
         self.stdout.write(json.dumps({fate.value: counts[fate] for fate in Fate}))
         for fate, why in _FATES.items():
             if counts[fate]:

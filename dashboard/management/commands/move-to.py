@@ -7,8 +7,8 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_words import listed, told
-from dashboard.backup.restoring import move_to
+from dashboard.backup.command_output import command_errors, row_counts
+from dashboard.backup.restore import move_to
 from dashboard.management.base import WarrenCommand
 
 
@@ -23,10 +23,10 @@ class Command(WarrenCommand):
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Copy it, and say how many rows of each table went across and what to set."""
-        with told("Nothing was moved"):
+        with command_errors("Nothing was moved"):
             counts = move_to(options["url"], replace=options["replace"])
         self.stdout.write(
-            f"Copied:\n{listed(counts)}\n"
+            f"Copied:\n{row_counts(counts)}\n"
             "Set WARREN_DATABASE_URL to that address and start Warren with the same keys: the same WARREN_DATA_DIR, or "
             "WARREN_SECRET_KEYS. Don't start it on the old database again: it would poll and replay a second time."
         )

@@ -12,7 +12,7 @@ from django.db import OperationalError, connection
 
 from dashboard.install.preparation import collect_static, prepare
 from dashboard.management.base import WarrenCommand
-from dashboard.supervisor.guards import CannotStartError, writable
+from dashboard.supervisor.start_checks import CannotStartError, writable
 
 
 class Command(WarrenCommand):

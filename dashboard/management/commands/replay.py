@@ -16,13 +16,13 @@ from brokers.jobs.models import Job, JobState
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.accounts.audit import ActRefusedError, by_command
-from dashboard.acting.replay_asked import ReplayRequest
+from dashboard.acting.replay_request import ReplayRequest
 from dashboard.acting.replays import replay, try_out
 from dashboard.data_folder import COMMAND
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import broker_named, on_prepared_tables
 from dashboard.queries.replays.dry_run import counted
-from dashboard.supervisor.guards import running_at
+from dashboard.supervisor.start_checks import running_at
 
 COUNTS = ("sent", "in_doubt", "unroutable", "held", "left", "came_back", "to_inbox", "sent_before", "missing")
 # Counts that need a person: the exit status is 0 only where all of them are 0.

@@ -8,8 +8,8 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_words import listed, told
-from dashboard.backup.restoring import restore_file, restore_stream
+from dashboard.backup.command_output import command_errors, row_counts
+from dashboard.backup.restore import restore_file, restore_stream
 from dashboard.management.base import WarrenCommand
 
 
@@ -27,12 +27,12 @@ class Command(WarrenCommand):
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Restore it, and say how many rows came back and what is left to do."""
-        with told("Nothing was restored, and nothing was changed"):
+        with command_errors("Nothing was restored, and nothing was changed"):
             if options["file"] == "-":
                 done = restore_stream(sys.stdin.buffer, replace=options["replace"])
             else:
                 done = restore_file(Path(options["file"]), replace=options["replace"])
-        self.stdout.write(f"Restored:\n{listed(done.counts)}")
+        self.stdout.write(f"Restored:\n{row_counts(done.counts)}")
         if done.paused:
             jobs = "1 job was" if done.paused == 1 else f"{done.paused} jobs were"
             self.stdout.write(f"{jobs} running when the backup was taken. Such jobs stay paused until you resume them.")

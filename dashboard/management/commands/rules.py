@@ -12,11 +12,11 @@ from django.core.management.base import CommandError, CommandParser
 
 from brokers.alerts import rule_import
 from brokers.alerts.backtest import Episode, backtest
+from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, rule_of
 from brokers.alerts.durations import seconds_of
-from brokers.alerts.files import Difference, RulesFileError, read_rules, write_rules
 from brokers.alerts.models import Rule
-from brokers.alerts.rule import evaluated
+from brokers.alerts.rules_file import Difference, RulesFileError, read_rules, write_rules
 from brokers.registry.models import Broker
 from brokers.registry.slots import Directory
 from dashboard import formats
@@ -98,9 +98,9 @@ class Command(WarrenCommand):
         now = time.time_ns() // 1_000_000
         brokers = list(Broker.objects.order_by("name"))
         for document in documents:
-            rule, count = evaluated(rule_of(document)), 0
+            rule, count = compile_rule(rule_of(document)), 0
             for broker in brokers:
-                if rule.watches.takes_broker(broker.name):
+                if rule.scope.takes_broker(broker.name):
                     directory = Directory(broker.pk, past=True)
                     directory.refresh()
                     for episode in backtest(rule, broker, directory, now - span_ms, now):

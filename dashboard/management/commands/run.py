@@ -15,8 +15,8 @@ from dashboard.data_folder import BASE_DIR, COMMAND
 from dashboard.install.install_lock import one_at_a_time
 from dashboard.install.preparation import collect_static, missing_migrations
 from dashboard.management.base import WarrenCommand
-from dashboard.supervisor.guards import CannotStartError, check_redis, writable
 from dashboard.supervisor.processes import processes
+from dashboard.supervisor.start_checks import CannotStartError, check_redis, writable
 
 _LOOK_EVERY_S = 2.0
 _SAY_EVERY_S = 60.0

@@ -13,9 +13,9 @@ from django.db import connections
 from dashboard.data_folder import BASE_DIR
 from dashboard.install import preparation
 from dashboard.management.base import WarrenCommand
-from dashboard.supervisor.guards import CannotStartError, check_port, check_redis, lock_folder, writable
 from dashboard.supervisor.plan import Child, ProcessPlan, hand_over
 from dashboard.supervisor.processes import address, drop_old_messages, processes
+from dashboard.supervisor.start_checks import CannotStartError, check_port, check_redis, lock_folder, writable
 
 
 class Command(WarrenCommand):

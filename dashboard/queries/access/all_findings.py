@@ -70,7 +70,7 @@ def _alone(index: Index, row: PermissionRow, text: str) -> Access:
     """Return permissions of a single row. Engines take a simple expression alike: there only what it opens counts."""
     engine, queues, exchanges = index.access.engine, index.queues[row.vhost], index.exchanges[row.vhost]
     simple = is_simple(text)
-    names, others = queues.opened(text, engine), exchanges.opened(text, engine)
+    names, others = queues.matching(text, engine), exchanges.matching(text, engine)
     if not simple:
         # Where matching takes too long, only the expression itself is judged.
         slow = text in queues.given_up or text in exchanges.given_up

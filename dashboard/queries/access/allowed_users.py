@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 import msgspec
 from django.utils.safestring import SafeString
 
-from brokers.rabbitmq.permissions.decide import decide
+from brokers.rabbitmq.permissions.decision import decide
 from brokers.rabbitmq.permissions.model import PermissionRow, User
 from brokers.rabbitmq.permissions.question import Question
 from dashboard.queries.access.index import Index, natural
 from dashboard.queries.access.routing_keys import some_keys
-from dashboard.queries.access.words import drawn
+from dashboard.queries.access.words import with_code
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ def anyone(index: Index, question: Question) -> tuple[AllowedUser, ...]:
         answer = some_keys(index, for_user) or decide(access, for_user)
         if answer.allowed is not False:
             user = access.users.get(name) or User(name)
-            allowed.append(AllowedUser(user, drawn(" ".join(answer.why)), sure=answer.allowed is True))
+            allowed.append(AllowedUser(user, with_code(" ".join(answer.why)), sure=answer.allowed is True))
     return tuple(allowed)
 
 

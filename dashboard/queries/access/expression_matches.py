@@ -40,7 +40,7 @@ class Names:
         self._text = "".join(f"{name}\n" for name in self._plain).encode()
         self._ends = list(accumulate(len(name) + 1 for name in self._plain))
 
-    def opened(self, expression: str, engine: Engine) -> Sequence[str]:
+    def matching(self, expression: str, engine: Engine) -> Sequence[str]:
         """Return the names that an expression opens."""
         if expression in {".*", "^.*"}:
             return self.all
@@ -73,7 +73,7 @@ class Names:
         if count is None:
             if len(self._counts) >= _COUNTS:
                 self._counts.clear()
-            count = self._counts[expression] = len(self.opened(expression, engine))
+            count = self._counts[expression] = len(self.matching(expression, engine))
         return count
 
 

@@ -11,12 +11,12 @@ from urllib.parse import urlencode
 
 from django.utils.safestring import SafeString
 
-from brokers.access.accepted import KEY, AcceptedRisk
+from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.queries.access.index import Index
 from dashboard.queries.access.levels import PERMISSIONS
-from dashboard.queries.access.words import drawn
+from dashboard.queries.access.words import with_code
 
 WHY: Final[Mapping[str, str]] = {
     "administrators": "An administrator can read and delete everything. Take the tag from those who seldom need it.",
@@ -148,7 +148,7 @@ def _alike(finding: AccessFinding) -> tuple[str, ...]:
     return finding.code, finding.user
 
 
-def shown(
+def findings_page(
     index: Index, findings: Sequence[AccessFinding], accepted: Sequence[AcceptedRisk], params: Mapping[str, str]
 ) -> Findings:
     """Return the findings that an address asks for: `kind`, `user`, `vhost` and `page`."""
@@ -181,7 +181,9 @@ _FILTERS: Final = (("kind", "code"), ("user", "user"), ("vhost", "vhost"))
 
 
 def _group(index: Index, alike: Sequence[AccessFinding]) -> FindingGroup:
-    first, *others = (FindingRow(finding, drawn(finding.says), _edit(index, finding)) for finding in alike[:ROWS_SHOWN])
+    first, *others = (
+        FindingRow(finding, with_code(finding.says), _edit(index, finding)) for finding in alike[:ROWS_SHOWN]
+    )
     return FindingGroup(first, others, max(0, len(alike) - ROWS_SHOWN), WHY.get(alike[0].code, ""))
 
 

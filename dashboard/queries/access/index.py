@@ -32,7 +32,7 @@ class Index:
         self.parts: dict[frozenset[str], Index] = {}
 
     @property
-    def whole(self) -> bool:
+    def has_all_vhosts(self) -> bool:
         """It has all vhosts."""
         return self.part_of is None
 

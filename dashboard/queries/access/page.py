@@ -11,10 +11,10 @@ from django.urls import reverse
 from brokers.access.models import AccessChange
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
-from dashboard.queries.access.ask import QuestionAnswer, answer
 from dashboard.queries.access.findings import open_findings
 from dashboard.queries.access.matrix import Matrix, matrix
-from dashboard.queries.access.visible_permissions import SeenAccess
+from dashboard.queries.access.question_box import QuestionAnswer, answer
+from dashboard.queries.access.visible_permissions import VisibleAccess
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,8 +31,8 @@ class AccessPage:
     outside: int | None
 
 
-def access_shown(
-    visible: SeenAccess, params: Mapping[str, str], findings: Sequence[AccessFinding] | None, now: dt.datetime
+def access_page(
+    visible: VisibleAccess, params: Mapping[str, str], findings: Sequence[AccessFinding] | None, now: dt.datetime
 ) -> AccessPage:
     """Return the page as its address asks for it. `findings` are None while they are worked out."""
     if findings is not None:
@@ -42,7 +42,7 @@ def access_shown(
         answer=answer(visible, params),
         matrix=matrix(visible.index, params, user_url, findings or ()),
         count=None if findings is None else len(findings),
-        outside=outside_lately(visible.broker, now) if visible.index.whole else None,
+        outside=outside_lately(visible.broker, now) if visible.index.has_all_vhosts else None,
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from django.db import connections
 
-from brokers.access import reading
+from brokers.access import definitions
 from brokers.access.models import Plan
 from brokers.by_broker import ByBroker
 from brokers.rabbitmq.errors import BrokerError
@@ -50,7 +50,7 @@ _reading = ByBroker(lambda _: threading.Lock())
 _lock = threading.Lock()
 
 
-def held(broker: Broker) -> CachedAccess:
+def cached_access(broker: Broker) -> CachedAccess:
     """Return a broker's permissions as they are, or as they were a moment ago. Raises BrokerError."""
     with _lock:
         lock, cached = _reading[broker.pk], _cached(broker)
@@ -88,7 +88,7 @@ def _cached(broker: Broker) -> CachedAccess | None:
 
 def _read(broker: Broker) -> CachedAccess:
     begun = time.monotonic()
-    access = reading.of_broker(broker)
+    access = definitions.of_broker(broker)
     before = _cached(broker)
     index = before.index if before is not None and before.index.access == access else Index(access)
     fresh = CachedAccess(index, time.time_ns() // 1_000_000, time.monotonic() - begun, broker.revision)

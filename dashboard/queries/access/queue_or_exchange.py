@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from brokers.rabbitmq.permissions.decide import Answer, decide
+from brokers.rabbitmq.permissions.decision import Answer, decide
 from brokers.rabbitmq.permissions.expression import find
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, User
 from brokers.rabbitmq.permissions.question import question_of
@@ -50,16 +50,16 @@ class UserAnswers:
 class ObjectAccess:
     """Everybody who may do something to an object. `others` reach the vhost and may do nothing to it.
 
-    `able`: administrators among neither, who can give themselves every permission.
+    `administrators`: administrators among neither, who can give themselves every permission.
     """
 
     headings: Sequence[str]
     people: Sequence[UserAnswers]
     others: int
-    able: Sequence[User] = ()
+    administrators: Sequence[User] = ()
 
 
-def who(index: Index, vhost: str, kind: str, name: str) -> ObjectAccess:
+def object_access(index: Index, vhost: str, kind: str, name: str) -> ObjectAccess:
     """Return who may do what to an object, whether it exists or not."""
     people = []
     users = sorted(index.by_vhost.get(vhost, {}), key=natural)

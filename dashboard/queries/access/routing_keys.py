@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.rabbitmq.permissions.decide import Answer, decide
+from brokers.rabbitmq.permissions.decision import Answer, decide
 from brokers.rabbitmq.permissions.question import Question
 from dashboard.queries.access.index import Index
 from dashboard.queries.access.levels import Level, level

@@ -48,18 +48,18 @@ class PermittedObjects:
     """Everything that a user's permissions open in a vhost; `partly` where matching took too long to find all."""
 
     row: PermissionRow
-    opened: Sequence[PermittedObject]
+    permitted: Sequence[PermittedObject]
     partly: bool
 
     @property
     def shown(self) -> Sequence[PermittedObject]:
         """As many as a page takes."""
-        return self.opened[:SHOWN]
+        return self.permitted[:SHOWN]
 
     @property
     def more(self) -> int:
         """How many are not shown."""
-        return len(self.opened) - len(self.shown)
+        return len(self.permitted) - len(self.shown)
 
     @property
     def expressions(self) -> list[tuple[str, str]]:
@@ -84,7 +84,7 @@ def _permitted(index: Index, row: PermissionRow) -> Iterator[PermittedObject]:
         for permission in PERMISSIONS:
             expression = getattr(row, permission)
             built_in = built_in_opened(expression, engine) if kind == "exchange" else ()
-            for name in (*names.opened(expression, engine), *built_in):
+            for name in (*names.matching(expression, engine), *built_in):
                 granted.setdefault(name, []).append(permission)
         for name in sorted(granted, key=natural):
             entry = PermittedObject(kind, name, tuple(granted[name]))

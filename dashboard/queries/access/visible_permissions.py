@@ -14,7 +14,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.guards import RefusedError, refusal
 from dashboard.accounts.rights import Rights, Role
 from dashboard.queries.access.index import Index, limited
-from dashboard.queries.access.permission_cache import held
+from dashboard.queries.access.permission_cache import cached_access
 
 _BACKENDS = {
     "rabbitmq_auth_backend_oauth2": "OAuth 2",
@@ -24,7 +24,7 @@ _BACKENDS = {
 
 
 @dataclass(frozen=True, slots=True)
-class SeenAccess:
+class VisibleAccess:
     """A broker's permissions as one person sees them. `external`: other authorities whose plugins are enabled."""
 
     broker: Broker
@@ -52,7 +52,7 @@ def may_see(rights: Rights, broker_id: int) -> bool:
     return any(scope.role >= Role.OPERATOR and scope.broker_id in {None, broker_id} for scope in rights.scopes)
 
 
-def seen(rights: Rights, broker: Broker) -> SeenAccess:
+def visible_access(rights: Rights, broker: Broker) -> VisibleAccess:
     """Return what a person sees of a broker's permissions. Raises RefusedError and UnreadError."""
     if not may_see(rights, broker.pk):
         raise RefusedError(refusal(rights, Role.OPERATOR, broker))
@@ -61,13 +61,13 @@ def seen(rights: Rights, broker: Broker) -> SeenAccess:
         sentence = f"Polling of {broker.name} is paused: nothing is asked of it."
         raise UnreadError(sentence, "Resume it to see who may do what.")
     try:
-        cached = held(broker)
+        cached = cached_access(broker)
     except BrokerError as error:
         if sees_all_vhosts:
             raise UnreadError(error.sentence, error.remedy) from error
-        raise UnreadError(f"{broker.name} does not tell its permissions at the moment.", "") from error
+        raise UnreadError(f"{broker.name} does not report its permissions at the moment.", "") from error
     index = cached.index if sees_all_vhosts else limited(cached.index, rights.vhost_test(broker.pk, Role.OPERATOR))
-    return SeenAccess(broker, index, cached.at_ms, external(broker.pk))
+    return VisibleAccess(broker, index, cached.at_ms, external(broker.pk))
 
 
 def external(broker_id: int) -> tuple[str, ...]:

@@ -16,7 +16,7 @@ from dashboard import formats
 _QUOTED: Final = re.compile(r"""(?<![^\s(])('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")(?=[\s.,:;)]|$)""")
 
 
-def drawn(sentence: str) -> SafeString:
+def with_code(sentence: str) -> SafeString:
     """Return a sentence with its names and expressions as code, as they are on the broker."""
     parts = enumerate(_QUOTED.split(sentence))
     return joined(code(_unquoted(part)) if number % 2 else part for number, part in parts)

@@ -137,7 +137,7 @@ def values_now(broker: Broker, operation: str, entered: Mapping[str, str]) -> Ed
     return filled if filled.loads else None
 
 
-def values_shown(broker: Broker, operation: str, of: str) -> dict[str, str]:
+def values_in_form(broker: Broker, operation: str, of: str) -> dict[str, str]:
     """Return the values that the form showed for the keys that it names as `of`."""
     needed, _ = OPERATIONS[operation]
     names = [name for name in _KEYS if name in needed]
@@ -177,7 +177,7 @@ def stored_records(broker: Broker) -> Records:
     return history.unpack(bytes(row.records)) if row else {}
 
 
-def unread(broker: Broker) -> str:
+def read_problem(broker: Broker) -> str:
     """Return why a broker's access could not be read the last time; empty where it was."""
     return AccessSeen.objects.filter(broker=broker).values_list("problem", flat=True).first() or ""
 

@@ -69,7 +69,7 @@ class HistoryPage:
     unsure: tuple[str, ...] = ()
 
 
-def history_shown(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryPage:
+def history_page(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryPage:
     """Return the history; `from` and `to` ask for a difference (`to` blank: now), `before` for older changes."""
     reading = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)
     start, end = params.get("from", ""), params.get("to", "")

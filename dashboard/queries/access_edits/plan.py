@@ -9,12 +9,12 @@ from typing import Final
 from django.utils.safestring import SafeString
 
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
-from brokers.access.plans.applying import standing
-from brokers.access.plans.drawing import Preview
-from brokers.access.plans.making import preview_in, step_in
+from brokers.access.plans.drafts import Preview
+from brokers.access.plans.plan_runner import current_state
+from brokers.access.plans.plan_storage import preview_in, step_in
 from brokers.access.records import RecordKind
 from brokers.rabbitmq.permissions.findings import FindingSeverity
-from dashboard.queries.access.words import drawn
+from dashboard.queries.access.words import with_code
 from dashboard.queries.access_edits.words import ChangeText, counted, worded
 
 MOST_ROWS: Final = 100
@@ -86,12 +86,12 @@ class PlanPage:
     @property
     def warnings(self) -> list[tuple[FindingSeverity, SafeString]]:
         """What to know before, each with how bad it is."""
-        return [(warning.severity, drawn(warning.says)) for warning in self.preview.warnings]
+        return [(warning.severity, with_code(warning.says)) for warning in self.preview.warnings]
 
     @property
     def solved(self) -> list[SafeString]:
         """Findings that go away."""
-        return [drawn(says) for says in self.preview.solved]
+        return [with_code(says) for says in self.preview.solved]
 
     @property
     def left(self) -> int:
@@ -104,14 +104,14 @@ class PlanPage:
         return self.done > 0 and self.state in {PlanState.APPLIED, PlanState.STOPPED}
 
 
-def plan_shown(plan: Plan) -> PlanPage:
+def plan_page(plan: Plan) -> PlanPage:
     """Return what a plan's page shows: failed changes first."""
     steps = plan.steps.all()
     failed = list(steps.filter(outcome=StepOutcome.FAILED).order_by("number")[:MOST_ROWS])
     rest = steps.exclude(outcome=StepOutcome.FAILED).order_by("number")[: MOST_ROWS - len(failed)]
     rows = tuple(_row(step) for step in (*failed, *rest))
     total, done = steps.count(), steps.filter(outcome=StepOutcome.DONE).count()
-    state = standing(plan)
+    state = current_state(plan)
     return PlanPage(plan, title_of(plan), state, _STATES[state], preview_in(plan), rows, total, done)
 
 

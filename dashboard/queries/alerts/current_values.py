@@ -12,11 +12,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts import broker_outages
+from brokers.alerts.compiled_rule import STALENESS, CompiledRule, compile_rule, has_measure
 from brokers.alerts.models import OPEN, Alert
 from brokers.alerts.problems import PROBLEMS, problem_values
-from brokers.alerts.reading import LINE_STEP_MS, RuleReader
 from brokers.alerts.record import storable
-from brokers.alerts.rule import STALENESS, CompiledRule, evaluated, has_measure
+from brokers.alerts.rule_values import LINE_STEP_MS, RuleReader
 from brokers.alerts.selection import matcher
 from brokers.measures.current_values import column
 from brokers.measures.read import read_each
@@ -47,10 +47,10 @@ class Matches:
 
 def matches(rule: CompiledRule, brokers: Iterable[Broker], now_ms: int) -> Iterator[Matches]:
     """Yield what a rule watches on each broker that it is about, and where its condition holds now."""
-    if not has_measure(rule.watches.kind, rule.measure):
+    if not has_measure(rule.scope.kind, rule.measure):
         return
     for broker in brokers:
-        snapshot = present(broker.pk) if rule.watches.takes_broker(broker.name) else None
+        snapshot = present(broker.pk) if rule.scope.takes_broker(broker.name) else None
         if snapshot is None:
             continue
         slots, objects = _watched(rule, snapshot)
@@ -59,9 +59,9 @@ def matches(rule: CompiledRule, brokers: Iterable[Broker], now_ms: int) -> Itera
 
 
 def _watched(rule: CompiledRule, snapshot: LatestSnapshot) -> tuple[NDArray[np.uint32], tuple[KnownObject | None, ...]]:
-    if rule.watches.kind is Kind.BROKER:
+    if rule.scope.kind is Kind.BROKER:
         return np.zeros(1, np.uint32), (None,)
-    table, test = snapshot.table(rule.watches.kind), matcher(rule.watches)
+    table, test = snapshot.table(rule.scope.kind), matcher(rule.scope)
     rows = [row for row, candidate in enumerate(table.objects) if candidate.gone_ms is None and test(candidate)]
     return table.slots[rows], tuple(table.objects[row] for row in rows)
 
@@ -69,7 +69,7 @@ def _watched(rule: CompiledRule, snapshot: LatestSnapshot) -> tuple[NDArray[np.u
 def _values(
     rule: CompiledRule, snapshot: LatestSnapshot, slots: NDArray[np.uint32], now_ms: int
 ) -> NDArray[np.float64]:
-    kind = rule.watches.kind
+    kind = rule.scope.kind
     if rule.measure == STALENESS:
         return np.array([broker_outages.seconds(snapshot.broker_id, now_ms)])
     if (kind, rule.measure) in PROBLEMS:
@@ -96,7 +96,7 @@ def update_values(alerts: Iterable[Alert], now_ms: int) -> None:
     for broker_id, by_rule in groups.items():
         reader = RuleReader(broker_id, now_ms - _NOW_MS, now_ms)
         rules = [
-            (evaluated(group[0].rule), np.array([alert.slot for alert in group], np.uint32), group)
+            (compile_rule(group[0].rule), np.array([alert.slot for alert in group], np.uint32), group)
             for group in by_rule.values()
             if group[0].rule.measure != STALENESS
         ]

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from brokers.alerts.backtest import Episode, backtest
+from brokers.alerts.compiled_rule import CompiledRule, compile_rule
 from brokers.alerts.models import Rule
-from brokers.alerts.rule import CompiledRule, evaluated
 from brokers.alerts.selection import slots_of
 from brokers.by_broker import ByBroker
 from brokers.registry.models import Broker
@@ -67,7 +67,7 @@ class BacktestSummary:
     watched: str
     subject: str
     chart: RuleChart | None
-    known: str
+    coverage: str
     took: str
     others: tuple[OtherThreshold, ...]
 
@@ -94,7 +94,7 @@ _numbers = itertools.count(1)
 _newest: dict[int | None, int] = {}
 
 
-def past(
+def backtest_summary(
     rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int, who: int | None
 ) -> BacktestSummary | None:
     """Test a rule on the stored history; None where the same person has asked for another one meanwhile.
@@ -108,8 +108,8 @@ def past(
 
 def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int) -> BacktestSummary:
     began, worked = time.perf_counter(), time.thread_time()
-    compiled = evaluated(rule)
-    directories = [(broker, _directory(broker.pk)) for broker in brokers if compiled.watches.takes_broker(broker.name)]
+    compiled = compile_rule(rule)
+    directories = [(broker, _directory(broker.pk)) for broker in brokers if compiled.scope.takes_broker(broker.name)]
     _, period_words, days = SPANS[span]
     start_ms = now_ms - days * _DAY_MS
     first_ms = min((_watched_since_ms(broker) for broker, _ in directories), default=start_ms)
@@ -122,15 +122,15 @@ def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, 
     worst = worst_of(compiled, backtests, directories, start_ms, now_ms)
     spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
     subject, chart, known_share = chart_of(rule, compiled, worst, spans, start_ms, now_ms, zone)
-    count = sum(len(slots_of(compiled.watches, directory)) for _, directory in directories)
+    count = sum(len(slots_of(compiled.scope, directory)) for _, directory in directories)
     return BacktestSummary(
         period=period_words,
         times=len(periods),
         fired=tuple(_fired(rule, broker, some, ends_ms, now_ms, zone) for broker, some, ends_ms in periods[:_LISTED]),
-        watched=plural(compiled.watches.kind, count),
+        watched=plural(compiled.scope.kind, count),
         subject=subject,
         chart=chart,
-        known=known_share,
+        coverage=known_share,
         took=formats.seconds(took_s),
         others=_others(compiled, directories, start_ms, now_ms, periods) if worked_s < _QUICK_S else (),
     )
@@ -197,11 +197,11 @@ def _others(
     """Try lower and higher thresholds over the same time."""
     condition = compiled.condition
     level = condition.above if condition.above is not None else condition.below
-    if not level or level <= 0 or unit_of(compiled.watches.kind, compiled.measure) == "flag":
+    if not level or level <= 0 or unit_of(compiled.scope.kind, compiled.measure) == "flag":
         return ()
     by_threshold = {level: periods}
     for factor in _FACTORS:
-        other = round_in_unit(compiled.watches.kind, compiled.measure, level * factor)
+        other = round_in_unit(compiled.scope.kind, compiled.measure, level * factor)
         clear = None if condition.clear is None else condition.clear * other / level
         above, below = (other, None) if condition.above is not None else (None, other)
         variant = replace(compiled, condition=replace(condition, above=above, below=below, clear=clear))
@@ -212,7 +212,7 @@ def _others(
         ]
     return tuple(
         OtherThreshold(
-            threshold=written(compiled.watches.kind, compiled.measure, threshold),
+            threshold=written(compiled.scope.kind, compiled.measure, threshold),
             times=times(len(some)),
             lasted=formats.duration(sum(ends_ms - episodes[0].fired_ms for _, episodes, ends_ms in some) / 1000),
             chosen=threshold == level,

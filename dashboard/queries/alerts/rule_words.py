@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule import STALENESS
-from brokers.alerts.selection import watches
+from brokers.alerts.selection import scope_of
 from brokers.measures.registry import measure
 from brokers.series.metrics import Kind
 from dashboard import formats
@@ -34,7 +34,7 @@ def watched(rule: Rule) -> str:
         return visible(rule.broker) if rule.broker else "all brokers"
     name = "dead-letter queues" if rule.dead_letters else PLURALS.get(kind, f"{kind.value}s")
     what = f"{name} {visible(rule.object)}" if rule.object else f"all {name}"
-    if watches(rule).consumed:
+    if scope_of(rule).consumed:
         what += " but dead-letter queues"
     vhost = f" in {visible(rule.vhost)}" if rule.vhost else ""
     return f"{what}{vhost}{f' on {visible(rule.broker)}' if rule.broker else ''}"

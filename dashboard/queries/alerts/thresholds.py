@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule import STALENESS
 from brokers.measures.registry import Form, measure, measures_of
 from brokers.series.metrics import Kind
 from dashboard import formats

@@ -10,10 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.backtest import Episode
+from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.reading import staleness
-from brokers.alerts.rule import STALENESS, CompiledRule
+from brokers.alerts.rule_values import staleness
 from brokers.alerts.selection import slots_of
 from brokers.measures.read import read_each, top
 from brokers.registry.models import Broker
@@ -43,22 +43,22 @@ def worst_of(
     if fired:
         _, broker, episode = (min if below else max)(fired, key=lambda item: item[0])
         return broker, episode.slot, visible(episode.object)
-    if (rule.watches.kind, rule.measure) in PROBLEMS:
+    if (rule.scope.kind, rule.measure) in PROBLEMS:
         return None
     near: list[tuple[float, Place]] = []
     for broker, directory in directories:
-        if rule.watches.kind is Kind.BROKER:
+        if rule.scope.kind is Kind.BROKER:
             near.append((0.0, (broker, 0, broker.name)))
             continue
-        slots = slots_of(rule.watches, directory).tolist()
+        slots = slots_of(rule.scope, directory).tolist()
         if not slots:
             continue
         by: By = "min" if below else "max"
         # The highest come first: of the lowest all are ranked.
         most = len(slots) if below else 1
-        ranked = top(broker.pk, rule.watches.kind, rule.measure, most, start_ms, end_ms, by=by, slots=slots)
+        ranked = top(broker.pk, rule.scope.kind, rule.measure, most, start_ms, end_ms, by=by, slots=slots)
         for last in ranked[-1:]:
-            nearest = directory.known(rule.watches.kind, last.slot)
+            nearest = directory.known(rule.scope.kind, last.slot)
             near.append((last.value, (broker, last.slot, visible(nearest.name) if nearest else "")))
     return (min if below else max)(near, key=lambda item: item[0])[1] if near else None
 
@@ -84,8 +84,8 @@ def chart_of(
     first = int(np.flatnonzero(np.isfinite(values))[0])
     times_ms, values, start_ms = times_ms[first:], values[first:], int(times_ms[first])
     threshold = rule.above if rule.above is not None else rule.below
-    write = partial(written, compiled.watches.kind, rule.measure)
-    rounded = partial(round_in_unit, compiled.watches.kind, rule.measure)
+    write = partial(written, compiled.scope.kind, rule.measure)
+    rounded = partial(round_in_unit, compiled.scope.kind, rule.measure)
     chart = rule_chart(times_ms, values, fired, start_ms, end_ms, threshold, write, rounded, zone)
     return name, chart, coverage
 
@@ -104,9 +104,9 @@ def _series(
         times_ms, values = _highest(outages.times_ms, outages.values[0], start_ms, end_ms)
         # At other times it answered, as long as Warren has known it.
         return times_ms, np.where(np.isnan(values) & (times_ms >= broker.created_at.timestamp() * 1000), 0.0, values)
-    if (rule.watches.kind, rule.measure) in PROBLEMS:
+    if (rule.scope.kind, rule.measure) in PROBLEMS:
         return np.empty(0, np.int64), np.empty(0)
-    many = read_each(broker.pk, rule.watches.kind, [slot], [rule.measure], start_ms, end_ms, points=_POINTS)
+    many = read_each(broker.pk, rule.scope.kind, [slot], [rule.measure], start_ms, end_ms, points=_POINTS)
     side = many.low if rule.condition.below is not None else many.high
     return many.times_ms, side[rule.measure][0]
 

@@ -69,7 +69,7 @@ def headline(notices: Sequence[ProblemNotice]) -> str:
 def quiet(all_facts: Sequence[BrokerFacts]) -> str:
     """Say what is known to be well where there is no problem, and no more than the person sees and Warren knows."""
     fresh = [facts for facts in all_facts if facts.fresh]
-    seen_whole = [facts for facts in fresh if facts.whole]
+    seen_whole = [facts for facts in fresh if facts.sees_all_vhosts]
     if not fresh:
         return "No broker reports figures at the moment."
     if not seen_whole:
@@ -184,7 +184,7 @@ def _vhosts_closed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     closed = problem.vhosts
     subject = closed[0] if len(closed) == 1 else f"{formats.count(len(closed))} vhosts"
     rest = f"on {facts.name} can’t be read"
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         why = "An administrator of the broker can give Warren access."
         return notice_of(facts, "unreadable", problem, subject, rest, short="No access", why=why)
     names = listed(closed[:3]) + (f" and {formats.count(len(closed) - 3)} more" if len(closed) > 3 else "")

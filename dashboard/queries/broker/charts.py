@@ -10,7 +10,7 @@ from brokers.series.metrics import Kind
 from dashboard.cells import ChartPoints
 from dashboard.charts.address import ChartedMeasure
 from dashboard.charts.figures import Figure, broker_figures, metrics_of
-from dashboard.queries.charts.cards import Charts, asked_points, charts, live_points, with_query
+from dashboard.queries.charts.cards import Charts, charts, live_points, window_points, with_query
 from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject
 from dashboard.queries.figures.facts import BrokerFacts
@@ -23,7 +23,7 @@ def figures(facts: BrokerFacts) -> tuple[Figure, ...]:
 
 def subject(facts: BrokerFacts) -> Subject:
     """Return what the charts are of. A sum is unknown where any vhost in it is: half a sum would read as the whole."""
-    slots = (0,) if facts.whole else tuple(facts.vhost_slots.tolist())
+    slots = (0,) if facts.sees_all_vhosts else tuple(facts.vhost_slots.tolist())
     return Subject(facts.id, facts.kind, slots, metrics_of(figures(facts)))
 
 
@@ -32,7 +32,7 @@ def broker_charts(
 ) -> Charts:
     """Return the charts of a broker's page, with notes in time."""
     vhosts = len(facts.vhost_slots)
-    part = "" if facts.whole else f", {vhosts} vhost{'' if vhosts == 1 else 's'} of it"
+    part = "" if facts.sees_all_vhosts else f", {vhosts} vhost{'' if vhosts == 1 else 's'} of it"
     page_url = reverse("pages:broker", args=[facts.id])
     if params.get("exchanges"):  # another time range keeps the order of the exchanges
         page_url = with_query(page_url, {"exchanges": params["exchanges"]})
@@ -53,7 +53,7 @@ def broker_charts(
 
 def broker_points(facts: BrokerFacts, params: Mapping[str, str], now_ms: int) -> dict[str, object]:
     """Return the points of a window, for the endpoint that charts ask."""
-    return asked_points(subject(facts), figures(facts), params, now_ms, int(facts.cadence_s * 1000))
+    return window_points(subject(facts), figures(facts), params, now_ms, int(facts.cadence_s * 1000))
 
 
 def broker_live(facts: BrokerFacts, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:

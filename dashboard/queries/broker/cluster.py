@@ -10,7 +10,7 @@ from brokers.rabbitmq.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeat
 from brokers.rabbitmq.errors import AnswerError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import FeatureFlag, Listener, Node
-from brokers.registry.connections import acting_client, management_of
+from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.models import Broker
 from dashboard import formats
 
@@ -75,7 +75,7 @@ def node_page(broker: Broker, name: str) -> NodePage | None:
 
 
 def _as_watcher(broker: Broker) -> Management:
-    clients = management_of(broker)
+    clients = http_clients(broker)
     return Management(clients.endpoint, client=clients.patient)
 
 

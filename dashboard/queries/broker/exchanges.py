@@ -78,15 +78,15 @@ def exchanges(facts: BrokerFacts, sort: str = "") -> tuple[Exchanges, Cells]:
     Listed is what anything was published to since the broker began to count. `sort` is a measure's name or `name`,
     with a minus before it for descending; by itself the table begins with what leads nowhere, then with most published.
     """
-    if facts.shown is None:
+    if facts.snapshot is None:
         return Exchanges(), {}
-    table = facts.shown.table(Kind.EXCHANGE)
-    counted = [facts.shown.counted(Kind.EXCHANGE, name) for name in _COUNTED]
+    table = facts.snapshot.table(Kind.EXCHANGE)
+    counted = [facts.snapshot.counted(Kind.EXCHANGE, name) for name in _COUNTED]
     used = np.flatnonzero(np.any([np.nan_to_num(values) > 0 for values in counted], axis=0))
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         vhosts = {vhost.name for vhost in facts.vhosts}
         used = np.array([row for row in used.tolist() if table.objects[row].vhost in vhosts], dtype=np.intp)
-    figures = {name: column(facts.shown, Kind.EXCHANGE, name)[used] for name, _, _ in COLUMNS}
+    figures = {name: column(facts.snapshot, Kind.EXCHANGE, name)[used] for name, _, _ in COLUMNS}
     named = [(table.objects[row].name.casefold(), table.objects[row].vhost.casefold()) for row in used.tolist()]
     order = _order(figures, named, sort)
     rows, cells = [], Cells()
@@ -146,7 +146,7 @@ def _cell(facts: BrokerFacts, name: str, value: float) -> Cell:
     # The two rates are read a moment apart, so their difference can be slightly negative.
     value = math.nan if not facts.fresh else max(value, 0.0) if name == "confirm_gap" else value
     cell = cell_of.lost(value, why) if name in _LOST else cell_of.rate(value, why, unit=False)
-    return with_read_time(cell, read_ms(facts.shown, Kind.EXCHANGE, name))
+    return with_read_time(cell, read_ms(facts.snapshot, Kind.EXCHANGE, name))
 
 
 def _chart(broker_id: int, vhost: str, name: str) -> str:

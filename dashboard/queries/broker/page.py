@@ -96,7 +96,7 @@ class BrokerPage:
         how = self.polled
         shape = shape_of(
             self.facts.name,
-            self.facts.whole,
+            self.facts.sees_all_vhosts,
             self.facts.condition,
             bool(self.facts.at_ms),
             self.stale,
@@ -144,7 +144,7 @@ def assemble(
 ) -> BrokerPage:
     """Make the page of facts."""
     notices = problem_notices(facts)
-    how = polled(poll, now_ms, facts.shown) if poll is not None else None
+    how = polled(poll, now_ms, facts.snapshot) if poll is not None else None
     rows = by_trouble(facts.vhosts)
     cells: Cells = {**_head(facts, notices), **_figures(facts), **node_cells(facts)}
     for row in rows[:VHOSTS_SHOWN]:
@@ -210,7 +210,7 @@ def summary(facts: BrokerFacts) -> str:
     parts = [f"RabbitMQ {facts.version}" if facts.version else "Version unknown"]
     if facts.erlang:
         parts[0] += f" on Erlang {facts.erlang}"
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         vhosts = number_of(len(facts.vhosts), "vhost")
         return f"{parts[0]}. You can see {vhosts}. All totals cover only what you can see."
     if facts.nodes:
@@ -266,11 +266,11 @@ def _figures(facts: BrokerFacts) -> Cells:
     cells[f"{key}.dead"] = cell_of.count(letters if facts.at_ms else math.nan, why)
     where = f"in {formats.queues(queues)}" if queues else "" if math.isnan(letters) else "none"
     cells[f"{key}.dead.detail"] = Cell(text=at or where)
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         return cells
     cells[f"{key}.gap"] = with_read_time(
         cell_of.rate(confirm_gap(facts) if facts.fresh else math.nan, cell_of.why_total(facts, "confirm_gap")),
-        read_ms(facts.shown, facts.kind, "confirm_gap"),
+        read_ms(facts.snapshot, facts.kind, "confirm_gap"),
     )
     cells[f"{key}.gap.detail"] = Cell(text=_confirmed(facts))
     connections, channels = facts.total("connections"), facts.total("channels")
@@ -336,7 +336,7 @@ def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
         value = value if facts.fresh else math.nan
         reason = why_measure(Kind.VHOST, name, facts.unknown) or why
         cell = cell_of.lost(value, reason) if lost else cell_of.rate(value, reason, unit=False)
-        return with_read_time(cell, read_ms(facts.shown, Kind.VHOST, name))
+        return with_read_time(cell, read_ms(facts.snapshot, Kind.VHOST, name))
 
     times, ready = facts.vhost_spark(vhost.slot, "ready")
     return {

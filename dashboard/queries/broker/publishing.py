@@ -128,7 +128,7 @@ def _group(facts: BrokerFacts, kind: Kind, lines: Sequence[tuple[str, str]], cel
         # The two rates are read a moment apart, so their difference can be slightly negative.
         value = max(value, 0.0) if name == "confirm_gap" and not np.isnan(value) else value
         cell = cell_of.count(value, why) if name in _STOCKS else cell_of.rate(value, why)
-        cells[key] = with_read_time(cell, read_ms(facts.shown, kind, name))
+        cells[key] = with_read_time(cell, read_ms(facts.snapshot, kind, name))
         figures.append(Figure(label, key, spec.says))
     return tuple(figures)
 

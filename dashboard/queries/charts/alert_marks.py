@@ -69,6 +69,6 @@ def _mark(alert: Alert, zone: dt.tzinfo, now_ms: int) -> Mark:
         when=f"{when} to {formats.clock(ends_ms, zone, now_ms)}" if ends_ms else f"since {when}",
         scope=fires_when(alert.rule),
         who="",
-        mine=False,
+        may_remove=False,
         lasts=ends_ms is None,
     )

@@ -155,7 +155,7 @@ def _explore_url(source: ChartedMeasure, figure: Figure, window: Window) -> str:
     return f"{reverse('pages:charts')}?{ChartAddress(sources, window=window.query).query()}"
 
 
-def asked_points(
+def window_points(
     subject: Subject, figures: tuple[Figure, ...], params: Mapping[str, str], now_ms: int, cadence_ms: int = 5_000
 ) -> dict[str, object]:
     """Return the points of a window as the endpoints of points answer them."""

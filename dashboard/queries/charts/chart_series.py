@@ -101,7 +101,7 @@ def lines_of(readable: Sequence[ReadableSeries]) -> list[ChartLine]:
 def _add_broker(
     broker: BrokerFacts, source: ChartedMeasure, readable: list[ReadableSeries], problems: list[str]
 ) -> None:
-    if broker.whole:
+    if broker.sees_all_vhosts:
         subject = Subject(broker.id, Kind.BROKER, (0,), (source.measure,))
         readable.append(ReadableSeries(source, subject, broker.name, broker.name))
         return
@@ -115,7 +115,7 @@ def _add_broker(
 
 
 def _sees(rights: Rights, broker: BrokerFacts, source: ChartedMeasure) -> bool:
-    return broker.whole if source.kind is Kind.NODE else rights.sees_vhost(broker.id, source.vhost)
+    return broker.sees_all_vhosts if source.kind is Kind.NODE else rights.sees_vhost(broker.id, source.vhost)
 
 
 _Place = tuple[int, str, str, str]

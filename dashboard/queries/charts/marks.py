@@ -21,7 +21,7 @@ MOST = 300
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """One note: times in Unix ms, `says` all of it in a sentence, `mine` whether the person may remove it."""
+    """One note: times in Unix ms, `says` all of it in a sentence, `may_remove` whether the person may remove it."""
 
     id: int
     at_ms: int
@@ -32,7 +32,7 @@ class Mark:
     when: str
     scope: str
     who: str
-    mine: bool
+    may_remove: bool
     # It has begun and not ended yet.
     lasts: bool = False
 
@@ -82,7 +82,7 @@ def _restarts(
             when=formats.clock(at_ms, zone, now_ms),
             scope=broker,
             who="",
-            mine=False,
+            may_remove=False,
         )
         for at_ms, sentence, broker_id, broker in nearest(restarts, "at_ms", end_ms, MOST)
     ]
@@ -102,7 +102,7 @@ def _mark(rights: Rights, note: Annotation, zone: dt.tzinfo, now_ms: int) -> Mar
         when=when,
         scope=scope_of(note),
         who=note.who,
-        mine=may_change(rights, note.broker_id, note.vhost),
+        may_remove=may_change(rights, note.broker_id, note.vhost),
     )
 
 

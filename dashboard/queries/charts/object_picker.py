@@ -10,7 +10,7 @@ from heapq import nsmallest
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.address import RANKED, ChartAddress, ChartedMeasure
-from dashboard.charts.charted_measures import Charted, all_measures, kinds_with, measures_of
+from dashboard.charts.charted_measures import MeasureStyle, all_measures, kinds_with, measures_of
 from dashboard.formats import visible
 from dashboard.queries.charts.page import page_url
 from dashboard.queries.figures.facts import BrokerFacts
@@ -42,8 +42,8 @@ class Pick:
 class PickerResult:
     """What answers: the best few, and how many there are."""
 
-    asked: str
-    measure: Charted
+    search: str
+    measure: MeasureStyle
     picks: tuple[Pick, ...]
     total: int
 
@@ -53,27 +53,27 @@ class PickerResult:
         return self.total - len(self.picks)
 
 
-def measure_of(name: str) -> Charted:
+def measure_of(name: str) -> MeasureStyle:
     """Return a measure, the usual one where there is none of that name."""
     measures = all_measures()
     return measures.get(name) or measures[USUAL_MEASURE]
 
 
-def grouped() -> list[tuple[str, list[Charted]]]:
+def grouped() -> list[tuple[str, list[MeasureStyle]]]:
     """Return the measures to choose from, by what has them: queues first, each where it is first had."""
-    groups: list[tuple[str, list[Charted]]] = []
+    groups: list[tuple[str, list[MeasureStyle]]] = []
     listed: set[str] = set()
     for kind in (Kind.QUEUE, Kind.VHOST, Kind.EXCHANGE, Kind.BROKER, Kind.NODE):
         unlisted = [measure for name, measure in measures_of(kind).items() if name not in listed]
         listed |= {measure.name for measure in unlisted}
-        by_kinds: dict[str, list[Charted]] = {}
+        by_kinds: dict[str, list[MeasureStyle]] = {}
         for measure in unlisted:
             by_kinds.setdefault(", ".join(f"{owner.value}s" for owner in kinds_with(measure.name)), []).append(measure)
         groups += [(f"of {words}", measures) for words, measures in by_kinds.items()]
     return groups
 
 
-def ranked_measures() -> list[Charted]:
+def ranked_measures() -> list[MeasureStyle]:
     """Return the measures that a top list can be of."""
     return [measure for measure in all_measures().values() if any(kind in RANKED for kind in kinds_with(measure.name))]
 
@@ -91,7 +91,7 @@ def pick(rights: Rights, facts: Mapping[int, BrokerFacts], address: ChartAddress
             source.kind.value,
             _ICONS[source.kind],
             where,
-            "" if source in address.sources else page_url(address.having(source)),
+            "" if source in address.sources else page_url(address.with_source(source)),
         )
         for _, source, word, where in best
     )
@@ -123,18 +123,18 @@ def _candidates(
                 continue
             where = f"{visible(vhost)} · {broker.name}" if kind in {Kind.QUEUE, Kind.EXCHANGE} else broker.name
             if kind is Kind.BROKER:
-                where = "whole broker" if broker.whole else "sum of the vhosts that you can see"
+                where = "whole broker" if broker.sees_all_vhosts else "sum of the vhosts that you can see"
             yield near, ChartedMeasure(measure, kind, broker.id, vhost, name), word, where
 
 
 def _objects(rights: Rights, broker: BrokerFacts, kinds: tuple[Kind, ...]) -> Iterator[tuple[Kind, str, str]]:
-    if Kind.BROKER in kinds and (broker.whole or Kind.VHOST in kinds):
+    if Kind.BROKER in kinds and (broker.sees_all_vhosts or Kind.VHOST in kinds):
         yield Kind.BROKER, "", ""
     if Kind.VHOST in kinds:
         yield from ((Kind.VHOST, vhost.name, "") for vhost in broker.vhosts)
     if Kind.NODE in kinds:
         yield from ((Kind.NODE, "", node.name) for node in broker.nodes)
     sees = cache(rights.vhost_test(broker.id))
-    for kind in {Kind.QUEUE, Kind.EXCHANGE} & set(kinds) if broker.shown else ():
-        objects = broker.shown.table(kind).objects if broker.shown else []
+    for kind in {Kind.QUEUE, Kind.EXCHANGE} & set(kinds) if broker.snapshot else ():
+        objects = broker.snapshot.table(kind).objects if broker.snapshot else []
         yield from ((kind, entry.vhost, entry.name) for entry in objects if sees(entry.vhost))

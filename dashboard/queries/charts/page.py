@@ -29,7 +29,7 @@ from dashboard.queries.charts.cards import ChartCard, Charts, RangeLink, points_
 from dashboard.queries.charts.chart_series import ReadableSeries, find, lines_of
 from dashboard.queries.charts.marks import Mark, marks
 from dashboard.queries.charts.series import all_series, at_once
-from dashboard.queries.charts.tops import sources_of
+from dashboard.queries.charts.top_lists import sources_of
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
 
 # What a chart without a broker is polled at.
@@ -39,11 +39,11 @@ _EACH_POLL_MS = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Explored:
+class ChartPage:
     """A chart as one person sees it: its series, what of them is drawn, over which window, and what can't be shown."""
 
-    asked: ChartAddress
-    found: tuple[ReadableSeries, ...]
+    address: ChartAddress
+    series: tuple[ReadableSeries, ...]
     lines: tuple[ChartLine, ...]
     figure: Figure
     window: Window
@@ -57,22 +57,22 @@ class Explored:
     @property
     def resolved(self) -> ChartAddress:
         """The same, every series by its own name: top lists are ranked once, when the page is opened."""
-        return replace(self.asked, sources=tuple(series.source for series in self.found), tops=())
+        return replace(self.address, sources=tuple(series.source for series in self.series), tops=())
 
     @property
     def drawn(self) -> list[tuple[ChartLine, ReadableSeries]]:
         """The lines that the figure has, with what they are of."""
         keys = {trace.metric for trace in self.figure.traces}
-        return [(line, series) for line, series in zip(self.lines, self.found, strict=True) if line.key in keys]
+        return [(line, series) for line, series in zip(self.lines, self.series, strict=True) if line.key in keys]
 
     @property
     def shape(self) -> str:
         """What stands for all that the page draws and that is no point."""
         brokers = [(facts.id, facts.condition, facts.reason_sentence) for facts in self.brokers]
-        return shape_of([series.source for series in self.found], self.problems, self.marks, brokers)
+        return shape_of([series.source for series in self.series], self.problems, self.marks, brokers)
 
 
-def explored(rights: Rights, address: ChartAddress, zone: dt.tzinfo, now_ms: int) -> Explored:
+def chart_page(rights: Rights, address: ChartAddress, zone: dt.tzinfo, now_ms: int) -> ChartPage:
     """Return the chart that an address asks for."""
     sources: list[tuple[ChartedMeasure, Top | None]] = [(source, None) for source in address.sources]
     ids = {source.broker_id for source, _ in sources} | {top.broker_id for top in address.tops}
@@ -104,9 +104,9 @@ def explored(rights: Rights, address: ChartAddress, zone: dt.tzinfo, now_ms: int
         *problems,
         does_not_fit(lines),
     )
-    return Explored(
-        asked=address,
-        found=tuple(readable),
+    return ChartPage(
+        address=address,
+        series=tuple(readable),
         lines=tuple(lines),
         figure=figure,
         window=window,
@@ -137,7 +137,7 @@ class Points:
     resolution_ms: int
 
 
-def points_of(chart: Explored) -> Points:
+def points_of(chart: ChartPage) -> Points:
     """Return the points of a chart, all its series on one grid of times. Reads what is not in memory."""
     window, drawn = chart.window.whole_steps, chart.drawn
     subjects = [readable.subject for _, readable in drawn]
@@ -168,7 +168,7 @@ def points_of(chart: Explored) -> Points:
     return Points(points, window.step_ms, resolution_ms)
 
 
-def charts_of(chart: Explored, zone: str) -> Charts:
+def charts_of(chart: ChartPage, zone: str) -> Charts:
     """Return the chart's card, with its points where they are at hand."""
     window = chart.window
     cheap = all(at_once(series.subject, window) for _, series in chart.drawn) and not chart.shift_ms
@@ -188,23 +188,23 @@ def charts_of(chart: Explored, zone: str) -> Charts:
         cards={KEY: card},
         window=window,
         ranges=tuple(
-            RangeLink(name, word, page_url(chart.asked, {"range": name}), name == window.range)
+            RangeLink(name, word, page_url(chart.address, {"range": name}), name == window.range)
             for name, (word, _) in RANGES.items()
         ),
-        follow_url=page_url(chart.asked, {"range": window.range or DEFAULT_RANGE}),
+        follow_url=page_url(chart.address, {"range": window.range or DEFAULT_RANGE}),
         points_url=points_url,
-        ranked=bool(chart.asked.tops),
+        ranked=bool(chart.address.tops),
         marks=chart.marks,
     )
 
 
-def asked_points(chart: Explored) -> dict[str, object]:
+def window_points(chart: ChartPage) -> dict[str, object]:
     """Return the points as the endpoint of points answers them."""
     points = points_of(chart)
     return points_json(chart.window, points.step_ms, _words(chart, points), {KEY: points.points})
 
 
-def columns_of(chart: Explored) -> list[Column]:
+def columns_of(chart: ChartPage) -> list[Column]:
     """Return every series of the chart as it was read, and what it is compared with: names, times and values.
 
     The times are those of the readings, not of the chart's steps, as far as the resolution has them. Where the chart
@@ -213,14 +213,14 @@ def columns_of(chart: Explored) -> list[Column]:
     step_ms = chart.window.step_ms
     exact = replace(chart.window, range="", step_ms=_EACH_POLL_MS if step_ms <= chart.cadence_ms else step_ms)
     columns: list[Column] = []
-    names = [_column_name(readable) for readable in chart.found]
-    subjects = [readable.subject for readable in chart.found]
-    for readable, name, series in zip(chart.found, names, all_series(subjects, exact), strict=True):
+    names = [_column_name(readable) for readable in chart.series]
+    subjects = [readable.subject for readable in chart.series]
+    for readable, name, series in zip(chart.series, names, all_series(subjects, exact), strict=True):
         columns.append((name, series.times_ms, series.values[readable.source.measure]))
     if chart.shift_ms:
-        then = COMPARES[chart.asked.compare][0]
+        then = COMPARES[chart.address.compare][0]
         before = all_series(subjects, shifted(exact, chart.shift_ms))
-        for readable, name, series in zip(chart.found, names, before, strict=True):
+        for readable, name, series in zip(chart.series, names, before, strict=True):
             values = series.values[readable.source.measure]
             columns.append((f"{name}, {then}", series.times_ms + chart.shift_ms, values))
     return columns
@@ -231,7 +231,7 @@ def _column_name(series: ReadableSeries) -> str:
     return f"{series.source.measure} {series.of}{where}"
 
 
-def live(chart: Explored) -> View:
+def live(chart: ChartPage) -> View:
     """Return what a subscription gets: points where the chart follows the present, none where its window is fixed."""
     at_ms = max((facts.at_ms or 0 for facts in chart.brokers), default=0)
     charts = {KEY: points_of(chart).points} if chart.window.follows and chart.figure.traces else {}
@@ -254,7 +254,7 @@ def _objects(sources: Sequence[ChartedMeasure]) -> set[ChartedObject]:
     return {ChartedObject(source.broker_id, source.kind, source.vhost, source.name) for source in sources}
 
 
-def _words(chart: Explored, points: Points) -> str:
+def _words(chart: ChartPage, points: Points) -> str:
     lines = {line.key for line, _ in chart.drawn}
     if all(value is None for key, values in points.points.values.items() if key in lines for value in values):
         never = any(line.measure.missing == NEVER for line, _ in chart.drawn)
@@ -262,7 +262,7 @@ def _words(chart: Explored, points: Points) -> str:
     words = resolution_words(chart.window.step_ms, points.resolution_ms, chart.cadence_ms)
     before = [values for key, values in points.points.values.items() if key.endswith(":then")]
     if before and all(value is None for values in before for value in values):
-        words += f"; no data for {COMPARES[chart.asked.compare][0]}"
+        words += f"; no data for {COMPARES[chart.address.compare][0]}"
     return words
 
 

@@ -14,12 +14,12 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from brokers.measures.read import Many, Series, read, read_each
+from brokers.measures.read import Series, SeriesByObject, read, read_each
 from brokers.series.metrics import Kind
 from dashboard.charts.window import Window
 
 # Charts held in memory: 720 points × 7 metrics are 45 kB.
-_HELD = 128
+_MOST_CACHED = 128
 # Ranges up to so many points are read while the page waits; longer ones come by a request of their own.
 AT_ONCE = 200
 # Read so much beyond the end, for the clocks of two processes may differ by a moment.
@@ -46,7 +46,7 @@ class _CachedSeries:
 
 # What is charted, the step, and how far back the window lies.
 _Key = tuple[Subject, int, int]
-_held: OrderedDict[_Key, _CachedSeries] = OrderedDict()
+_cache: OrderedDict[_Key, _CachedSeries] = OrderedDict()
 _lock = threading.Lock()
 
 
@@ -115,7 +115,7 @@ def _grow(subject: Subject, window: Window, cached: Series | None, new: Series) 
     return series
 
 
-def _one_of(many: Many, row: int, names: Sequence[str]) -> Series:
+def _one_of(many: SeriesByObject, row: int, names: Sequence[str]) -> Series:
     return Series(
         many.times_ms,
         {name: many.values[name][row] for name in names},
@@ -160,7 +160,7 @@ def joined(older: Series, newer: Series) -> Series:
 def forget() -> None:
     """Empty the cache."""
     with _lock:
-        _held.clear()
+        _cache.clear()
 
 
 def _reaches(cached: _CachedSeries, window: Window) -> bool:
@@ -179,14 +179,14 @@ def on_grid(series: Series, step_ms: int) -> Series:
 
 def _get(key: _Key) -> _CachedSeries | None:
     with _lock:
-        if key in _held:
-            _held.move_to_end(key)
-        return _held.get(key)
+        if key in _cache:
+            _cache.move_to_end(key)
+        return _cache.get(key)
 
 
 def _put(key: _Key, cached: _CachedSeries) -> None:
     with _lock:
-        _held[key] = cached
-        _held.move_to_end(key)
-        while len(_held) > _HELD:
-            _held.popitem(last=False)
+        _cache[key] = cached
+        _cache.move_to_end(key)
+        while len(_cache) > _MOST_CACHED:
+            _cache.popitem(last=False)

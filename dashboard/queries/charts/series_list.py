@@ -13,7 +13,7 @@ from dashboard.charts.address import ChartAddress, ChartedMeasure
 from dashboard.charts.charted_measures import NEVER
 from dashboard.formats import visible
 from dashboard.queries.charts.chart_series import ReadableSeries
-from dashboard.queries.charts.page import Explored, page_url
+from dashboard.queries.charts.page import ChartPage, page_url
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
 from dashboard.queries.queues.addresses import queue_url, queues_url
@@ -52,7 +52,7 @@ class Starter:
     url: str
 
 
-def series_rows(chart: Explored) -> list[SeriesRow]:
+def series_rows(chart: ChartPage) -> list[SeriesRow]:
     """Return the chart's series in their order."""
     reasons = {facts.id: facts.unknown for facts in chart.brokers}
     styles = {trace.metric: trace.style for trace in chart.figure.traces}
@@ -68,9 +68,9 @@ def series_rows(chart: Explored) -> list[SeriesRow]:
             why=why_measure(series.subject.kind, series.source.measure, reasons.get(series.source.broker_id, {}))
             or (_NEVER if line.measure.missing == NEVER else _NOTHING),
             url=object_url(series),
-            less_url="" if series.top else page_url(chart.asked.without(series.source)),
+            less_url="" if series.top else page_url(chart.address.without(series.source)),
         )
-        for line, series in zip(chart.lines, chart.found, strict=True)
+        for line, series in zip(chart.lines, chart.series, strict=True)
     ]
 
 
@@ -100,7 +100,7 @@ def top_places(brokers: Sequence[BrokerFacts]) -> list[tuple[str, list[tuple[str
     """Return what top lists can be of, a group a broker: words and the form's value (`queue:1:%2F`)."""
     groups = []
     for broker in brokers:
-        kinds = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, *((Kind.NODE,) if broker.whole else ()))
+        kinds = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, *((Kind.NODE,) if broker.sees_all_vhosts else ()))
         places = [(f"{kind.value}s of {broker.name}", f"{kind.value}:{broker.id}") for kind in kinds]
         for vhost in broker.vhosts[:_PLACES]:
             place = f"{broker.id}:{quote(vhost.name, safe='')}"

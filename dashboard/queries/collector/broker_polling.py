@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.collect.collector import health_of
+from brokers.collect.collector_health import health_of
 from brokers.collect.models import PollState
 from brokers.collect.pacing.last_readings import LastReadings, TierReading
 from brokers.collect.pacing.poll_schedule import Tier
@@ -73,7 +73,7 @@ class PollingSummary:
 
 def poll_state(facts: BrokerFacts) -> PollState | None:
     """Return a broker's state of polling, None for a person who sees only some of its vhosts."""
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         return None
     return PollState.objects.select_related("broker").filter(broker_id=facts.id).first()
 

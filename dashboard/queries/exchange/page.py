@@ -11,9 +11,9 @@ from urllib.parse import urlencode
 from django.urls import reverse
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.bindings import values_of
-from brokers.rabbitmq.operations.calling import Calls
-from brokers.registry.connections import management_of
+from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.operations.lookups import binding_values
+from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from dashboard import formats
@@ -49,11 +49,11 @@ class ExchangePage:
     gone: bool = False
 
 
-def ask(broker: Broker, vhost: str, name: str, *, whole: bool) -> ExchangePage:
+def ask(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool) -> ExchangePage:
     """Ask the broker about an exchange."""
     place = ("exchanges", vhost, name or "amq.default")
     try:
-        calls = Calls(management_of(broker).management)
+        calls = OperationCalls(http_clients(broker).management)
         exchange = calls.read(*place)
         if exchange is None:
             return ExchangePage(gone=True)
@@ -62,7 +62,9 @@ def ask(broker: Broker, vhost: str, name: str, *, whole: bool) -> ExchangePage:
     except SealedError as error:
         return ExchangePage(problem=str(error))
     except BrokerError as error:
-        return ExchangePage(problem=error.sentence if whole else f"{broker.name} does not tell it at the moment.")
+        return ExchangePage(
+            problem=error.sentence if sees_all_vhosts else f"{broker.name} does not report it at the moment."
+        )
     # Each queue is bound to the default exchange by its name.
     source = [binding for binding in source if binding["source"]]
     return ExchangePage(
@@ -78,7 +80,7 @@ def ask(broker: Broker, vhost: str, name: str, *, whole: bool) -> ExchangePage:
 def _line(broker_id: int, binding: Mapping[str, Any], end: str) -> BindingLine:
     name, vhost = binding[end], binding["vhost"]
     kind = binding["destination_type"] if end == "destination" else "exchange"
-    values = values_of(binding)
+    values = binding_values(binding)
     params = {**values, "arguments": json.dumps(values["arguments"]) if values["arguments"] else ""}
     return BindingLine(
         name=name,

@@ -61,7 +61,7 @@ def size(value: float, why: str) -> Cell:
 def total_rate(facts: BrokerFacts, name: str, *, unit: bool = True) -> Cell:
     """A rate of a broker, with the time of its reading. It is unknown while the broker gives no new figures."""
     cell = rate(facts.total(name) if facts.fresh else math.nan, why_total(facts, name), unit=unit)
-    return with_read_time(cell, read_ms(facts.shown, facts.kind, name))
+    return with_read_time(cell, read_ms(facts.snapshot, facts.kind, name))
 
 
 def duration(seconds: float, why: str) -> Cell:

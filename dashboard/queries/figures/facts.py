@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.collect.asking.capability_cache import KnownBroker, decode, without_prometheus
+from brokers.collect.asking.capability_cache import CachedCapabilities, decode, without_prometheus
 from brokers.collect.models import BrokerEvent
 from brokers.collect.state import Condition, is_past, state_of
-from brokers.health.analysis import NAN, Analysed, VhostFigures, analyse
+from brokers.health.analysis import NAN, Analysis, VhostFigures, analyse
 from brokers.health.dead_letters import DeadLetters
 from brokers.health.duplicate_clusters import Cluster
 from brokers.health.judge import judge
@@ -24,11 +24,11 @@ from brokers.health.problem import Problem
 from brokers.health.queues import QueueGroup
 from brokers.rabbitmq.identity import Identity
 from brokers.registry.models import Broker
-from brokers.registry.unreachable_address import Away, away_of
+from brokers.registry.unreachable_address import UnreachableAddress, unreachable_address_of
 from brokers.series.current import aligned
-from brokers.series.latest_snapshot import SPARK_STEP_MS, LatestSnapshot, PresentTable, present
+from brokers.series.latest_snapshot import SPARK_STEP_MS, LatestSnapshot, LatestTable, present
 from brokers.series.metrics import RATES, SELDOM, Kind
-from brokers.series.rates import GAP_CADENCES, carried, held
+from brokers.series.rates import GAP_CADENCES, carried, held_rates
 from dashboard.accounts.rights import Rights
 
 
@@ -36,14 +36,14 @@ from dashboard.accounts.rights import Rights
 class BrokerFacts:
     """One broker as one person sees it.
 
-    `whole`: the person sees all of it. Otherwise `totals` are sums over the vhosts they see, `nodes` is empty and
-    the error's sentences are blank. `totals` has gauges and rates by their names in brokers.series.metrics.
+    `sees_all_vhosts`: the person sees all of it. Otherwise `totals` are sums over the vhosts they see, `nodes` is empty
+    and the error's sentences are blank. `totals` has gauges and rates by their names in brokers.series.metrics.
     """
 
     id: int
     name: str
     condition: Condition
-    whole: bool = True
+    sees_all_vhosts: bool = True
     username: str = ""
     # Of RabbitMQ's own management UI; blank for who sees only some vhosts.
     official_url: str = ""
@@ -73,12 +73,12 @@ class BrokerFacts:
     # Sentences on figures that can't be had now, by metric.
     unknown: Mapping[str, str] = field(default_factory=dict)
     # The management address that was entered does not answer; None: it does.
-    away: Away | None = None
+    away: UnreachableAddress | None = None
     # Why nodes' Prometheus can't be used, and what to do; blank where it can, or there is none.
     prometheus_missing: str = ""
     # An alarm blocks publishers; set for who may not see the nodes.
     blocked: bool = False
-    shown: LatestSnapshot | None = None
+    snapshot: LatestSnapshot | None = None
     vhost_slots: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))
 
     @property
@@ -99,8 +99,8 @@ class BrokerFacts:
     def problems(self) -> list[Problem]:
         """Return what is wrong with what the person sees of it, the worst first."""
         if self.outdated:
-            return judge(self.condition, Analysed(), no_room=self.no_room)
-        analysed = Analysed(self.nodes, self.vhosts, self.queues, self.dead_letters, self.totals)
+            return judge(self.condition, Analysis(), no_room=self.no_room)
+        analysed = Analysis(self.nodes, self.vhosts, self.queues, self.dead_letters, self.totals)
         return judge(
             self.condition,
             analysed,
@@ -118,7 +118,7 @@ class BrokerFacts:
     @property
     def kind(self) -> Kind:
         """What the totals are of: the broker, or the vhosts of it that the person sees."""
-        return Kind.BROKER if self.whole else Kind.VHOST
+        return Kind.BROKER if self.sees_all_vhosts else Kind.VHOST
 
     def since(self, kind: str, node: str) -> int | None:
         """Return when something that lasts began, None where no event tells."""
@@ -130,13 +130,13 @@ class BrokerFacts:
 
     def spark(self, metric: str) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
         """Return an hour of a total: times in Unix ms and values, NaN for *unknown*."""
-        if self.whole:
-            return _hour(self.shown, Kind.BROKER, np.zeros(1, dtype=np.uint32), metric)
-        return _hour(self.shown, Kind.VHOST, self.vhost_slots, metric)
+        if self.sees_all_vhosts:
+            return _hour(self.snapshot, Kind.BROKER, np.zeros(1, dtype=np.uint32), metric)
+        return _hour(self.snapshot, Kind.VHOST, self.vhost_slots, metric)
 
     def vhost_spark(self, slot: int, metric: str) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
         """Return an hour of one vhost's gauge or rate, as `spark` does."""
-        return _hour(self.shown, Kind.VHOST, np.array([slot], dtype=np.uint32), metric)
+        return _hour(self.snapshot, Kind.VHOST, np.array([slot], dtype=np.uint32), metric)
 
 
 _STOPPED = "Warren does not poll at the moment."
@@ -164,7 +164,7 @@ def _facts(rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int],
         id=broker.id,
         name=broker.name,
         condition=state.condition,
-        whole=sees_all_vhosts,
+        sees_all_vhosts=sees_all_vhosts,
         username=broker.username if sees_all_vhosts else "",
         official_url=broker.management_url if sees_all_vhosts else "",
         cadence_s=(max(poll.cadence_ms, broker.cadence_s * 1000) / 1000) if poll else broker.cadence_s,
@@ -175,7 +175,7 @@ def _facts(rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int],
         remedy=state.remedy if sees_all_vhosts else "",
         begun=begun,
         unknown=dict(poll.unknown) if poll and sees_all_vhosts else {},
-        away=away_of(broker) if sees_all_vhosts else None,
+        away=unreachable_address_of(broker) if sees_all_vhosts else None,
         prometheus_missing=without_prometheus(capabilities) if capabilities is not None and sees_all_vhosts else "",
     )
     snapshot = present(broker.id)
@@ -201,12 +201,12 @@ def _facts(rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int],
         lost=analysed.lost,
         blocked=not sees_all_vhosts and any(1 in {node.memory_alarm, node.disk_alarm} for node in analysed.nodes),
         cluster=_cluster(capabilities, snapshot.at_ms, analysed.nodes),
-        shown=snapshot,
+        snapshot=snapshot,
         vhost_slots=vhost_rows.slots[kept],
     )
 
 
-def _cluster(capabilities: KnownBroker | None, at_ms: int, nodes: Iterable[NodeFigures]) -> Cluster | None:
+def _cluster(capabilities: CachedCapabilities | None, at_ms: int, nodes: Iterable[NodeFigures]) -> Cluster | None:
     if capabilities is None:
         return None
     started = {node.name: at_ms - node.uptime * 1000 for node in nodes}
@@ -217,7 +217,7 @@ def _versions(versions: Iterable[str | None]) -> str:
     return " and ".join(sorted({version for version in versions if version}))
 
 
-def _sums(table: PresentTable, rows: list[int]) -> dict[str, float]:
+def _sums(table: LatestTable, rows: list[int]) -> dict[str, float]:
     """Sum the vhosts that a person sees: gauges and rates that vhosts have."""
     # One NaN makes the sum unknown: half a sum would read as the whole.
     sums = {name: float(values[rows].sum()) for name, values in table.columns.items()}
@@ -262,7 +262,7 @@ def _hour(
     if len(times) > 1 and times[-1] == times[-2]:
         times, series = times[:-1], series[:-1]
     if len(series) and (counter or metric in SELDOM):
-        hold = held if counter else carried
+        hold = held_rates if counter else carried
         gap_ms = GAP_CADENCES * max(SPARK_STEP_MS, snapshot.cadence_ms)
         series = hold(times, series, gap_ms, np.ones(len(series), dtype=np.bool_))
     return times, series

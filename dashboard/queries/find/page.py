@@ -81,7 +81,7 @@ class HitGroup:
 class SearchResults:
     """The groups in which something was found, and the one queue that is exactly meant, where nothing else is."""
 
-    asked: str
+    search: str
     groups: tuple[HitGroup, ...]
     meant_url: str = ""
 
@@ -146,7 +146,7 @@ def _group(
 def _in_vhosts(rights: Rights, all_facts: Iterable[BrokerFacts], kind: Kind) -> Iterator[_Candidate]:
     for facts in all_facts:
         sees = cache(rights.vhost_test(facts.id))
-        for entry in facts.shown.table(kind).objects if facts.shown else ():
+        for entry in facts.snapshot.table(kind).objects if facts.snapshot else ():
             if sees(entry.vhost):
                 yield entry.name, (entry.vhost, facts.name), facts.id
 

@@ -38,7 +38,7 @@ class BrokerRow:
     id: int
     name: str
     version: str
-    whole: bool
+    sees_all_vhosts: bool
     severity: str
     stale: bool
 
@@ -99,8 +99,8 @@ def assemble(all_facts: Sequence[BrokerFacts], rights: Rights, zone: dt.tzinfo, 
         needs=listed,
         more_needs=max(0, len(notices) - SHOWN),
         days=days,
-        timeline=any(facts.whole for facts in all_facts),
-        connections=any(facts.whole for facts in all_facts),
+        timeline=any(facts.sees_all_vhosts for facts in all_facts),
+        connections=any(facts.sees_all_vhosts for facts in all_facts),
         cells=cells,
         at_ms=max((facts.at_ms or 0 for facts in all_facts), default=0),
     )
@@ -197,7 +197,7 @@ def answered(all_facts: Sequence[BrokerFacts]) -> str:
 def figures(all_facts: Sequence[BrokerFacts], zone: dt.tzinfo) -> Cells:
     """Return the strip of figures over all brokers that answer; those that do not are left out, and that is said."""
     fresh = [facts for facts in all_facts if facts.fresh]
-    seen_whole = [facts for facts in fresh if facts.whole]
+    seen_whole = [facts for facts in fresh if facts.sees_all_vhosts]
     left_out = [facts.name for facts in all_facts if not facts.fresh]
     none = "No broker reports figures at the moment." if all_facts else "No broker has been added yet."
     cells: Cells = {}
@@ -274,11 +274,11 @@ def grows(facts: BrokerFacts) -> float:
     Rates can't tell it: what is published once is acknowledged once in each queue that it reached, and reading a
     stream removes nothing.
     """
-    if facts.shown is None:
+    if facts.snapshot is None:
         return math.nan
-    grown = column(facts.shown, facts.kind, "growth")
-    if not facts.whole:
-        grown = grown[np.isin(facts.shown.table(facts.kind).slots, facts.vhost_slots)]
+    grown = column(facts.snapshot, facts.kind, "growth")
+    if not facts.sees_all_vhosts:
+        grown = grown[np.isin(facts.snapshot.table(facts.kind).slots, facts.vhost_slots)]
     return float(grown.sum()) if len(grown) else math.nan
 
 
@@ -333,7 +333,7 @@ def _row(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> BrokerRow:
         id=facts.id,
         name=facts.name,
         version=facts.version,
-        whole=facts.whole,
+        sees_all_vhosts=facts.sees_all_vhosts,
         severity=worst if worst in {Severity.CRITICAL, Severity.WARNING} else "",
         stale=not facts.fresh,
     )
@@ -359,7 +359,7 @@ def _row_cells(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> Cells:
         cells[f"{key}.{name}"] = cell_of.total_rate(facts, f"{name}_rate", unit=False)
     letters = _letters(facts) if facts.fresh else math.nan
     cells[f"{key}.dead"] = cell_of.count(letters, why)
-    if facts.whole:
+    if facts.sees_all_vhosts:
         running = formats.count(facts.nodes_running) if facts.fresh else "—"
         nodes = f"{running} of {formats.count(len(facts.nodes))}"
         cells[f"{key}.nodes"] = Cell(text=nodes) if facts.nodes else cell_of.count(math.nan, why)

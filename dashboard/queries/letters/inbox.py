@@ -28,7 +28,7 @@ class InboxQueue:
     url: str
 
 
-def kept_queues(rights: Rights, broker_id: int | None = None) -> tuple[InboxQueue, ...]:
+def inbox_queues(rights: Rights, broker_id: int | None = None) -> tuple[InboxQueue, ...]:
     """Return the queues with letters in the inbox, most letters first; of one broker or of all."""
     rows = InboxLetter.objects.filter(place=Place.HERE)
     if broker_id is not None:

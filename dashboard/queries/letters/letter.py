@@ -17,8 +17,8 @@ from django.utils.html import escape
 from django.utils.safestring import SafeString
 
 from brokers.messages import bodies
+from brokers.messages.death_history import with_deaths
 from brokers.messages.groups import group
-from brokers.messages.kept_deaths import with_deaths
 from brokers.messages.scan import last_death
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import field_to_json
@@ -120,7 +120,7 @@ def letter_view(
         properties, note = Properties(), note or "Its properties can't be read."
     failure = group(letter.properties, letter.body)
     origin = came_from(with_deaths(properties.headers))
-    body = bodies.shown(
+    body = bodies.readable_body(
         letter.body,
         content_type=properties.content_type or b"",
         content_encoding=properties.content_encoding or b"",

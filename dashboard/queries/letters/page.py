@@ -7,7 +7,7 @@ import logging
 from dataclasses import dataclass, replace
 from typing import Final
 
-from brokers.messages.look import count, planned
+from brokers.messages.look import count, plan_look
 from brokers.messages.look_plan import Method, QueueFacts, WayToLook
 from brokers.messages.look_plan import plan as plan_of
 from brokers.messages.look_words import words
@@ -27,7 +27,7 @@ _STEPS: Final = (100, USUAL, 2_000, 10_000)
 
 
 @dataclass(frozen=True, slots=True)
-class ShownPlan:
+class LookCallout:
     """The callout above a queue's letters. `look_off` and `take_off`: why a button is disabled, empty where it works.
 
     `ready` is None where the broker didn't tell it. `counts`: choices of how many to read, with their words.
@@ -62,19 +62,21 @@ class ShownPlan:
         return self.wanted if self.ready is None else min(self.wanted, self.ready)
 
 
-def shown_plan(
-    broker: Broker, vhost: str, queue: str, number: int, missing: str, *, whole: bool, letters: bool = True
-) -> ShownPlan:
+def look_callout(
+    broker: Broker, vhost: str, queue: str, number: int, missing: str, *, sees_all_vhosts: bool, letters: bool = True
+) -> LookCallout:
     """Ask the broker how letters can be read now. `missing`: why this person may not, empty where they may.
 
-    `whole`: they see all of the broker, and so the sentences of its errors, which can name its address. `letters`: the
-    queue's messages are called so.
+    `sees_all_vhosts`: they see all of the broker, and so the sentences of its errors, which can name its address.
+    `letters`: the queue's messages are called so.
     """
     try:
-        facts, plan = planned(broker, vhost, queue, number, raise_limit=True)
+        facts, plan = plan_look(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
-        title, detail = (error.sentence, error.remedy) if whole else (f"{broker.name} can't be asked now.", "")
-        return ShownPlan("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
+        title, detail = (
+            (error.sentence, error.remedy) if sees_all_vhosts else (f"{broker.name} can't be asked now.", "")
+        )
+        return LookCallout("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
     if plan.method not in {Method.REFUSE, Method.OFFSET}:
         ready = _ready(broker, vhost, queue)
         if ready is not None:
@@ -93,7 +95,7 @@ def _ready(broker: Broker, vhost: str, queue: str) -> int | None:
         return None
 
 
-def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *, letters: bool = True) -> ShownPlan:
+def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *, letters: bool = True) -> LookCallout:
     """Return a plan as the page says it. Pure."""
     wording = words(plan, facts, queue, letters=letters)
     look_off = take_off = missing
@@ -101,7 +103,7 @@ def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *
         look_off = take_off = "The queue is empty."
     elif not missing:
         look_off, take_off = _off(plan, facts)
-    return ShownPlan(
+    return LookCallout(
         tone=_tone(plan),
         title=wording.title,
         detail=wording.detail,

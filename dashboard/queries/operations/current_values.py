@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
@@ -19,7 +19,7 @@ def current_values(broker: Broker, operation: Operation, params: Mapping[str, st
     if operation.method != "PUT" or operation.find is not None or {*params} - {"back"} != names:
         return {}
     try:
-        record = Calls(acting_client(broker)).read(*operation.segments(params))
+        record = OperationCalls(acting_client(broker)).read(*operation.segments(params))
     except BrokerError:
         return {}
     values = operation.values_of(record, params) if isinstance(record, dict) else {}

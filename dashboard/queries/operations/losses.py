@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
 from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
@@ -17,7 +17,7 @@ def losses(broker: Broker, operation: Operation, params: Mapping[str, str]) -> t
     """Return a sentence for each; what the broker answers where it has no such thing."""
     try:
         values = operation.read({field.name: params[field.name] for field in operation.named if params.get(field.name)})
-        calls = Calls(acting_client(broker))
+        calls = OperationCalls(acting_client(broker))
         return tuple(_sentences(broker, calls, operation, values))
     except InvalidValuesError:
         return ()
@@ -25,7 +25,7 @@ def losses(broker: Broker, operation: Operation, params: Mapping[str, str]) -> t
         return (error.sentence,)
 
 
-def _sentences(broker: Broker, calls: Calls, operation: Operation, values: Mapping[str, Any]) -> Iterator[str]:
+def _sentences(broker: Broker, calls: OperationCalls, operation: Operation, values: Mapping[str, Any]) -> Iterator[str]:
     before = calls.before(operation, values)
     if operation.loses_messages and before.record:
         contents = queue_contents(broker, before.record)

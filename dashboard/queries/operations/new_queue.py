@@ -9,8 +9,8 @@ from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, Effective, effective, matching
-from brokers.registry.connections import management_of
+from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, Setting, effective, matching
+from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from dashboard.queries.queue.definition import value_text
@@ -47,7 +47,7 @@ def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any],
     if not vhost or not name:
         return NewQueue(definition)
     try:
-        pools = management_of(broker)
+        pools = http_clients(broker)
         api = Management(pools.endpoint, client=pools.management)
         applying = [
             matching(some, vhost, name, kind, version=version)
@@ -69,7 +69,7 @@ def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any],
     )
 
 
-def _setting(setting: Effective) -> NewSetting:
+def _setting(setting: Setting) -> NewSetting:
     source = {ARGUMENT: "yours", DEFAULT: "the default"}.get(setting.source, setting.source)
     hidden = value_text(setting.hides[0].value) if setting.hides else ""
     return NewSetting(setting.name, value_text(setting.value), source, hidden, setting.remark)

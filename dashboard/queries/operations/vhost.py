@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calling import Calls
+from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import acting_client
@@ -29,7 +29,7 @@ def vhost_settings(rights: Rights, broker: Broker, vhost: str) -> VhostSettings:
     if not may(rights, OPERATIONS["vhost.set"], broker.pk, vhost):
         return VhostSettings()
     try:
-        record = Calls(acting_client(broker)).read("vhosts", vhost)
+        record = OperationCalls(acting_client(broker)).read("vhosts", vhost)
     except BrokerError:
         return VhostSettings()
     if not isinstance(record, dict):

@@ -11,9 +11,9 @@ import msgspec
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.policy import matching
-from brokers.rabbitmq.policy_change import Governed, InForce, KeyChange, Takeover, in_force, takeovers
+from brokers.rabbitmq.policy_change import KeyChange, PolicyCoverage, PolicyTarget, Takeover, in_force, takeovers
 from brokers.rabbitmq.structs import Policy
-from brokers.registry.connections import management_of
+from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
@@ -34,7 +34,7 @@ class KeyChangeRow:
 
 
 @dataclass(frozen=True, slots=True)
-class ShownTakeover:
+class TakeoverRow:
     """Things that change together, the first of them by name, and sentences on what happens at once."""
 
     before: str
@@ -67,25 +67,27 @@ class ShownTakeover:
 class PoliciesPage:
     """The policies and operator policies of a vhost. `problem` says why they are unknown."""
 
-    policies: tuple[InForce, ...] = ()
-    operators: tuple[InForce, ...] = ()
-    things: tuple[Governed, ...] = ()
+    policies: tuple[PolicyCoverage, ...] = ()
+    operators: tuple[PolicyCoverage, ...] = ()
+    things: tuple[PolicyTarget, ...] = ()
     depths: Mapping[str, float] = field(default_factory=dict)
     version: str = ""
     problem: str = ""
 
-    def found(self, name: str, *, operator: bool) -> Policy | None:
+    def policy(self, name: str, *, operator: bool) -> Policy | None:
         """Return a policy by its name."""
         return next((entry.policy for entry in self._of(operator=operator) if entry.policy.name == name), None)
 
-    def changes(self, vhost: str, name: str, changed: Policy | None, *, operator: bool) -> tuple[ShownTakeover, ...]:
+    def changes(self, vhost: str, name: str, changed: Policy | None, *, operator: bool) -> tuple[TakeoverRow, ...]:
         """Return what changes if a policy becomes another one."""
         policies = [entry.policy for entry in self._of(operator=operator)]
         return tuple(map(self._takeover, takeovers(self.things, policies, name, changed, vhost, self.version)))
 
     def of_queue(self, vhost: str, name: str) -> str:
         """Say which policy a queue has, or would have."""
-        thing = next((thing for thing in self.things if thing.name == name and thing.kind == "queue"), Governed(name))
+        thing = next(
+            (thing for thing in self.things if thing.name == name and thing.kind == "queue"), PolicyTarget(name)
+        )
         policies = [entry.policy for entry in self.policies]
         applying = matching(policies, vhost, name, thing.type, version=self.version)
         if applying is None:
@@ -95,11 +97,11 @@ class PoliciesPage:
         too = f" Below it, or beside it: {', '.join(others)}." if others else ""
         return f"{applying.name} applies.{too}"
 
-    def _of(self, *, operator: bool) -> tuple[InForce, ...]:
+    def _of(self, *, operator: bool) -> tuple[PolicyCoverage, ...]:
         return self.operators if operator else self.policies
 
-    def _takeover(self, takeover: Takeover) -> ShownTakeover:
-        return ShownTakeover(
+    def _takeover(self, takeover: Takeover) -> TakeoverRow:
+        return TakeoverRow(
             takeover.before,
             takeover.after,
             sum(thing.kind == "queue" for thing in takeover.things),
@@ -109,7 +111,7 @@ class PoliciesPage:
             tuple(self._at_once(takeover.things, takeover.changes)),
         )
 
-    def _at_once(self, things: Sequence[Governed], changes: Sequence[KeyChange]) -> list[str]:
+    def _at_once(self, things: Sequence[PolicyTarget], changes: Sequence[KeyChange]) -> list[str]:
         """Say which queues hold more than a new limit lets them."""
         limit = next((change.after for change in changes if change.key == "max-length"), None)
         if not isinstance(limit, int):
@@ -127,32 +129,34 @@ def policies_page(broker: Broker, facts: BrokerFacts, vhost: str) -> PoliciesPag
     things, depths = _things(facts, vhost)
     version = facts.version.split(" ")[0]
     try:
-        pools = management_of(broker)
+        pools = http_clients(broker)
         api = Management(pools.endpoint, client=pools.management)
         policies, operators = api.policies(vhost), api.operator_policies(vhost)
     except SealedError as error:
         return PoliciesPage(problem=str(error))
     except BrokerError as error:
-        return PoliciesPage(problem=error.sentence if facts.whole else f"{broker.name} does not tell it at the moment.")
+        return PoliciesPage(
+            problem=error.sentence if facts.sees_all_vhosts else f"{broker.name} does not report it at the moment."
+        )
     return PoliciesPage(
         in_force(things, policies, vhost, version), in_force(things, operators, vhost, version), things, depths, version
     )
 
 
-def _things(facts: BrokerFacts, vhost: str) -> tuple[tuple[Governed, ...], dict[str, float]]:
+def _things(facts: BrokerFacts, vhost: str) -> tuple[tuple[PolicyTarget, ...], dict[str, float]]:
     """Return the queues and exchanges of a vhost as the last poll had them, and how much each queue holds."""
-    things: list[Governed] = []
+    things: list[PolicyTarget] = []
     depths: dict[str, float] = {}
-    if facts.shown is None:
+    if facts.snapshot is None:
         return (), depths
-    table = facts.shown.table(Kind.QUEUE)
+    table = facts.snapshot.table(Kind.QUEUE)
     ready = table.column("ready")
     for row, queue in enumerate(table.objects):
         if queue.vhost == vhost:
-            things.append(Governed(queue.name, "queue", msgspec.json.decode(queue.detail, type=QueueDetail).type))
+            things.append(PolicyTarget(queue.name, "queue", msgspec.json.decode(queue.detail, type=QueueDetail).type))
             depths[queue.name] = float(ready[row])
-    exchanges = [exchange.name for exchange in facts.shown.table(Kind.EXCHANGE).objects if exchange.vhost == vhost]
-    things += [Governed(name, "exchange") for name in exchanges if name]
+    exchanges = [exchange.name for exchange in facts.snapshot.table(Kind.EXCHANGE).objects if exchange.vhost == vhost]
+    things += [PolicyTarget(name, "exchange") for name in exchanges if name]
     return tuple(things), depths
 
 

@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.messages.publish import Fate, Published
+from brokers.messages.publish import Fate, PublishOutcome
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -66,7 +66,7 @@ def of_consumers(queue_type: str, count: float) -> str:
     return f"{which} queue's {formats.count(count)} consumers will get it."
 
 
-def outcome(published: Published, to: str, now: dt.datetime) -> Outcome:
+def outcome(published: PublishOutcome, to: str, now: dt.datetime) -> Outcome:
     """Return what the page says of a message that was sent."""
     tone, title = _TITLES[published.fate]
     return Outcome(tone, title, published.reason, to, now)

@@ -14,17 +14,17 @@ from dashboard.charts.figures import metrics_of, queue_figures
 from dashboard.queries.charts.cards import Charts, charts, live_points
 from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject
-from dashboard.queries.queue.visible_queue import SeenQueue
+from dashboard.queries.queue.visible_queue import VisibleQueue
 from dashboard.queries.queues.addresses import queue_url
 
 
-def subject_of(queue: SeenQueue) -> Subject:
+def subject_of(queue: VisibleQueue) -> Subject:
     """Return what a queue's charts are read of."""
     return Subject(queue.facts.id, Kind.QUEUE, (queue.slot,), metrics_of(queue_figures()))
 
 
 def queue_charts(
-    queue: SeenQueue, params: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Mark, ...] = ()
+    queue: VisibleQueue, params: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Mark, ...] = ()
 ) -> Charts:
     """Return the charts of a queue's page, with notes in time."""
     address = {"vhost": queue.vhost, "name": queue.name}
@@ -44,6 +44,6 @@ def queue_charts(
     )
 
 
-def queue_live(queue: SeenQueue, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
+def queue_live(queue: VisibleQueue, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
     """Return the points of a queue's charts for a subscription."""
     return live_points(subject_of(queue), queue_figures(), params, now_ms)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from brokers.health.stuck import HeldMessages, stuck
+from brokers.health.stuck_consumers import HeldMessages, stuck
 from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.structs import Consumer
 from dashboard import formats
@@ -16,10 +16,10 @@ from dashboard.queries.queue.definition import arguments_text
 class ConsumerRow:
     """One consumer. `icon` and `word` are its state; `client` is the name that the client gave its connection.
 
-    `prefetch`, `held` (not acknowledged yet) and `pace` (what it acknowledges a second; what is delivered to it, where
-    that is automatic) are empty where unknown: `unknown` says why. `shared`: the last two are of a channel that has so
-    many consumers, 0 where it has this one alone. `stuck`: it holds all that it may and acknowledges nothing. `handle`
-    stands for its connection in a form.
+    `prefetch`, `unacked` (not acknowledged yet) and `pace` (what it acknowledges a second; what is delivered to it,
+    where that is automatic) are empty where unknown: `unknown` says why. `shared`: the last two are of a channel that
+    has so many consumers, 0 where it has this one alone. `stuck`: it holds all that it may and acknowledges nothing.
+    `handle` stands for its connection in a form.
     """
 
     tag: str
@@ -34,7 +34,7 @@ class ConsumerRow:
     handle: str = ""
     host: str = ""
     client: str = ""
-    held: str = ""
+    unacked: str = ""
     pace: str = ""
     shared: int = 0
     stuck: bool = False
@@ -55,7 +55,7 @@ class ConsumerRow:
         """What it does, where it is at fault: it goes on from its name."""
         of = "" if self.prefetch in {"", "no limit"} else f" of {self.prefetch}"
         where = f" from {self.host}" if self.host else ""
-        return f"{where} holds {self.held}{of} messages and acknowledges none.".lstrip()
+        return f"{where} holds {self.unacked}{of} messages and acknowledges none.".lstrip()
 
 
 def at_fault(consumers: Sequence[ConsumerRow] | None) -> tuple[ConsumerRow, ...]:
@@ -93,7 +93,7 @@ def with_channel(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo, *, 
     kept = HeldMessages(unacked, consumer.prefetch_count, stats.ack_rate, stats.ack_rate_lately)
     filled = replace(
         row,
-        held="" if unacked is None else formats.count(unacked),
+        unacked="" if unacked is None else formats.count(unacked),
         pace="" if pace is None else formats.rate(pace),
         shared=many if many > 1 else 0,
     )

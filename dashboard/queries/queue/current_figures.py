@@ -11,7 +11,7 @@ from dashboard.cells import Cell
 from dashboard.queries.figures.cell_of import why_unknown
 from dashboard.queries.figures.measure_cells import why_measure
 from dashboard.queries.figures.read_time import read_ms, with_read_time
-from dashboard.queries.queue.visible_queue import SeenQueue
+from dashboard.queries.queue.visible_queue import VisibleQueue
 from dashboard.queries.queues.why_unknown import why_queue
 
 CLOSED = "Warren's user has no access to this vhost."
@@ -35,10 +35,10 @@ class FiguresNow:
         return with_read_time(cell, self.read_ms[metric])
 
 
-def figures_of(queue: SeenQueue, metrics: tuple[str, ...]) -> FiguresNow:
+def figures_of(queue: VisibleQueue, metrics: tuple[str, ...]) -> FiguresNow:
     """Read a queue's figures."""
     now = {name: queue.figure(name) for name in metrics}
-    read = {name: read_ms(queue.facts.shown, Kind.QUEUE, name) for name in metrics}
+    read = {name: read_ms(queue.facts.snapshot, Kind.QUEUE, name) for name in metrics}
     if queue.gone_ms is not None:
         return FiguresNow(now, dict.fromkeys(metrics, _GONE), read)
     facts = queue.facts
@@ -49,10 +49,10 @@ def figures_of(queue: SeenQueue, metrics: tuple[str, ...]) -> FiguresNow:
     return FiguresNow(now, why, read, of_queue["ready"])
 
 
-def _why_queue(queue: SeenQueue, now: Mapping[str, float]) -> dict[str, str]:
+def _why_queue(queue: VisibleQueue, now: Mapping[str, float]) -> dict[str, str]:
     """Say why metrics are unknown where the queue is the reason, and no node of its broker is silent."""
     facts = queue.facts
-    if queue.closed or not facts.fresh or facts.shown is None or not facts.shown.complete:
+    if queue.closed or not facts.fresh or facts.snapshot is None or not facts.snapshot.complete:
         return dict.fromkeys(now, "")
     release = release_of(facts.version)
     return {name: why_queue(queue.detail, name, now.__getitem__, release) for name in now}

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from brokers.health.nodes import short_names
-from brokers.rabbitmq.policy import DEFAULT, Effective, effective
+from brokers.rabbitmq.policy import DEFAULT, Setting, effective
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail
 from dashboard import formats
@@ -37,7 +37,7 @@ class HiddenSetting:
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
+class SettingRow:
     """One setting as it holds, and where it comes from."""
 
     name: str
@@ -49,19 +49,21 @@ class Setting:
     remark: str
 
 
-def rows(detail: QueueDetail, *, whole: bool, why: str, nodes: Iterable[str] = ()) -> tuple[DefinitionRow, ...]:
+def rows(
+    detail: QueueDetail, *, sees_all_vhosts: bool, why: str, nodes: Iterable[str] = ()
+) -> tuple[DefinitionRow, ...]:
     """Return the definition line by line. Names of nodes are for people who see the whole broker.
 
-    `nodes` are the cluster's: where two are on one host, the host does not tell which is meant.
+    `nodes` are the cluster's: where two are on one host, the host does not report which is meant.
     """
     short = short_names([*nodes, *detail.members, *([detail.node] if detail.node else [])])
     if detail.type is None and detail.durable is None:
         return (DefinitionRow("Type", unknown=why),)
     lines = [DefinitionRow("Type", _type(detail, why), _type_note(detail))]
-    if whole:
+    if sees_all_vhosts:
         label = "Leader" if detail.type in {"quorum", "stream"} else "Node"
         lines.append(DefinitionRow(label, short(detail.node)) if detail.node else DefinitionRow(label, unknown=why))
-    lines += _members(detail, whole, short)
+    lines += _members(detail, sees_all_vhosts, short)
     lines.append(DefinitionRow("Policy", detail.policy or "none"))
     if detail.operator_policy:
         lines.append(DefinitionRow("Operator policy", detail.operator_policy))
@@ -74,7 +76,7 @@ def rows(detail: QueueDetail, *, whole: bool, why: str, nodes: Iterable[str] = (
 
 def settings(
     detail: QueueDetail, version: str, policy: Policy | None = None, operator_policy: Policy | None = None
-) -> tuple[Setting, ...]:
+) -> tuple[SettingRow, ...]:
     """Return each setting of the queue as it holds.
 
     Without the policies themselves, only their names and their merged definition are known, and not which of the two
@@ -85,12 +87,12 @@ def settings(
     merged = detail.effective_policy or None
     # The type is told in the definition already.
     own = {name: value for name, value in detail.arguments.items() if name != "x-queue-type"}
-    in_effect = effective(own, regular, operator, detail.type, version, told=merged)
+    in_effect = effective(own, regular, operator, detail.type, version, reported=merged)
     return tuple(_setting(setting) for setting in in_effect)
 
 
-def _setting(setting: Effective) -> Setting:
-    return Setting(
+def _setting(setting: Setting) -> SettingRow:
+    return SettingRow(
         name=setting.name,
         text=value_text(setting.value),
         note=_meaning(setting.name, setting.value),

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.health.models import NewestOnly
 from brokers.health.queue_capacity import limit_of
 from dashboard import formats
-from dashboard.queries.queue.visible_queue import SeenQueue
+from dashboard.queries.queue.visible_queue import VisibleQueue
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class Purpose:
     marked_at: dt.datetime | None = None
 
 
-def purpose(queue: SeenQueue, zone: dt.tzinfo) -> Purpose | None:
+def purpose(queue: VisibleQueue, zone: dt.tzinfo) -> Purpose | None:
     """Return whether a queue is marked, None for a queue that loses no message when it is full."""
     limit = limit_of(queue.detail)
     if limit is None or limit.refuses or limit.dead_letters or queue.gone_ms is not None:

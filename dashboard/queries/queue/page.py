@@ -22,9 +22,9 @@ from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queue import state as queue_state
 from dashboard.queries.queue import strip
 from dashboard.queries.queue.current_figures import CLOSED, FiguresNow, figures_of
-from dashboard.queries.queue.definition import DefinitionRow, Setting, rows, settings
+from dashboard.queries.queue.definition import DefinitionRow, SettingRow, rows, settings
 from dashboard.queries.queue.state import QueueContext, QueueStanding, StateEvidence
-from dashboard.queries.queue.visible_queue import SeenQueue
+from dashboard.queries.queue.visible_queue import VisibleQueue
 from dashboard.queries.queues.capacity_words import full_text
 from dashboard.queries.queues.states import queue_state_of
 
@@ -33,11 +33,11 @@ from dashboard.queries.queues.states import queue_state_of
 class QueuePage:
     """All that the page shows; times in the viewer's zone."""
 
-    queue: SeenQueue
+    queue: VisibleQueue
     standing: QueueStanding
     command: str
     definition: tuple[DefinitionRow, ...]
-    settings: tuple[Setting, ...]
+    settings: tuple[SettingRow, ...]
     cells: Cells
     # The notes in time on its charts.
     marks: tuple[Mark, ...]
@@ -73,7 +73,7 @@ class QueuePage:
         return shape_of(queue.stale, queue.gone_ms, queue.closed, queue.detail, self.marks)
 
 
-def queue_page(queue: SeenQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
+def queue_page(queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
     """Make the page of a queue, with the notes on its charts."""
     facts = queue.facts
     gone = queue.gone_ms is not None
@@ -121,8 +121,13 @@ def queue_page(queue: SeenQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mar
     return QueuePage(
         queue=queue,
         standing=standing,
-        command=grant_command(queue.vhost, facts.username) if queue.closed and facts.whole else "",
-        definition=rows(queue.detail, whole=facts.whole, why=undefined, nodes=[node.name for node in facts.nodes]),
+        command=grant_command(queue.vhost, facts.username) if queue.closed and facts.sees_all_vhosts else "",
+        definition=rows(
+            queue.detail,
+            sees_all_vhosts=facts.sees_all_vhosts,
+            why=undefined,
+            nodes=[node.name for node in facts.nodes],
+        ),
         settings=settings(queue.detail, facts.version.split(" ")[0]),
         cells=cells,
         marks=marked,
@@ -134,13 +139,13 @@ def _window(end_ms: int, span_ms: int, step_ms: int) -> Window:
     return Window((end_ms - span_ms) // step_ms * step_ms, end_ms, step_ms, "strip")
 
 
-def _full(queue: SeenQueue, figures: FiguresNow) -> str:
+def _full(queue: VisibleQueue, figures: FiguresNow) -> str:
     lost = queue.facts.lost.get(queue.slot, 0.0)
     now = figures.now
     return full_text(full(queue.detail, now["ready"], now["message_bytes"], loses=lost > 0), lost)
 
 
-def _lasts(queue: SeenQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) -> str:
+def _lasts(queue: VisibleQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) -> str:
     if queue.stale:
         return ""
     start = state_starts(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(queue.slot)
@@ -149,7 +154,7 @@ def _lasts(queue: SeenQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) 
     return f"since {'before ' if start.before else ''}{formats.time_of_day(start.at_ms, zone)}"
 
 
-def _judged(queue: SeenQueue, figures: FiguresNow) -> StateEvidence:
+def _judged(queue: VisibleQueue, figures: FiguresNow) -> StateEvidence:
     now = figures.now
     signs = QueueSigns(**{name: now[name] for name in QueueSigns.__dataclass_fields__})
     state = queue_state_of(queue.detail, now, losing=queue.slot in queue.facts.lost)

@@ -23,14 +23,14 @@ from brokers.rabbitmq.errors import AnswerError, BrokerError, NoPermissionRowErr
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.streams import StreamPublisher
 from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue
-from brokers.registry.connections import management_of as clients_of
+from brokers.registry.connections import http_clients as clients_of
 from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.queries.connections.handles import handle_of
 from dashboard.queries.queue.consumers import ConsumerRow, consumer_row, with_channel, without_hosts
-from dashboard.queries.queue.definition import Setting, arguments_text, settings
-from dashboard.queries.queue.visible_queue import SeenQueue
+from dashboard.queries.queue.definition import SettingRow, arguments_text, settings
+from dashboard.queries.queue.visible_queue import VisibleQueue
 
 T = TypeVar("T")
 CONSUMERS_SHOWN = 100
@@ -91,7 +91,7 @@ _asking: dict[_Key, threading.Lock] = {}
 _lock = threading.Lock()
 
 
-def ask(queue: SeenQueue) -> QueueAnswer:
+def ask(queue: VisibleQueue) -> QueueAnswer:
     """Ask the queue's broker; never raises for what the broker does."""
     broker = Broker.objects.filter(pk=queue.facts.id).first()
     if broker is None or broker.paused:
@@ -122,17 +122,17 @@ def forget() -> None:
         _asking.clear()
 
 
-def for_person(answer: QueueAnswer, queue: SeenQueue) -> QueueAnswer:
+def for_person(answer: QueueAnswer, queue: VisibleQueue) -> QueueAnswer:
     """Return what a person may know of an answer: sentences that name hosts and users are for the broker's own."""
     answer = replace(answer, consumers=answer.consumers and tuple(map(_with_handle, answer.consumers)))
-    if queue.facts.whole:
+    if queue.facts.sees_all_vhosts:
         return answer
     answer = replace(answer, consumers=answer.consumers and tuple(map(without_hosts, answer.consumers)))
     if not answer.problem:
         return answer
     if answer.closed:
         return replace(answer, problem="Warren may not look into this vhost.", remedy="")
-    return replace(answer, problem=f"{queue.facts.name} does not tell it at the moment.", remedy="")
+    return replace(answer, problem=f"{queue.facts.name} does not report it at the moment.", remedy="")
 
 
 def _with_handle(row: ConsumerRow) -> ConsumerRow:
@@ -140,7 +140,7 @@ def _with_handle(row: ConsumerRow) -> ConsumerRow:
 
 
 def detail_with(detail: QueueDetail, queue: Queue | None) -> QueueDetail:
-    """Return the definition as the broker tells it now, what it does not tell as it is stored."""
+    """Return the definition as the broker tells it now, what it does not report as it is stored."""
     if queue is None or queue.type is None:
         return detail
     return msgspec.structs.replace(
@@ -160,12 +160,12 @@ def detail_with(detail: QueueDetail, queue: Queue | None) -> QueueDetail:
     )
 
 
-def settings_of(answer: QueueAnswer, detail: QueueDetail, version: str) -> tuple[Setting, ...]:
+def settings_of(answer: QueueAnswer, detail: QueueDetail, version: str) -> tuple[SettingRow, ...]:
     """Return the queue's settings with where each comes from, as far as policies could be read."""
     return settings(detail, version, answer.policy, answer.operator_policy)
 
 
-def _ask(broker: Broker, visible: SeenQueue) -> QueueAnswer:
+def _ask(broker: Broker, visible: VisibleQueue) -> QueueAnswer:
     began = time.monotonic()
     try:
         pool = clients_of(broker)

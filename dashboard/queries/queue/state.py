@@ -18,7 +18,7 @@ from brokers.rabbitmq.policy import in_effect
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.read import Series
 from dashboard import formats
-from dashboard.queries.queues.states import SAYINGS, State, seen_from
+from dashboard.queries.queues.states import STATE_BADGES, State, seen_from
 from dashboard.queries.wording import number_of
 
 # What the evidence is taken from.
@@ -132,7 +132,7 @@ def _moving(detail: QueueDetail, around: QueueContext, judged: StateEvidence) ->
     if detail.holds_letters and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
         icon, word, sentence = _dead(detail, signs)
         return icon, word, f"{sentence} {around.full}".strip()
-    badge = SAYINGS[judged.state]
+    badge = STATE_BADGES[judged.state]
     if judged.state is State.PAUSED:
         return badge.icon, badge.word, f"{number_of(signs.ready, 'message')} ready. {badge.says}"
     if judged.state is State.WAITING:

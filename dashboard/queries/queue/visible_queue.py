@@ -17,7 +17,7 @@ from dashboard.queries.queues.table import detail_of
 
 
 @dataclass(frozen=True, slots=True)
-class SeenQueue:
+class VisibleQueue:
     """A queue that the person may see: what the registry knows of it, and the broker as they see it."""
 
     facts: BrokerFacts
@@ -43,12 +43,12 @@ class SeenQueue:
 
     def figure(self, metric: str) -> float:
         """Return one of its figures now, NaN for *unknown*."""
-        if self.facts.shown is None or self.gone_ms is not None:
+        if self.facts.snapshot is None or self.gone_ms is not None:
             return math.nan
-        return value(self.facts.shown, Kind.QUEUE, self.slot, metric)
+        return value(self.facts.snapshot, Kind.QUEUE, self.slot, metric)
 
 
-def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: int) -> SeenQueue | None:
+def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: int) -> VisibleQueue | None:
     """Return a queue that is there or once was, None where the person may not see it or it never was.
 
     The same is asked of the database whether it is hidden or not there, so that neither answer nor time tells.
@@ -63,7 +63,7 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
         return None
     [facts] = all_facts
     closed = any(other.name == vhost and other.readable is False for other in facts.vhosts)
-    return SeenQueue(
+    return VisibleQueue(
         facts, vhost, name, row.slot, detail_of(bytes(row.detail)), row.first_seen_ms, _gone_ms(facts, row), closed
     )
 
@@ -71,7 +71,7 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
 def _gone_ms(facts: BrokerFacts, row: BrokerObject) -> int | None:
     if row.gone_ms is not None or bytes(row.detail) != UNDEFINED:
         return row.gone_ms
-    snapshot = facts.shown
+    snapshot = facts.snapshot
     if snapshot is None or not snapshot.complete or snapshot.table(Kind.QUEUE).row(row.slot) is not None:
         return None
     # It went before the definitions told of it.

@@ -47,7 +47,7 @@ class Badge:
     edge: str = ""
 
 
-SAYINGS: dict[State, Badge] = {
+STATE_BADGES: dict[State, Badge] = {
     State.DOWN: Badge("critical", "Down", "RabbitMQ reports that the queue is not running.", "critical"),
     State.MINORITY: Badge("critical", "No majority", "Most of its members are offline. No message moves.", "critical"),
     State.LOSING: Badge("critical", "Losing messages", "The queue is full and loses messages.", "critical"),
@@ -78,7 +78,7 @@ WITH_EVIDENCE = frozenset(
     }
 )
 # From what needs nobody to what needs somebody: higher is worse.
-_RANKS = {state: len(SAYINGS) - number for number, state in enumerate(SAYINGS)}
+_RANKS = {state: len(STATE_BADGES) - number for number, state in enumerate(STATE_BADGES)}
 _BY_RANK = {rank: state for state, rank in _RANKS.items()}
 
 _CONSUMER_STATES = {
@@ -93,7 +93,7 @@ _FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
 
 def badge_of(named: ConsumerState) -> Badge:
     """Return how a state of consumers that needs somebody is shown."""
-    return SAYINGS[_SHOWN_AS[named]]
+    return STATE_BADGES[_SHOWN_AS[named]]
 
 
 def ranks(rows: Rows) -> Floats:

@@ -25,7 +25,7 @@ from brokers.rabbitmq.capabilities import release_of
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.current import total
-from brokers.series.latest_snapshot import LatestSnapshot, PresentTable
+from brokers.series.latest_snapshot import LatestSnapshot, LatestTable
 from brokers.series.metrics import STOCKS, Kind
 from dashboard.queries.figures.cell_keys import queue_key
 
@@ -163,7 +163,7 @@ def _same_names(before: list[KnownObject], now: list[KnownObject]) -> bool:
 _traits: ByBroker[Traits] = ByBroker()
 
 
-def traits_of(broker_id: int, table: PresentTable) -> Traits:
+def traits_of(broker_id: int, table: LatestTable) -> Traits:
     """Return the traits of a broker's queues, read once as long as nothing about them changes.
 
     The registry's directory keeps an object's entry until it changes, so that comparing entries by identity tells.
@@ -203,7 +203,7 @@ class BrokerPart:
 
     broker_id: int
     broker: str
-    table: PresentTable
+    table: LatestTable
     traits: Traits
     visible: Indices
     fresh: bool = True

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.messages.replay.dry import DryRun
+from brokers.messages.replay.dry_run import DryRun
 from dashboard import formats
 from dashboard.queries.letters.nouns import LETTERS, Nouns
 from dashboard.queries.wording import number_of
@@ -49,14 +49,14 @@ class Duplicates(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class TriedReplay:
+class StartButton:
     """What the button that starts a replay says, empty where nothing can go, and the sentence before it."""
 
     button: str
     sentence: str
 
 
-class Tried(msgspec.Struct, frozen=True):
+class DryRunSummary(msgspec.Struct, frozen=True):
     """A dry run at `at_ms`. `go` and `stay` count letters among the `examined`; `others` go ways that are not named.
 
     `died_in`: the queues in which the letters died, as far as they are named; `gone`: those that are no longer there.
@@ -79,7 +79,7 @@ class Tried(msgspec.Struct, frozen=True):
     gone: tuple[str, ...] = ()
 
     @property
-    def whole(self) -> bool:
+    def read_all(self) -> bool:
         """Tell whether every letter in the queue was read."""
         return 0 < self.examined >= self.total or self.total == 0
 
@@ -96,14 +96,16 @@ class Tried(msgspec.Struct, frozen=True):
         """The queues that letters reach, as far as they are named."""
         return tuple(dict.fromkeys(queue for way in self.ways for queue in way.queues))
 
-    def without_places(self) -> Tried:
+    def without_places(self) -> DryRunSummary:
         """Return it for somebody who may not see where the letters go: the counts alone."""
         stays = tuple(Stay("", stay.count) for stay in self.stays)
-        return Tried(self.at_ms, self.total, self.examined, self.go, self.stay, stays=stays, left_off=self.left_off)
+        return DryRunSummary(
+            self.at_ms, self.total, self.examined, self.go, self.stay, stays=stays, left_off=self.left_off
+        )
 
     def plan(
         self, nouns: Nouns, *, first: int | None, canary: int, ticked: int | None = None, away: str = ""
-    ) -> TriedReplay:
+    ) -> StartButton:
         """Say what starting it would do, as far as the dry run can tell.
 
         `away`: letters go to the `inbox`, or `nowhere`: they are deleted.
@@ -121,7 +123,7 @@ class Tried(msgspec.Struct, frozen=True):
                 if away == "nowhere"
                 else f"The {nouns.many} leave the queue. Replay, return or discard them in the inbox later."
             )
-            return TriedReplay(f"{verb} {up_to}{nouns.counted(most)}" if most else "", sentence)
+            return StartButton(f"{verb} {up_to}{nouns.counted(most)}" if most else "", sentence)
         if canary and canary < most:
             button = f"Send {nouns.counted(canary)}, then ask"
             sentence = (
@@ -131,7 +133,7 @@ class Tried(msgspec.Struct, frozen=True):
         else:
             button = f"{'Replay' if nouns is LETTERS else 'Move'} {up_to}{nouns.counted(most)}" if most else ""
             sentence = f"Each {nouns.one} leaves its queue only once the broker has confirmed it."
-        return TriedReplay(button if most else "", sentence if most else f"None of these {nouns.many} can go.")
+        return StartButton(button if most else "", sentence if most else f"None of these {nouns.many} can go.")
 
     def says(self) -> str:
         """Say it in a few words: `4,790 can go, 22 stay`."""
@@ -141,7 +143,7 @@ class Tried(msgspec.Struct, frozen=True):
         return f"{formats.count(self.go)} can go{stay}"
 
 
-def tried(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> Tried:
+def summarize(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> DryRunSummary:
     """Sum up a dry run. `first`: no others than so many letters at the head of the queue are wanted."""
     together: defaultdict[tuple[str, tuple[str, ...]], dict[str, int]] = defaultdict(dict)
     for way in dry_run.go:
@@ -153,7 +155,7 @@ def tried(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> Tried:
     ways.sort(key=lambda way: -way.count)
     stays = [Stay(stay.reason, stay.count) for stay in dry_run.stay]
     stay = sum(entry.count for entry in stays)
-    return Tried(
+    return DryRunSummary(
         at_ms=at_ms,
         total=dry_run.total if first is None else min(first, dry_run.total),
         examined=dry_run.examined,
@@ -177,7 +179,7 @@ def counted(count: int) -> str:
     return number_of(count, "letter")
 
 
-def stored_summary(progress: Mapping[str, Any]) -> Tried | None:
+def stored_summary(progress: Mapping[str, Any]) -> DryRunSummary | None:
     """Read the dry run that was kept with a job, None where there was none."""
     stored = progress.get("dry_run")
-    return None if stored is None else msgspec.convert(stored, Tried)
+    return None if stored is None else msgspec.convert(stored, DryRunSummary)

@@ -16,11 +16,11 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
 from dashboard.queries.queues.addresses import letters_url, queue_url
-from dashboard.queries.replays.dry_run import Tried
+from dashboard.queries.replays.dry_run import DryRunSummary
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, Letter, letters
 from dashboard.queries.replays.pace_chart import PaceChart, pace_chart
 from dashboard.queries.replays.progress import Progress, pace, paces, stretches
-from dashboard.queries.replays.visible_replays import Replay, may_send, may_steer, replay_seen
+from dashboard.queries.replays.visible_replays import Replay, may_send, may_steer, visible_replay
 from dashboard.queries.replays.words import OUTCOMES, Tile, remainder, state_words, story, tiles
 
 PAGE_SIZE = 25
@@ -71,7 +71,7 @@ class ReplayPage:
 
     replay: Replay
     progress: Progress
-    tried: Tried | None
+    dry_run: DryRunSummary | None
     steps: tuple[ReplayStep, ...]
     chart: PaceChart | None
     rows: tuple[LedgerRow, ...]
@@ -176,12 +176,12 @@ def replay_page(
     rights: Rights, replay_id: int, zone: dt.tzinfo, now_ms: int, *, open_only: bool = False, number: int = 1
 ) -> ReplayPage | None:
     """Return a replay's page, None where the person does not see it."""
-    replay = replay_seen(rights, replay_id)
+    replay = visible_replay(rights, replay_id)
     if replay is None:
         return None
     job = replay.job
     outcomes, pages = _read(job.pk)
-    dry_run = replay.tried
+    dry_run = replay.dry_run
     sent = stretches(pages, replay.spec.rate)
     progress = Progress(job.state, outcomes, _expected(replay, dry_run), pace(sent, now_ms))
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
@@ -194,7 +194,7 @@ def replay_page(
     return ReplayPage(
         replay=replay,
         progress=progress,
-        tried=dry_run,
+        dry_run=dry_run,
         steps=steps,
         chart=pace_chart(values, start_ms, end_ms, replay.spec.rate, zone),
         rows=tuple(_row(replay, letter, zone) for letter in lines),
@@ -245,15 +245,15 @@ def _read(job_id: int) -> tuple[Counter[LetterOutcome], list[tuple[int, int, int
     return Counter({LetterOutcome(code): count for code, count in outcomes.items()}), arrived
 
 
-def _expected(replay: Replay, dry_run: Tried | None) -> int | None:
+def _expected(replay: Replay, dry_run: DryRunSummary | None) -> int | None:
     """Return how many letters a replay will take: of chosen ones only a dry run that read them all knows."""
     if replay.spec.select.all:
         total = replay.job.counts.get("total", replay.job.progress.get("total"))
         return total if isinstance(total, int) else None
-    return dry_run.go + dry_run.stay if dry_run is not None and dry_run.whole else None
+    return dry_run.go + dry_run.stay if dry_run is not None and dry_run.read_all else None
 
 
-def first_steps(dry_run: Tried | None) -> tuple[ReplayStep, ...]:
+def first_steps(dry_run: DryRunSummary | None) -> tuple[ReplayStep, ...]:
     """Return the steps before there is a replay: `dry_run` is the dry run, None before it."""
     return (
         ReplayStep("Choose", "letters and target", "is-done" if dry_run else "is-now"),
@@ -264,7 +264,7 @@ def first_steps(dry_run: Tried | None) -> tuple[ReplayStep, ...]:
     )
 
 
-def _steps(replay: Replay, progress: Progress, dry_run: Tried | None) -> Iterable[ReplayStep]:
+def _steps(replay: Replay, progress: Progress, dry_run: DryRunSummary | None) -> Iterable[ReplayStep]:
     job, spec = replay.job, replay.spec
     live = job.is_live
     count = "" if progress.expected is None else f"{formats.count(progress.expected)} "

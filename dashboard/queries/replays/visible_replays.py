@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from functools import cache, partial
 
 from brokers.jobs.models import LIVE, Job, JobState
+from brokers.messages.replay.replay_job import target_words
 from brokers.messages.replay.spec import REPLAY, Spec, Target, spec_of
-from brokers.messages.replay.starting import target_words
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Power, Rights, Role
-from dashboard.queries.replays.dry_run import Tried, stored_summary
+from dashboard.queries.replays.dry_run import DryRunSummary, stored_summary
 
 _QUEUES_NAMED = 2
 # Of a node, as errors begin with it.
@@ -60,10 +60,10 @@ class Replay:
     def reached(self) -> tuple[str, ...]:
         """The queues that its letters reach, as far as the target or a dry run names them."""
         target = self.spec.target
-        return (target.queue,) if target.kind == "queue" else self.tried.queues if self.tried else ()
+        return (target.queue,) if target.kind == "queue" else self.dry_run.queues if self.dry_run else ()
 
     @property
-    def tried(self) -> Tried | None:
+    def dry_run(self) -> DryRunSummary | None:
         """What a dry run said before it was started, None where there was none."""
         dry_run = stored_summary(self.job.progress)
         return dry_run.without_places() if dry_run and self.hides_target else dry_run
@@ -124,7 +124,7 @@ def replays(rights: Rights, ids: Iterable[int]) -> list[Replay]:
     return _for_person(rights, [jobs[job_id] for job_id in job_ids if job_id in jobs])
 
 
-def replay_seen(rights: Rights, job_id: int) -> Replay | None:
+def visible_replay(rights: Rights, job_id: int) -> Replay | None:
     """Return one replay, None where the person does not see it or it is not there."""
     job = Job.objects.select_related("broker").filter(pk=job_id, kind=REPLAY).first()
     if job is None or not _sees(rights, job.broker_id, str(job.params.get("vhost"))):

@@ -50,7 +50,7 @@ FIELDS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class LevelUsage:
     """One resolution. Bytes on disk, Unix milliseconds.
 
     `deleted_bytes` is stored now and older than it would be kept, between `deleted_from_ms` and `deleted_to_ms`.
@@ -73,12 +73,12 @@ class RetentionPlan:
     broker: Broker
     retention: Retention
     stored: Retention
-    levels: tuple[Kept, ...]
+    levels: tuple[LevelUsage, ...]
     used_bytes: int
     predicted_bytes: int
 
     @property
-    def deleted(self) -> tuple[Kept, ...]:
+    def deleted(self) -> tuple[LevelUsage, ...]:
         """Return the resolutions of which history would be deleted."""
         return tuple(level for level in self.levels if level.deleted_bytes)
 
@@ -138,11 +138,11 @@ def _usage(
     stored: Retention,
     newest_ms: int | None,
     predicted: Mapping[Level, int],
-) -> Kept:
+) -> LevelUsage:
     rows = Span.objects.filter(broker=broker, level=int(field.level))
     every = rows.aggregate(size=Sum("stored_bytes"), oldest=Min("start_ms"))
     value = asdict(retention)[field.name]
-    kept = Kept(field, value, int(every["size"] or 0), predicted[field.level], every["oldest"])
+    kept = LevelUsage(field, value, int(every["size"] or 0), predicted[field.level], every["oldest"])
     if newest_ms is None or retention.lasts_ms(field.level) >= stored.lasts_ms(field.level):
         return kept
     ends_ms = newest_ms - retention.lasts_ms(field.level)

@@ -17,7 +17,7 @@ from brokers.topology.clients import Client, read_clients
 from brokers.topology.live_advice import Evidence
 from dashboard.accounts.rights import Rights
 from dashboard.queries.figures.facts import BrokerFacts
-from dashboard.queries.queues.for_person import rows_of
+from dashboard.queries.queues.visible_queues import rows_of
 from dashboard.queries.while_watched import FIRST_PAINT_S, Reading, WhileWatched, kept_s
 
 # The median of five minutes ignores a deploy, after which all clients connect at once.
@@ -58,7 +58,7 @@ def evidence_of(rights: Rights, facts: BrokerFacts, vhost: str, clients: Sequenc
         {names.at(row): float(figure[row]) for row in here} for figure in map(rows.figure, ("ready", "consumers"))
     )
     evidence = Evidence(clients, ready, consumers)
-    if not facts.whole:
+    if not facts.sees_all_vhosts:
         return evidence
     open_rate, published = _medians(facts.id, ("connection_open_rate", "publish_rate"))
     return replace(evidence, nodes=len(facts.nodes), connection_open_rate=open_rate, publish_rate=published)

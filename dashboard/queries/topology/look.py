@@ -19,8 +19,8 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import exchange_url, queue_url, queues_url
-from dashboard.queries.queues.for_person import rows_of
-from dashboard.queries.queues.states import SAYINGS, ranks, state_at
+from dashboard.queries.queues.states import STATE_BADGES, ranks, state_at
+from dashboard.queries.queues.visible_queues import rows_of
 from dashboard.queries.topology.picture import Look
 
 # The gravest state of a group's queues colours it.
@@ -88,7 +88,7 @@ class Looks:
         if name not in self._queues:
             return Look("no figures yet", queue_url(self._id, self._vhost, name))
         has, readers, state = self._queues[name]
-        saying = SAYINGS[state]
+        saying = STATE_BADGES[state]
         detail = f"{formats.count(has)} ready"
         if saying.edge:
             detail += f", {saying.word.lower()}"
@@ -113,7 +113,7 @@ class Looks:
     def _group(self, node: Node, members: tuple[str, ...]) -> Look:
         of_queues = node.kind is Kind.QUEUE
         detail = f"{formats.count(len(members))} {_PLURALS.get(node.kind, 'exchanges')}"
-        tones = [SAYINGS[self._queues[name][2]].edge for name in members if of_queues and name in self._queues]
+        tones = [STATE_BADGES[self._queues[name][2]].edge for name in members if of_queues and name in self._queues]
         worst = max(tones, key=_TONES.__getitem__, default="")
         if worst:
             detail += f", {tones.count(worst)} {worst}"
@@ -129,10 +129,10 @@ def _opened(address: Mapping[str, str], prefix: str) -> str:
 
 
 def _publish_rates(facts: BrokerFacts, vhost: str) -> dict[str, float]:
-    if facts.shown is None or not facts.fresh:
+    if facts.snapshot is None or not facts.fresh:
         return {}
-    rates = column(facts.shown, Series.EXCHANGE, "publish_rate")
-    exchanges = facts.shown.table(Series.EXCHANGE).objects
+    rates = column(facts.snapshot, Series.EXCHANGE, "publish_rate")
+    exchanges = facts.snapshot.table(Series.EXCHANGE).objects
     return {
         exchange.name: float(rate) for exchange, rate in zip(exchanges, rates, strict=True) if exchange.vhost == vhost
     }

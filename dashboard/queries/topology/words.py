@@ -7,7 +7,7 @@ from typing import Any
 
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.header_bindings import compared, requires_all
-from brokers.rabbitmq.routing import Place
+from brokers.rabbitmq.routing import Destination
 from brokers.topology.journey import Death, End
 from dashboard import formats
 
@@ -30,7 +30,7 @@ def names(several: Sequence[str], most: int = 5) -> str:
     return listed[0] if len(listed) == 1 else f"{', '.join(listed[:-1])} and {listed[-1]}"
 
 
-def binding_text(place: Place, exchange_type: str) -> str:
+def binding_text(place: Destination, exchange_type: str) -> str:
     """Return what a binding asks of a message: its key, or the headers that it compares; empty: nothing."""
     if exchange_type == "headers":
         every = "all of" if requires_all(place.arguments) else "any of"

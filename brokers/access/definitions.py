@@ -1,0 +1,94 @@
+"""Where permissions are read from: a running broker, or a definitions file."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from brokers.rabbitmq.errors import AnswerError, BrokerError, ErrorKind, ForbiddenError
+from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.permissions.model import Access, Definitions, Exchange, Vhost, access_of
+from brokers.registry.connections import acting_client, http_clients
+from brokers.registry.details import ExchangeDetail
+from brokers.registry.models import Broker, BrokerObject
+from brokers.text_encoding import encoding_of
+
+LARGEST: Final = 200_000_000
+
+
+class DefinitionsError(Exception):
+    """A file that holds no definitions; the message says why."""
+
+
+def of_broker(broker: Broker) -> Access:
+    """Return who may do what on a running broker. It takes an administrator of the broker. Raises BrokerError."""
+    client = acting_client(broker)
+    management = Management(http_clients(broker).endpoint, client=client)
+    overview = management.overview()
+    answer = management.get(["definitions"])
+    try:
+        definitions = msgspec.json.decode(answer.body, type=Definitions)
+    except msgspec.MsgspecError as error:
+        sentence = f"{broker.name} answered with definitions that can't be read."
+        raise AnswerError(ErrorKind.NOT_RABBITMQ, sentence, "Look at GET /api/definitions yourself.") from error
+    if not definitions.vhosts:
+        raise _no_definitions(broker, management)
+    exchanges = (*definitions.exchanges, *_internal(broker, definitions))
+    definitions = msgspec.structs.replace(definitions, exchanges=exchanges)
+    return access_of(definitions, overview.rabbitmq_version or "", overview.erlang_version or "")
+
+
+def _internal(broker: Broker, definitions: Definitions) -> list[Exchange]:
+    """Return the internal exchanges, which 4.3 leaves out of definitions: Warren knows them from its polls."""
+    defined = {(exchange.vhost, exchange.name) for exchange in definitions.exchanges}
+    rows = BrokerObject.objects.filter(broker=broker, kind="exchange", gone_ms=None)
+    internal = []
+    for vhost, name, stored in rows.values_list("vhost", "name", "detail").iterator():
+        if (vhost, name) not in defined and not name.startswith("amq."):
+            detail = msgspec.json.decode(bytes(stored), type=ExchangeDetail)
+            if detail.internal:
+                internal.append(Exchange(name, vhost, detail.type or "direct", internal=True))
+    return internal
+
+
+def _no_definitions(broker: Broker, management: Management) -> BrokerError:
+    """Say why there are no definitions: a user without the tag gets an answer that has none."""
+    user = management.whoami()
+    if "administrator" in user.tag_set:
+        sentence = f"{broker.name} answered without its permissions."
+        return BrokerError(ErrorKind.NOT_RABBITMQ, sentence, "Look at GET /api/definitions yourself.")
+    return no_administrator(broker, user.name)
+
+
+def no_administrator(broker: Broker, user: str) -> ForbiddenError:
+    """Return the error for a user of Warren's that lacks the tag administrator."""
+    sentence = f"{user} may not read the permissions of {broker.name}: that takes the tag administrator."
+    remedy = "Enter a user with this tag as “User for messages” in the broker's settings."
+    return ForbiddenError(sentence, remedy, missing_tag="administrator")
+
+
+def in_utf8(data: bytes) -> bytes:
+    """Return a file in UTF-8, whatever it was saved in. Raises UnicodeError."""
+    return data.decode(encoding_of(data[:4])).encode()
+
+
+def of_file(data: bytes, rabbitmq: str, erlang: str) -> Access:
+    """Return who may do what once a broker of these versions has imported a file. Raises DefinitionsError."""
+    if len(data) > LARGEST:
+        raise DefinitionsError(f"The file is larger than {LARGEST // 1_000_000} MB.")
+    try:
+        text = in_utf8(data)
+        definitions = msgspec.json.decode(text, type=Definitions)
+    except UnicodeError as error:
+        raise DefinitionsError("This is not UTF-8. Save the file as UTF-8 and try again.") from error
+    except msgspec.DecodeError as error:
+        raise DefinitionsError(f"This is no definitions file: {error}.") from error
+    except RecursionError as error:
+        raise DefinitionsError("This is no definitions file: it is nested too deeply.") from error
+    if not definitions.vhosts and {row.vhost for row in definitions.permissions} == {"/"}:
+        # Every broker has this vhost, and takes such a file.
+        definitions = msgspec.structs.replace(definitions, vhosts=(Vhost("/"),))
+    if not definitions.vhosts:
+        raise DefinitionsError("The file has no vhosts. Export the definitions of the whole broker, not of one vhost.")
+    return access_of(definitions, rabbitmq, erlang)

@@ -1,0 +1,278 @@
+"""What a replay would do, found out without sending anything: where letters would go, and which can't."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from brokers.messages import look
+from brokers.messages.errors import ReplayError
+from brokers.messages.facts import acting_management
+from brokers.messages.identity import digest_of
+from brokers.messages.look_plan import Method
+from brokers.messages.queue_limits import limits_of, refusal
+from brokers.messages.replay.departures import Departures, departures, open_doubts
+from brokers.messages.replay.letter_filter import LetterFilter
+from brokers.messages.replay.outgoing import DROPPED_HEADERS, Outgoing, Preparer
+from brokers.messages.replay.queue_source import refusal_of
+from brokers.messages.replay.spec import Spec
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.properties import headers_of
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
+from brokers.rabbitmq.routing_keys import StepBudget, exact
+from brokers.rabbitmq.structs import Queue
+from brokers.registry.models import Broker
+from brokers.topology.reading import Topology, read_topology
+
+# So many letters are looked at; the rest is taken to be alike.
+EXAMINED_AT_MOST = 5000
+# Where letters are chosen, so many are read to count them.
+SEARCHED_AT_MOST = 50_000
+_IN_INBOX = "It was moved to the inbox. Returning it to the queue would have destroyed it: it had reached its limit."
+
+# So many queues with a limit are asked for.
+_ASKED_AT_MOST = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Way:
+    """Letters that would go the same way. `queues`: those that they reach; none: no binding fits, and they stay."""
+
+    exchange: str
+    routing_key: str
+    queues: tuple[str, ...]
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Stay:
+    """Letters that would stay where they are, and why."""
+
+    reason: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Duplicates:
+    """Letters that a queue would get a second time: they died in another one."""
+
+    queue: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class DryRun:
+    """`total` letters are in the queue, `examined` of them were looked at; where looking could harm, `why` says so.
+
+    `lost_if_rejected`: why letters that the target queue's consumer rejects would be lost, and what to do; else empty.
+    `full`: a sentence for each queue that would drop messages to take them. `size`: the mean of their bodies, in bytes.
+    `died_in`: the queues in which the letters died; `gone`: those of them that are no longer there.
+    """
+
+    total: int
+    examined: int
+    chosen: int = 0
+    why: str = ""
+    go: tuple[Way, ...] = ()
+    stay: tuple[Stay, ...] = ()
+    left_off: tuple[str, ...] = ()
+    lost_if_rejected: str = ""
+    full: tuple[str, ...] = ()
+    size: float = 0
+    duplicates: tuple[Duplicates, ...] = ()
+    died_in: tuple[str, ...] = ()
+    gone: tuple[str, ...] = ()
+
+
+def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: str = "") -> DryRun:
+    """Look at a queue's letters and say what would become of them. Raises BrokerError, and ReplayError as replays do.
+
+    Where the plan is to take letters out of the queue, none is read. A single one that turns out to be at its delivery
+    limit goes to the inbox, as in each look.
+    """
+    max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.all else EXAMINED_AT_MOST
+    facts, plan = look.plan_look(broker, spec.vhost, spec.queue, max_count)
+    total = facts.ready or 0
+    refusal = refusal_of(plan, facts, spec.queue)
+    if refusal:
+        raise ReplayError(refusal)
+    where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
+    if plan.method is not Method.RETURN:
+        why = "Reading its letters would take them out of the queue, so none was read."
+        lost = lost_if_rejected(spec.target.queue, read_topology(*where)) if spec.target.kind == "queue" else ""
+        return DryRun(total, 0, why=why, lost_if_rejected=lost)
+    if facts.queue_type == "classic" and not spec.select.all:
+        # Reading a classic queue changes nothing, however many letters it has.
+        max_count = SEARCHED_AT_MOST
+    forecast = _Forecast(spec, broker, where)
+    taken = 0
+
+    def add(message: look.FoundLetter) -> None:
+        nonlocal taken
+        if message.inbox_id is not None:
+            taken += 1
+            return
+        letter = message.letter
+        forecast.add(
+            Delivery(0, message.redelivered, letter.exchange, letter.routing_key, letter.properties, letter.body),
+        )
+
+    look.look(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add)
+    report = forecast.result(total, *where)
+    if not taken:
+        return report
+    return replace(report, examined=report.examined + taken, stay=(*report.stay, Stay(_IN_INBOX, taken)))
+
+
+def examine(letters: Iterable[Delivery], spec: Spec, source: Broker, where: tuple[Broker, str], total: int) -> DryRun:
+    """Say what would become of letters that were read, in the vhost `where` they would go. Raises BrokerError."""
+    forecast = _Forecast(spec, source, where)
+    for letter in letters:
+        forecast.add(letter)
+    return forecast.result(total, *where)
+
+
+class _Forecast:
+    """Works out, letter by letter, where each would go in the vhost `where`. Raises BrokerError."""
+
+    def __init__(self, spec: Spec, source: Broker, where: tuple[Broker, str]) -> None:
+        queue = source, spec.vhost, spec.queue
+        # Letters that have left the queue before, or may have.
+        self._departed = Departures(doubted=open_doubts(*queue)) if spec.inbox else departures(*queue)
+        self._spec, self._topology = spec, read_topology(*where)
+        self._preparer = Preparer(spec.target, "dry", hold_after=spec.hold_after, impersonates=True)
+        self._filter = LetterFilter(spec.select)
+        self._ways: Counter[tuple[str, str, tuple[str, ...]]] = Counter()
+        self._stays: Counter[str] = Counter()
+        self._left_off: Counter[str] = Counter()
+        self._duplicates: Counter[str] = Counter()
+        self._died_in: set[str] = set()
+        self._gone: set[str] = set()
+        self._examined = self._chosen = self._size = 0
+
+    def add(self, letter: Delivery) -> None:
+        """Judge a letter."""
+        self._examined += 1
+        first = self._spec.first
+        if not self._filter.takes(letter) or (first is not None and self._chosen >= first):
+            return
+        self._chosen += 1
+        self._size += len(letter.body)
+        outgoing = self._preparer.prepare(letter, "")
+        why_held = self._departed.judge(letter, digest_of(letter)).note or outgoing.held
+        if why_held:
+            self._stays[why_held] += 1
+        elif not self._preparer.deletes:
+            self._route(letter, outgoing)
+
+    def result(self, total: int, broker: Broker, vhost: str) -> DryRun:
+        """Return what was found; `total` letters are in the queue, if not more were read. Raises BrokerError."""
+        spec, topology, ways = self._spec, self._topology, self._ways
+        report = DryRun(
+            max(total, self._examined),
+            self._examined,
+            self._chosen,
+            go=tuple(Way(*way, count) for way, count in ways.most_common(50)),
+            stay=tuple(Stay(reason, count) for reason, count in self._stays.most_common(50)),
+            left_off=tuple(sorted(self._left_off)),
+            lost_if_rejected=_lost(ways, topology) if spec.target.kind in {"queue", "own_queue"} else "",
+            size=self._size / max(1, self._chosen),
+            duplicates=tuple(Duplicates(*pair) for pair in self._duplicates.most_common(50)),
+            died_in=tuple(sorted(self._died_in - {""})),
+            gone=tuple(sorted(self._gone)),
+        )
+        return _with_room(report, spec, topology, broker, vhost)
+
+    def _route(self, letter: Delivery, outgoing: Outgoing) -> None:
+        """Count the way that a letter would go."""
+        try:
+            headers = headers_of(letter.properties) or ()
+            sent = headers_of(outgoing.properties) or ()
+        except CodecError:
+            headers = sent = ()
+        self._left_off.update(name.decode(errors="replace") for name, _ in headers if name in DROPPED_HEADERS)
+        exchange, key = outgoing.exchange.decode(errors="replace"), outgoing.routing_key.decode(errors="replace")
+        router = self._topology.router
+        if exchange not in router:
+            self._stays[f"There is no exchange {exchange}."] += 1
+            return
+        queues = tuple(sorted(router.route(exchange, key, sent)))
+        if not queues and self._spec.target.kind == "own_queue" and not exchange:
+            self._stays[f"They died in {key}. This queue is gone."] += 1
+            self._gone.add(key)
+            return
+        if not queues:
+            where = f"exchange {exchange}" if exchange else "the default exchange"
+            self._stays[f"No queue gets key {key or '(empty)'} from {where}."] += 1
+            return
+        self._ways[exchange, key, queues] += 1
+        self._died_in.add(outgoing.died_in)
+        if self._spec.target.kind == "origin" and outgoing.died_in:
+            self._duplicates.update(queue for queue in queues if queue != outgoing.died_in)
+
+
+def _lost(ways: Iterable[tuple[str, str, tuple[str, ...]]], topology: Topology) -> str:
+    """Return the first reason why a queue to which letters are sent directly would lose those that it rejects."""
+    queues = sorted({key for exchange, key, _ in ways if not exchange})
+    return next((why for why in (lost_if_rejected(queue, topology) for queue in queues) if why), "")
+
+
+def _with_room(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
+    """Add which queues have no room for the letters that would reach them. Raises BrokerError."""
+    # Those that were not examined are taken to go the same ways.
+    scale = report.total / report.examined if report.examined else 1
+    for most in (spec.first, len(spec.select.digests)):
+        if most and report.chosen:
+            scale = min(scale, most / report.chosen)
+    reached = [
+        (topology.queues[name], round(way.count * max(1, scale)))
+        for way in report.go
+        for name in way.queues
+        if name in topology.queues
+    ]
+    return replace(report, full=_overfull(broker, vhost, reached, report.size))
+
+
+def lost_if_rejected(name: str, topology: Topology) -> str:
+    """Say why a queue loses letters that were sent to it alone and are rejected, and what to do; else empty. Pure.
+
+    Such a letter has the queue's name as its key. Unless the queue sets another one, it keeps that when it dies.
+    """
+    queue = topology.queues.get(name)
+    if queue is None or queue.type == "stream":
+        return ""
+    dead = topology.dying[name]
+    if dead.exchange is None or dead.keeps:
+        return ""
+    key = name if dead.key is None else dead.key
+    if topology.router.possible(dead.exchange, exact(key), StepBudget()):
+        return ""
+    where = f"exchange {dead.exchange}" if dead.exchange else "the default exchange"
+    remedy = "Bind a queue to that exchange with this key first." if dead.exchange else f"Create a queue {key} first."
+    return f"No queue gets key {key or '(empty)'} from {where}, to which {name} sends its dead letters. {remedy}"
+
+
+def _overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float) -> tuple[str, ...]:
+    """Return a sentence for each queue that would drop messages to take so many letters, of `size` bytes each.
+
+    Raises BrokerError.
+    """
+    more: Counter[str] = Counter()
+    for queue, count in reached:
+        if queue.type != "stream" and (queue.declared or queue.policy or queue.operator_policy):
+            more[queue.name] += count
+    management, sentences = acting_management(broker), []
+    for name, count in more.most_common(_ASKED_AT_MOST):
+        try:
+            record = management.queue(vhost, name)
+        except (ForbiddenError, NotFoundError):
+            continue
+        limits = limits_of(record)
+        # A queue that is seconds old tells no figures yet.
+        current = {"max-length": record.messages or 0, "max-length-bytes": record.message_bytes or 0}
+        sentence = refusal(name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)})
+        sentences += [sentence] if sentence else []
+    return tuple(sentences)
