@@ -14,7 +14,7 @@ from pika import BasicProperties
 
 from benchmarks.probe_broker import own_vhost
 from brokers.probe import flow
-from brokers.probe.usual import percentile
+from brokers.probe.step_statistics import percentile
 from brokers.rabbitmq.amqp.address import Address
 from tests.support.brokers import TestBroker
 

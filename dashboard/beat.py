@@ -19,12 +19,12 @@ django.setup()
 
 from django.db import DatabaseError, close_old_connections  # noqa: E402 - settings come first
 
-from brokers.alerts.waiting import any_due, any_silent  # noqa: E402 - as above
+from brokers.alerts.due_check import any_due, any_silent  # noqa: E402 - as above
 from brokers.collect.due_check import anything_due  # noqa: E402 - as above
-from brokers.jobs.waiting import any_job_waits  # noqa: E402 - as above
+from brokers.jobs.due_check import any_job_waits  # noqa: E402 - as above
 from brokers.leases import now_ms  # noqa: E402 - as above
-from brokers.probe.waiting import any_probe_due  # noqa: E402 - as above
-from dashboard.notifying.waiting import anything_to_tell  # noqa: E402 - as above
+from brokers.probe.due_check import any_probe_due  # noqa: E402 - as above
+from dashboard.notifying.due_check import anything_to_tell  # noqa: E402 - as above
 
 logger = logging.getLogger(__name__)
 

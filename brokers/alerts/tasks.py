@@ -5,9 +5,9 @@ from __future__ import annotations
 from celery import shared_task
 from django.db.models import Q
 
+from brokers.alerts.due_check import silent
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.models import OPEN, Alert, Notification
-from brokers.alerts.waiting import silent
 from brokers.batch_delete import DAY_MS, KEEPS_MS, delete
 from brokers.leases import now_ms
 

@@ -20,7 +20,7 @@ from django.db.models import BinaryField, BooleanField, Func, Q, QuerySet, Value
 
 from brokers.messages import facts, inbox_storage, look, queue_lock
 from brokers.messages.death_history import with_deaths
-from brokers.messages.durable import durable
+from brokers.messages.durable_commits import durable
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import Guard, Method, QueueFacts, WayToLook

@@ -9,7 +9,7 @@ from django.db.models import QuerySet
 
 from brokers.jobs.models import Job
 from brokers.leases import now_ms
-from brokers.messages.durable import durable
+from brokers.messages.durable_commits import durable
 from brokers.messages.groups import group
 from brokers.messages.identity import digest_of
 from brokers.messages.models import InboxLetter, Place

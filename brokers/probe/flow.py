@@ -66,7 +66,7 @@ class Round:
     remedy: str = ""
 
 
-class _Watch:
+class _Stopwatch:
     """Times one step after the other."""
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ def run(address: Address, queue_type: str, within_s: float = _WITHIN_S, protocol
     """Send one message all the way. A step that fails ends the round, which says so."""
     if queue_type not in _QUEUE_TYPES:
         raise ValueError(f"A probe goes through a classic or a quorum queue, not {queue_type!r}.")
-    watch = _Watch()
+    watch = _Stopwatch()
     connection: Connection | Session | None = None
     try:
         with watch.step(Step.CONNECT):
@@ -118,7 +118,7 @@ def run(address: Address, queue_type: str, within_s: float = _WITHIN_S, protocol
             connection.drop()
 
 
-def _over_1_0(watch: _Watch, session: Session, queue_type: str) -> None:
+def _over_1_0(watch: _Stopwatch, session: Session, queue_type: str) -> None:
     queue = f"{PREFIX}{secrets.token_hex(8)}"
     with watch.step(Step.CHANNEL):
         session.begin()
@@ -141,7 +141,7 @@ def _over_1_0(watch: _Watch, session: Session, queue_type: str) -> None:
         session.manage("DELETE", f"/queues/{queue}")
 
 
-def _over_0_9_1(watch: _Watch, connection: Connection, queue_type: str, within_s: float) -> None:
+def _over_0_9_1(watch: _Stopwatch, connection: Connection, queue_type: str, within_s: float) -> None:
     queue = f"{PREFIX}{secrets.token_hex(8)}".encode()
     with watch.step(Step.CHANNEL):
         channel = connection.channel()

@@ -11,9 +11,9 @@ from django.db import connections
 from brokers.batch_delete import DAY_MS, delete
 from brokers.leases import now_ms
 from brokers.probe import flow
+from brokers.probe.due_check import EVERY_MS, due
 from brokers.probe.listeners import listeners
 from brokers.probe.models import ProbePlan, ProbeRound
-from brokers.probe.waiting import EVERY_MS, due
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 

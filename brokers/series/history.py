@@ -11,7 +11,7 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.series import blocks, bulk, snapshots, sql
+from brokers.series import block_totals, blocks, snapshots, sql
 from brokers.series.columns import CorruptBlockError, Floats
 from brokers.series.coverage import Stretch, Window, cover
 from brokers.series.history_segment import (
@@ -106,7 +106,7 @@ class History:
             for name, total in sums.items():
                 stored = RATES.get(name, name)
                 left = (
-                    bulk.add_up(self.segments, kind, chunk_slots, name, open_blocks, tables, total)
+                    block_totals.add_up(self.segments, kind, chunk_slots, name, open_blocks, tables, total)
                     if len(chunk_slots) > 1
                     else chunk_slots
                 )
@@ -235,7 +235,7 @@ def _as_one_sample(
     tables: Tables,
     fields: frozenset[str],
 ) -> tuple[Floats, dict[str, MetricSamples]]:
-    quick = {name: bulk.as_one_sample(segment, kind, name, slots, open_blocks, tables) for name in metrics}
+    quick = {name: block_totals.as_one_sample(segment, kind, name, slots, open_blocks, tables) for name in metrics}
     by_metric = {name: cells for name, cells in quick.items() if cells is not None}
     others = [name for name in metrics if name not in by_metric]
     # Who was there in how many polls is nothing that a whole range can tell.
@@ -244,7 +244,7 @@ def _as_one_sample(
         # Most counters stand still: one of these tells of all.
         still = np.full(len(slots), np.nan)
         if segment.level is Level.RAW and shape_of(kind, name) is Shape.COUNTER:
-            still = bulk.standing_still(segment, name, slots, open_blocks, tables)
+            still = block_totals.standing_still(segment, name, slots, open_blocks, tables)
         alike = ~np.isnan(still)
         like = np.where(alike, slots[np.argmax(alike)], slots)
         distinct = np.unique(like)

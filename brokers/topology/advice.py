@@ -34,7 +34,7 @@ class Advice(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Advised:
+class AdviceItem:
     """One piece of advice, with the queues that it is about."""
 
     advice: Advice
@@ -57,43 +57,43 @@ class Advised:
 _ON_PURPOSE = frozenset({Code.EVAPORATES, Code.CAUGHT})
 
 
-def advise(topology: Topology) -> tuple[Advised, ...]:
+def advise(topology: Topology) -> tuple[AdviceItem, ...]:
     """Return all advice; a vhost that is declared well gets none."""
     rules = (_lost, _endless, _idle_arguments, _idle_policies, _deprecated)
     return tuple(advised for rule in rules for advised in rule(topology))
 
 
-def _deprecated(topology: Topology) -> Iterator[Advised]:
+def _deprecated(topology: Topology) -> Iterator[AdviceItem]:
     for policy in topology.policies.values():
         if "ha-mode" in policy.keys:
-            yield Advised(Advice.MIRRORED, (), policy.name)
+            yield AdviceItem(Advice.MIRRORED, (), policy.name)
     transient = [name for name, queue in topology.queues.items() if queue.durable is False and queue.exclusive is False]
     if transient:
-        yield Advised(Advice.TRANSIENT, tuple(sorted(transient)))
+        yield AdviceItem(Advice.TRANSIENT, tuple(sorted(transient)))
 
 
-def _lost(topology: Topology) -> Iterator[Advised]:
+def _lost(topology: Topology) -> Iterator[AdviceItem]:
     for name, faults in sorted(topology.letter_routes.faults.items()):
         for fault in faults:
             if fault.code not in _ON_PURPOSE:
-                yield Advised(Advice.LOST, (name,), fault=fault)
+                yield AdviceItem(Advice.LOST, (name,), fault=fault)
 
 
-def _endless(topology: Topology) -> Iterator[Advised]:
+def _endless(topology: Topology) -> Iterator[AdviceItem]:
     """Yield queues whose rejected messages can go nowhere but into a queue that gives them back."""
-    ways = LetterRouter(topology.dying.values(), topology.router, StepBudget())
+    ways = LetterRouter(topology.dead_lettering.values(), topology.router, StepBudget())
     try:
-        for name, dying in sorted(topology.dying.items()):
+        for name, dying in sorted(topology.dead_lettering.items()):
             on = {queue for queue, _ in ways.first(dying)}
             back = {queue for target in on for queue, _ in ways.first(ways.queues[target])}
             waits = all(ways.queues[target].expires for target in on)
             if back == {name} and name not in on and waits and not dying.expires:
-                yield Advised(Advice.ENDLESS, (name, *sorted(on)))
+                yield AdviceItem(Advice.ENDLESS, (name, *sorted(on)))
     except BudgetSpentError:
         return
 
 
-def _idle_arguments(topology: Topology) -> Iterator[Advised]:
+def _idle_arguments(topology: Topology) -> Iterator[AdviceItem]:
     queues_by_reason: dict[tuple[str, str], list[str]] = {}
     for name, queue in sorted(topology.queues.items()):
         if queue.declared:
@@ -103,10 +103,10 @@ def _idle_arguments(topology: Topology) -> Iterator[Advised]:
                 if setting.remark and setting.source == ARGUMENT:
                     queues_by_reason.setdefault((f"x-{setting.name}", setting.remark), []).append(name)
     for (argument, remark), queues in queues_by_reason.items():
-        yield Advised(Advice.IDLE_ARGUMENT, tuple(queues), name=argument, says=remark)
+        yield AdviceItem(Advice.IDLE_ARGUMENT, tuple(queues), name=argument, says=remark)
 
 
-def _idle_policies(topology: Topology) -> Iterator[Advised]:
+def _idle_policies(topology: Topology) -> Iterator[AdviceItem]:
     """Yield policies that match queues, none of which has them."""
     used = {queue.policy for queue in topology.queues.values()}
     for policy in topology.policies.values():
@@ -119,4 +119,4 @@ def _idle_policies(topology: Topology) -> Iterator[Advised]:
         ]
         if matched and all(topology.queues[name].policy for name in matched):
             others = sorted({topology.queues[name].policy or "" for name in matched})
-            yield Advised(Advice.IDLE_POLICY, tuple(matched), name=policy.name, says=", ".join(others))
+            yield AdviceItem(Advice.IDLE_POLICY, tuple(matched), name=policy.name, says=", ".join(others))

@@ -34,7 +34,7 @@ def existing_retries(topology: Topology) -> dict[str, ExistingRetry]:
 
 
 def _built(topology: Topology) -> Iterator[ExistingRetry]:
-    for queue, dying in topology.dying.items():
+    for queue, dying in topology.dead_lettering.items():
         entry = f"{queue}.retry"
         if dying.exchange == entry and all(entry + end in topology.exchanges for end in _EXCHANGES):
             rooms: list[str] = []
@@ -51,7 +51,9 @@ def _of_libraries(topology: Topology) -> Iterator[ExistingRetry]:
 
 def _by_shape(topology: Topology, waiting: Set[str]) -> Iterator[ExistingRetry]:
     """Yield delay queues that have the same way back, with the exchanges that lead to them alone."""
-    way_back = {name: (topology.dying[name].exchange, topology.dying[name].key) for name in sorted(waiting)}
+    way_back = {
+        name: (topology.dead_lettering[name].exchange, topology.dead_lettering[name].key) for name in sorted(waiting)
+    }
     parts: dict[object, tuple[list[str], list[str]]] = {way: ([], []) for way in way_back.values()}
     for name, way in way_back.items():
         parts[way][1].append(name)

@@ -11,7 +11,7 @@ from brokers.rabbitmq.links import Link
 from brokers.rabbitmq.routing import DEFAULT_EXCHANGE
 from brokers.topology.clients import Client
 from brokers.topology.existing_retries import ExistingRetry, existing_retries
-from brokers.topology.fold import Group, fold
+from brokers.topology.name_groups import Group, fold
 from brokers.topology.reading import Topology
 
 # So many exchanges and queues are drawn one by one.
@@ -175,7 +175,7 @@ def _bindings(topology: Topology, links: _Links) -> None:
 
 
 def _deaths(topology: Topology, links: _Links, waiting: Collection[str]) -> None:
-    for name, dying in topology.dying.items():
+    for name, dying in topology.dead_lettering.items():
         if dying.exchange is None:
             continue
         way = Way.RETRY if name in waiting else Way.DEAD
@@ -214,7 +214,7 @@ def _with_retries(
         if source in parts and ends[0] == ends[1]:
             continue
         if source in parts and retries[parts[source]].queue in {"", target[1]}:
-            for wait in sorted(topology.dying[room].ttl_ms or 0 for room in retries[parts[source]].rooms):
+            for wait in sorted(topology.dead_lettering[room].ttl_ms or 0 for room in retries[parts[source]].rooms):
                 folded.add(ends[0], ends[1], Way.RETRY, str(wait))
         elif source in parts:
             folded.add(ends[0], ends[1], Way.DEAD)

@@ -29,11 +29,11 @@ class Inlet:
 @dataclass(frozen=True, slots=True)
 class Inflow:
     """What reaches a queue beside messages that are sent to it by its name. `letters_of`: queues whose dead letters
-    can get there. `whole`: False where there is more than is told."""
+    can get there. `complete`: False where there is more than is told."""
 
     inlets: tuple[Inlet, ...]
     letters_of: tuple[str, ...]
-    whole: bool = True
+    complete: bool = True
 
 
 def inflow(topology: Topology, queue: str) -> Inflow:
@@ -60,10 +60,10 @@ def inflow(topology: Topology, queue: str) -> Inflow:
 
 
 def _letters(topology: Topology, queue: str) -> tuple[tuple[str, ...], bool]:
-    ways = LetterRouter(topology.dying.values(), topology.router, StepBudget())
+    ways = LetterRouter(topology.dead_lettering.values(), topology.router, StepBudget())
     sources: list[str] = []
     try:
-        for name, dying in sorted(topology.dying.items()):
+        for name, dying in sorted(topology.dead_lettering.items()):
             if any(reached == queue for reached, _ in ways.first(dying)):
                 sources.append(name)
     except BudgetSpentError:

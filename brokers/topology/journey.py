@@ -9,7 +9,7 @@ from enum import StrEnum
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.dead_letter_routes import DeadLettering, Reason
 from brokers.rabbitmq.routing import Hop, copies
-from brokers.topology.near import Miss, misses
+from brokers.topology.missed_bindings import Miss, misses
 from brokers.topology.reading import Topology
 
 # A message can be followed through so many queues. A fan-out of dead letters may have thousands.
@@ -95,7 +95,7 @@ def _deaths(topology: Topology, queues: Iterable[str], keys: tuple[str, ...], he
     for queue, own, head, before in waiting:
         if len(deaths) == _MOST_DEATHS:
             break
-        dying = topology.dying[queue]
+        dying = topology.dead_lettering[queue]
         onward = own if dying.key is None else (dying.key,)
         marked = head if dying.exchange is None else _marked(head, dying, topology.router.old)
         death = _death(topology, dying, own[0], onward, marked, before)

@@ -9,7 +9,7 @@ from typing import Final
 
 from brokers.rabbitmq.dead_letter_problems import Code
 from brokers.rabbitmq.policy import in_effect
-from brokers.topology.advice import Advice, Advised
+from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client
 from brokers.topology.reading import Topology
 
@@ -35,20 +35,20 @@ class Evidence:
     publish_rate: float = math.nan
 
 
-def advise_live(topology: Topology, evidence: Evidence) -> tuple[Advised, ...]:
+def advise_live(topology: Topology, evidence: Evidence) -> tuple[AdviceItem, ...]:
     """Return the advice that the evidence proves."""
     return (*_of_clients(evidence), *_of_queues(topology, evidence), *_of_broker(topology, evidence))
 
 
-def _of_clients(evidence: Evidence) -> Iterator[Advised]:
+def _of_clients(evidence: Evidence) -> Iterator[AdviceItem]:
     for client in evidence.clients:
         if client.dropped:
-            yield Advised(Advice.DROPPED, (), client.name, figure=client.dropped)
+            yield AdviceItem(Advice.DROPPED, (), client.name, figure=client.dropped)
         if client.unlimited_unacked >= _MANY_UNACKED:
-            yield Advised(Advice.UNLIMITED_PREFETCH, (), client.name, figure=client.unlimited_unacked)
+            yield AdviceItem(Advice.UNLIMITED_PREFETCH, (), client.name, figure=client.unlimited_unacked)
 
 
-def _of_queues(topology: Topology, evidence: Evidence) -> Iterator[Advised]:
+def _of_queues(topology: Topology, evidence: Evidence) -> Iterator[AdviceItem]:
     routes = topology.letter_routes
     for name, ready in sorted(evidence.ready.items()):
         queue = topology.queues.get(name)
@@ -57,21 +57,21 @@ def _of_queues(topology: Topology, evidence: Evidence) -> Iterator[Advised]:
         policy = topology.in_force(queue)
         for fault in routes.faults.get(name, ()):
             if fault.code is Code.EVAPORATES:
-                yield Advised(Advice.EVAPORATES, (name,), fault=fault, figure=ready)
+                yield AdviceItem(Advice.EVAPORATES, (name,), fault=fault, figure=ready)
         bounded = any(in_effect(key, queue.declared, policy, queue.type) is not None for key in _BOUNDS)
         # These need no consumer, and a limit would lose dead letters.
         holds_letters = name in routes.dead_letter_queues or name in routes.waiting
         if ready >= _UNBOUNDED_READY and evidence.consumers.get(name) == 0 and not bounded and not holds_letters:
-            yield Advised(Advice.UNBOUNDED, (name,), figure=ready)
+            yield AdviceItem(Advice.UNBOUNDED, (name,), figure=ready)
         lasting = queue.durable and not queue.exclusive and not queue.auto_delete
         single = queue.type == "classic" and "ha-mode" not in policy
         if evidence.nodes >= _QUORUM_NODES and ready >= _UNREPLICATED_READY and lasting and single:
-            yield Advised(Advice.UNREPLICATED, (name,), figure=ready)
+            yield AdviceItem(Advice.UNREPLICATED, (name,), figure=ready)
 
 
-def _of_broker(topology: Topology, evidence: Evidence) -> Iterator[Advised]:
+def _of_broker(topology: Topology, evidence: Evidence) -> Iterator[AdviceItem]:
     open_rate = evidence.connection_open_rate
     if open_rate >= 1 and open_rate / 2 <= evidence.publish_rate <= open_rate * 2:
-        yield Advised(Advice.CONNECTION_CHURN, (), figure=open_rate)
+        yield AdviceItem(Advice.CONNECTION_CHURN, (), figure=open_rate)
     if evidence.nodes and (3,) <= topology.release < _OLDEST_SUPPORTED:
-        yield Advised(Advice.UNSUPPORTED, (), topology.version)
+        yield AdviceItem(Advice.UNSUPPORTED, (), topology.version)

@@ -45,14 +45,14 @@ class Topology:
         return Router(self.queues, self.exchanges.values(), self.bindings, self.policies.values(), self.version)
 
     @cached_property
-    def dying(self) -> Mapping[str, DeadLettering]:
+    def dead_lettering(self) -> Mapping[str, DeadLettering]:
         """What each queue does with messages that die in it. Nothing dies in a stream."""
         return {name: self._dying(queue) for name, queue in self.queues.items()}
 
     @cached_property
     def letter_routes(self) -> dead_letters.LetterRoutes:
         """Where dead letters go, and what is wrong with that."""
-        return dead_letters.find(self.dying.values(), self.router, version=self.version)
+        return dead_letters.find(self.dead_lettering.values(), self.router, version=self.version)
 
     @property
     def age_s(self) -> float:

@@ -175,7 +175,7 @@ def _able(topology: Topology, name: str, tries: int, *, sets_limit: bool) -> Que
         raise RetryRefusedError(f"There is no queue {name}.")
     if topology.release < _SINCE:
         raise RetryRefusedError("A retry needs RabbitMQ 3.10 or later.")
-    if topology.release < _LAST_DEATH_SINCE and set(topology.dying[name].reasons) - {Reason.REJECTED}:
+    if topology.release < _LAST_DEATH_SINCE and set(topology.dead_lettering[name].reasons) - {Reason.REJECTED}:
         raise RetryRefusedError(
             f"{name} has a time to live, a length limit or a delivery limit. A retry for it needs RabbitMQ 4.0: "
             "older versions would drop messages that run into the limit."

@@ -5,7 +5,7 @@ from __future__ import annotations
 from celery import shared_task
 
 from brokers import leases
-from brokers.topology import copies
+from brokers.topology import definition_copies
 from brokers.topology.models import DismissedAdvice
 
 
@@ -13,4 +13,4 @@ from brokers.topology.models import DismissedAdvice
 def copy_definitions() -> int:
     """Copy the definitions of brokers once a night, and forget dismissals that have ended."""
     DismissedAdvice.objects.filter(until_ms__lte=leases.now_ms()).delete()
-    return copies.copy_due()
+    return definition_copies.copy_due()

@@ -19,7 +19,7 @@ from brokers.rabbitmq.operations.operation import Operation, Right, Step, subjec
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
-from brokers.topology.copies import whole_definitions
+from brokers.topology.definition_copies import whole_definitions
 from dashboard.accounts import trail
 from dashboard.accounts.audit import Act, Actor, ActOutcome, ActRefusedError, act, redacted
 from dashboard.accounts.guards import Place, require

@@ -7,10 +7,10 @@ from dataclasses import asdict
 from brokers.collect.asking.capability_cache import decode
 from brokers.collect.models import PollState
 from brokers.probe import services
+from brokers.probe.due_check import EVERY_MS
 from brokers.probe.flow import PROTOCOLS
 from brokers.probe.models import ProbePlan, ProbeRound
 from brokers.probe.services import Probe
-from brokers.probe.waiting import EVERY_MS
 from brokers.rabbitmq.capabilities import release_of
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, act

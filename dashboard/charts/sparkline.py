@@ -35,7 +35,7 @@ def sparkline(values: Values, second: Values | None = None, floor: float = 0, ar
     place, however many it has. The dot marks the last point, where that is known. Negative values are drawn as zero.
     """
     values, second = _trimmed(values, second)
-    if len(values) == 1:
+    if len(values) == 1 and len(second or ()) <= 1:
         # The first reading is a level line: a dot at the edge would look like a fault.
         values, second = [*values] * 2, second and [*second] * 2
     finite = [value for value in values if value is not None and isfinite(value)]

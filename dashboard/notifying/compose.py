@@ -23,7 +23,7 @@ from brokers.alerts.receivers import receivers
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.notifying import messages
-from dashboard.notifying.waiting import failing, just_over, not_notified, notified, to_remind_of, to_tell_again
+from dashboard.notifying.due_check import failing, just_over, not_notified, notified, to_remind_of, to_tell_again
 from dashboard.queries.alerts.current_values import update_values
 
 # The names that a rule and a broker had when a message was written.

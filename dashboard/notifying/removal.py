@@ -25,7 +25,7 @@ def tell_end(instance: Rule | Broker, **_: Any) -> None:
     from brokers.alerts.delivery import LEASE_MS  # noqa: PLC0415
     from dashboard.notifying import messages  # noqa: PLC0415
     from dashboard.notifying.compose import beginnings, incidents, notified_channels, notify, read_group  # noqa: PLC0415
-    from dashboard.notifying.waiting import notified  # noqa: PLC0415
+    from dashboard.notifying.due_check import notified  # noqa: PLC0415
 
     now, is_rule = now_ms(), isinstance(instance, Rule)
     groups = notified().filter(**{"rule" if is_rule else "broker": instance})

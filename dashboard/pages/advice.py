@@ -17,7 +17,7 @@ from django.views.decorators.http import require_POST
 
 from brokers import leases
 from brokers.registry.models import Broker
-from brokers.topology.advice import Advised
+from brokers.topology.advice import AdviceItem
 from brokers.topology.models import DismissedAdvice
 from brokers.topology.reading import Topology
 from dashboard.accounts.audit import by_request
@@ -32,7 +32,7 @@ _LONGEST: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Dismissed:
+class Dismissal:
     """Advice that is not shown, until when, and why."""
 
     title: str
@@ -43,15 +43,15 @@ class Dismissed:
 
 
 def notes_on(
-    broker: Broker, vhost: str, topology: Topology, advice_list: Iterable[Advised]
-) -> tuple[list[Note], list[Dismissed]]:
+    broker: Broker, vhost: str, topology: Topology, advice_list: Iterable[AdviceItem]
+) -> tuple[list[Note], list[Dismissal]]:
     """Return the advice that is open, and that which somebody dismissed."""
     rows = DismissedAdvice.objects.filter(broker=broker, vhost=vhost, until_ms__gt=leases.now_ms())
     hidden = {row.key: row for row in rows}
     notes = [note(advised, tuple(fixes(broker.pk, vhost, topology, advised))) for advised in advice_list]
     notes.sort(key=lambda entry: entry.tone != "warning")
     dismissed = [
-        Dismissed(entry.title, row.reason, row.by_whom, dt.datetime.fromtimestamp(row.until_ms / 1000, dt.UTC), row.key)
+        Dismissal(entry.title, row.reason, row.by_whom, dt.datetime.fromtimestamp(row.until_ms / 1000, dt.UTC), row.key)
         for entry in notes
         if (row := hidden.get(entry.key)) is not None
     ]

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from django.urls import reverse
 
 from brokers.rabbitmq.dead_letter_problems import Code
-from brokers.topology.advice import Advice, Advised
+from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.queue_policy import queue_policy
 from brokers.topology.reading import Topology
 from dashboard.queries.queues.addresses import queue_url
@@ -17,10 +17,10 @@ from dashboard.queries.queues.addresses import queue_url
 
 def _limit_is_safe(topology: Topology, queue: str) -> bool:
     """An overflow argument may go before the policy, and a full queue would lose what comes back from a retry."""
-    return "x-overflow" not in topology.queues[queue].declared and topology.dying[queue].exchange is None
+    return "x-overflow" not in topology.queues[queue].declared and topology.dead_lettering[queue].exchange is None
 
 
-def fixes(broker_id: int, vhost: str, topology: Topology, advised: Advised) -> Iterator[tuple[str, str]]:
+def fixes(broker_id: int, vhost: str, topology: Topology, advised: AdviceItem) -> Iterator[tuple[str, str]]:
     """Yield links as (text, address), the fix first."""
 
     def page(view: str, /, *args: str, **query: object) -> str:

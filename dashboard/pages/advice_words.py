@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers.topology.advice import Advice, Advised
+from brokers.topology.advice import Advice, AdviceItem
 from dashboard import formats
 from dashboard.lists.dead_letters.words import of_queue
 from dashboard.queries.topology.words import names
@@ -100,7 +100,7 @@ class Note:
     links: tuple[tuple[str, str], ...]
 
 
-def note(advised: Advised, links: tuple[tuple[str, str], ...] = ()) -> Note:
+def note(advised: AdviceItem, links: tuple[tuple[str, str], ...] = ()) -> Note:
     """Return a piece of advice in words."""
     queues = advised.queues or ("",)
     values = {

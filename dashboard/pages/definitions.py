@@ -18,7 +18,7 @@ from brokers.rabbitmq.operations.definitions import Comparison, Difference, comp
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
-from brokers.topology import copies
+from brokers.topology import definition_copies
 from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, require
@@ -54,7 +54,7 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
         try:
             if "copy" in request.POST:
                 require(rights, Role.ADMINISTRATOR, broker)
-                copies.keep(broker, acting.definitions_of(by_request(request), broker, ""))
+                definition_copies.keep(broker, acting.definitions_of(by_request(request), broker, ""))
                 return redirect(here)
             text, other, beside = _source(request, rights, broker, vhost)
             if beside:
@@ -149,7 +149,7 @@ def _source(request: HttpRequest, rights: Rights, broker: Broker, vhost: str) ->
     copy = DefinitionsCopy.objects.filter(broker=broker, pk=int(number[:18])).first()
     if copy is None:
         raise Http404("There is no such copy any more.")
-    return "", copies.opened(copy), ""
+    return "", definition_copies.opened(copy), ""
 
 
 def _text(request: HttpRequest, name: str) -> str:

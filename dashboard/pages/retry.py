@@ -28,7 +28,7 @@ from dashboard.pages.operations import tell_done
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.queues.addresses import queue_url
 from dashboard.queries.replays.replay_targets import queue_names
-from dashboard.queries.topology.look import Looks
+from dashboard.queries.topology.node_styles import NodeStyles
 from dashboard.queries.topology.picture import picture
 
 
@@ -75,7 +75,7 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     }
     if retry is not None:
         [facts] = facts_of(rights, leases.now_ms(), [broker_id])
-        looks = Looks(rights, facts, vhost, retry.after, {})
+        looks = NodeStyles(rights, facts, vhost, retry.after, {})
         context["picture"] = picture(retry.outline(), looks)
         context["definitions"] = [
             (OPERATIONS[step.operation].title, json.dumps(_without(step.values), ensure_ascii=False))

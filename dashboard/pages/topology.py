@@ -15,7 +15,7 @@ from django.views.decorators.http import require_safe
 from brokers import leases
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.topology.advice import Advised, advise
+from brokers.topology.advice import AdviceItem, advise
 from brokers.topology.graph import Kind, Way, draw
 from brokers.topology.live_advice import advise_live
 from brokers.topology.mermaid import mermaid
@@ -28,8 +28,8 @@ from dashboard.lists.shovels import links_of
 from dashboard.pages.advice import DAYS, notes_on
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.topology.evidence import clients_of, evidence_of
-from dashboard.queries.topology.look import Looks
-from dashboard.queries.topology.page import answers, asked_of, busiest_vhost, steps_of, suggested
+from dashboard.queries.topology.node_styles import NodeStyles
+from dashboard.queries.topology.page import answers, busiest_vhost, question_of, steps_of, suggested
 from dashboard.queries.topology.picture import picture
 
 # Parts of the page that are replaced by themselves: they show no advice.
@@ -67,12 +67,12 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
     if address.get("format") == "mermaid":
         return HttpResponse(mermaid(graph), content_type="text/plain; charset=utf-8")
-    answered = answers(topology, asked_of(address))
-    advice: tuple[Advised, ...] = ()
+    answered = answers(topology, question_of(address))
+    advice: tuple[AdviceItem, ...] = ()
     if request.headers.get("HX-Target") not in _PARTS:
         advice = advise(topology) + advise_live(topology, evidence_of(rights, facts, vhost, clients or ()))
     notes, dismissed = notes_on(broker, vhost, topology, advice)
-    looks = Looks(rights, facts, vhost, topology, address, clients or ())
+    looks = NodeStyles(rights, facts, vhost, topology, address, clients or ())
     context |= {
         "picture": picture(graph, looks, steps_of(answered.route), looks.into),
         "legend": (

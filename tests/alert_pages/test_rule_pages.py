@@ -67,7 +67,8 @@ def test_a_rule_for_a_queue_whose_name_ends_in_a_blank_watches_it(admin):
 
 def test_it_is_tested_on_what_was_stored(shop, admin):
     said = words(admin.get("/alerts/rules/past", ASKED | {"span": "1d"}))
-    assert "It would have fired once in the last 24 hours." in said
+    # It claims nothing of the 23 hours that it has no figures of.
+    assert "It would have fired once in the 1 h of history." in said
     assert "for 10 min" in said
     assert "pay.in on shop, up to 700 s" in said
     assert "It would not have fired" in words(admin.get("/alerts/rules/past", ASKED | {"threshold": "900"}))

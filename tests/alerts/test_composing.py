@@ -20,7 +20,7 @@ from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.notifying.compose import compose
-from dashboard.notifying.waiting import anything_to_tell
+from dashboard.notifying.due_check import anything_to_tell
 from tests.alerts import histories
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook, told
 from tests.support.builders import make_broker

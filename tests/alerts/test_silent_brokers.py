@@ -7,9 +7,9 @@ import itertools
 import pytest
 
 from brokers.alerts import broker_outages
+from brokers.alerts.due_check import any_silent
 from brokers.alerts.evaluate import evaluate
 from brokers.alerts.models import Alert
-from brokers.alerts.waiting import any_silent
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.registry.models import Broker
 from tests.alerts.histories import START, changes, declare, make_rule, poll

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from brokers.collect.definitions.ask import Declared
+from brokers.collect.definitions.ask import BrokerDefinitions
 from brokers.collect.definitions.facts import declarations_of
 from brokers.rabbitmq.structs import Policy, Queue
 from brokers.registry.details import QueueDetail
@@ -21,7 +21,7 @@ CATCH_ALL = Policy(
 )
 
 
-def details(declared: Declared, known: dict[ObjectName, KnownObject] | None = None) -> dict[str, QueueDetail]:
+def details(declared: BrokerDefinitions, known: dict[ObjectName, KnownObject] | None = None) -> dict[str, QueueDetail]:
     found = declarations_of(declared, {Kind.QUEUE: known or {}}).details[Kind.QUEUE]
     return {name.name: msgspec.json.decode(raw, type=QueueDetail) for name, raw in found.items()}
 
@@ -30,8 +30,8 @@ def queue(name: str, kind: str = "classic", **arguments: object) -> Queue:
     return Queue(name=name, vhost="v", type=kind, policy="dead", arguments=arguments)
 
 
-def declared(*queues: Queue) -> Declared:
-    return Declared(
+def declared(*queues: Queue) -> BrokerDefinitions:
+    return BrokerDefinitions(
         policies=[CATCH_ALL], exchanges=[], queues=list(queues), bindings=[], bindings_wanted=True, closed=frozenset()
     )
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from brokers.collect.answers.types import Samples, Scrape
 from brokers.collect.frame.counter_source import Base
 from brokers.collect.frame.labels import LabelCache
-from brokers.collect.frame.placing import Placing, summed
+from brokers.collect.frame.slot_positions import Placing, summed
 from brokers.rabbitmq.incremental_parser import IncrementalParser
 from brokers.series.codec import encode
 from tests.collect.test_frame import CONSUMERS, DELIVERED, INTO, READY, RUNNING, UNACKED, following, made, world

@@ -3,7 +3,7 @@
 import pytest
 from django.db import connection, transaction
 
-from brokers.messages.durable import durable
+from brokers.messages.durable_commits import durable
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

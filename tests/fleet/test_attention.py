@@ -71,8 +71,11 @@ def test_it_has_nothing_to_say_of_a_quiet_broker() -> None:
     ("all_facts", "said"),
     [
         ([broker()], "All nodes are running without alarms, and every queue that needs a consumer has one."),
-        ([broker(whole=False, nodes=())], "No problems in the vhosts that you can see."),
-        ([broker(), broker(whole=False, nodes=())], "All nodes of the brokers that you can see as a whole are running"),
+        ([broker(sees_all_vhosts=False, nodes=())], "No problems in the vhosts that you can see."),
+        (
+            [broker(), broker(sees_all_vhosts=False, nodes=())],
+            "All nodes of the brokers that you can see as a whole are running",
+        ),
         ([broker(), broker(condition=Condition.PAUSED)], "All nodes of the brokers that report figures are running"),
         ([broker(nodes=(node(memory_alarm=float("nan")),))], "not every node reports whether it runs and whether"),
         ([broker(nodes=())], "not every node reports"),
@@ -164,7 +167,9 @@ def test_it_gives_the_command_that_opens_a_vhost() -> None:
 
 
 def test_it_gives_no_command_and_no_user_to_a_person_limited_to_vhosts() -> None:
-    facts = broker(whole=False, nodes=(), username="warren", vhosts=(VhostFigures(0, "mine", readable=False),))
+    facts = broker(
+        sees_all_vhosts=False, nodes=(), username="warren", vhosts=(VhostFigures(0, "mine", readable=False),)
+    )
     [need] = problem_notices(facts)
     assert need.command == ""
     assert "warren" not in (need.why + need.sentence)
@@ -256,7 +261,7 @@ def test_a_queue_that_is_down_is_critical_and_told_below_a_node_that_is() -> Non
 
 
 def test_who_sees_no_nodes_hears_that_publishers_are_blocked() -> None:
-    (found,) = problem_notices(broker(whole=False, blocked=True))
+    (found,) = problem_notices(broker(sees_all_vhosts=False, blocked=True))
     assert (found.severity, found.sentence) == (Severity.CRITICAL, "blocks all publishers")
 
 

@@ -41,7 +41,7 @@ def lost(
     figures = {"ready": FULL, "consumers": float(taken > 0), "publish_rate": RATE, "deliver_rate": taken} | now
     table = LatestTable(SLOTS, [KnownObject(4, "/", "a", msgspec.json.encode(detail), 0, None)], _columns(figures))
     none = np.empty(0, dtype=np.int64)
-    shown = LatestSnapshot(1, 1, now_s * 1000, 5_000, True, 1, {Kind.QUEUE: table}, none, (), tuple(frames))
+    shown = LatestSnapshot(1, 1, now_s * 1000, 5_000, True, {Kind.QUEUE: table}, none, (), tuple(frames))
     return loss_rates(shown, before=before).get(0, 0.0)
 
 

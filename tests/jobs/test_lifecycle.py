@@ -12,11 +12,11 @@ from django.db import OperationalError, connections
 from brokers import leases
 from brokers.jobs import kinds, services
 from brokers.jobs import worker as worker_module
+from brokers.jobs.due_check import any_job_waits
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import Reason, RunningJob, Stop
 from brokers.jobs.services import BusyError, EndedError
 from brokers.jobs.signals import job_ended
-from brokers.jobs.waiting import any_job_waits
 from brokers.jobs.worker import LEASE_MS, MOST_INTERRUPTIONS, Worker
 from tests.jobs.conftest import RunFunction
 from tests.support.collected import wait_until

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.messages.lines import LineError, read_lines
+from brokers.messages.json_lines import LineError, read_lines
 from brokers.messages.models import InboxLetter
 from brokers.rabbitmq.amqp.letter import Letter
 from dashboard.accounts.models import AuditEntry

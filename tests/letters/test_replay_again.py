@@ -13,8 +13,8 @@ from brokers.messages import inbox
 from brokers.messages.models import InboxLetter, LedgerPage, Place
 from brokers.messages.queue_lock import QueueLock
 from brokers.messages.replay import doubt_decisions, ledger, safety_queue_letters
-from brokers.messages.replay.flight import Flight
 from brokers.messages.replay.ledger import LetterOutcome
+from brokers.messages.replay.page_publisher import Flight
 from brokers.messages.replay.spec import ChosenLetters, Target
 from brokers.messages.scan import WantedLetters, scan
 from tests.letters.test_replay import SENT, counts

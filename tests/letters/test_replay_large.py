@@ -6,9 +6,9 @@ import pika
 import pytest
 
 from brokers.messages.replay import page as pages
-from brokers.messages.replay.flight import Flight
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.page import Page, PageLetter
+from brokers.messages.replay.page_publisher import Flight
 from brokers.rabbitmq.amqp.errors import closed
 from tests.letters.test_replay import SENT, counts
 from tests.support.letters import Shop, replay, watched

@@ -49,8 +49,10 @@ def test_it_draws_each_run_of_known_values_as_a_line_of_its_own(
     values: list[float | None], second: list[float | None], floor: float
 ) -> None:
     spark = sparkline(values, second=second, floor=floor)
-    assert [len(part) for part in drawn(spark.line)] == [len(run) for run in runs(values)]
-    assert [len(part) for part in drawn(spark.line2)] == [len(run) for run in runs(second)]
+    # The very first reading is a level line.
+    times = 2 if values and not runs(values[:-1]) and not runs(second[:-1]) else 1
+    assert [len(part) for part in drawn(spark.line)] == [times * len(run) for run in runs(values)]
+    assert [len(part) for part in drawn(spark.line2)] == [times * len(run) for run in runs(second)]
     for part in drawn(spark.line) + drawn(spark.line2):
         places = [x for x, _ in part]
         assert places == sorted(places)

@@ -8,7 +8,7 @@ import pytest
 
 from brokers import leases
 from brokers.batch_delete import DAY_MS
-from brokers.topology import copies
+from brokers.topology import definition_copies
 from brokers.topology.models import DefinitionsCopy
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
@@ -19,9 +19,9 @@ from tests.support.builders import make_broker
 def test_each_broker_is_copied_once_a_night(any_broker: TestBroker, monkeypatch: pytest.MonkeyPatch) -> None:
     register(any_broker)
     now = leases.now_ms()
-    assert [copies.copy_due(), copies.copy_due()] == [1, 0]
+    assert [definition_copies.copy_due(), definition_copies.copy_due()] == [1, 0]
     monkeypatch.setattr(leases, "now_ms", lambda: now + DAY_MS)
-    assert [copies.copy_due(), copies.copy_due()] == [1, 0]
+    assert [definition_copies.copy_due(), definition_copies.copy_due()] == [1, 0]
 
 
 @pytest.mark.django_db
@@ -31,11 +31,11 @@ def test_only_what_differs_is_kept_and_thirty_of_them() -> None:
     def told(number: int) -> dict[str, Any]:
         return {"queues": [{"name": f"q{one}", "vhost": "/"} for one in range(number)]}
 
-    first = copies.keep(broker, told(2))
-    assert copies.keep(broker, {"queues": told(2)["queues"][::-1]}).pk == first.pk
-    assert copies.keep(broker, told(5)).changes == 3
+    first = definition_copies.keep(broker, told(2))
+    assert definition_copies.keep(broker, {"queues": told(2)["queues"][::-1]}).pk == first.pk
+    assert definition_copies.keep(broker, told(5)).changes == 3
     for number in range(40):
-        copies.keep(broker, told(number))
+        definition_copies.keep(broker, told(number))
     kept = DefinitionsCopy.objects.order_by("made_ms", "pk")
-    assert len(kept) == copies.MOST
-    assert len(copies.opened(kept[len(kept) - 1])["queues"]) == 39
+    assert len(kept) == definition_copies.MOST
+    assert len(definition_copies.opened(kept[len(kept) - 1])["queues"]) == 39

@@ -19,6 +19,7 @@ from tests.collect.conftest import Tick, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.collected import wait_until
+from tests.support.dashboard_server import free_port
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -159,3 +160,23 @@ def test_more_than_a_few_go_on_in_a_job_that_says_how_far_it_is_and_can_be_undon
     entry = AuditEntry.objects.get(action="queue.delete", outcome="done")
     admin.post(f"/brokers/{shop.pk}/operations/{entry.pk}/undo")
     assert [one["name"] for one in any_broker.api("GET", place)] == ["orders.created"]
+
+
+def test_policies_that_cannot_be_read_are_not_called_none(shop: Broker, admin: Client, vhost: str) -> None:
+    Broker.objects.update(management_url=f"http://127.0.0.1:{free_port()}", revision=shop.revision + 1)
+    page = admin.get(f"/brokers/{shop.pk}/policies", {"vhost": vhost}).content.decode()
+    assert "The policies can’t be read now." in page
+    assert "None." not in page
+
+
+def test_exchanges_begin_with_declared_ones_and_have_no_empty_column(
+    any_broker: TestBroker, admin: Client, vhost: str, read: Tick, tick: Tick
+) -> None:
+    any_broker.api("PUT", f"exchanges/{vhost}/orders", {"type": "topic"})
+    shop = register(any_broker)
+    read(shop)
+    tick(shop)
+    page = admin.get(f"/brokers/{shop.pk}/exchanges", {"vhost": vhost}).context["list"]
+    assert [row.name for row in page.rows][:2] == ["orders", "amq.direct"]
+    if any_broker.release < (4,):
+        assert "drop_rate" not in [column.key for column in page.columns]

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from brokers.probe.load.tally import Tally, buckets, percentile_ms
-from brokers.probe.usual import percentile
+from brokers.probe.step_statistics import percentile
 from brokers.rabbitmq.amqp.channel import Confirm
 
 

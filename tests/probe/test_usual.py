@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.probe.usual import is_slow, percentile, usual
+from brokers.probe.step_statistics import is_slow, percentile, usual
 
 
 def test_a_few_rounds_say_nothing_of_what_is_usual():

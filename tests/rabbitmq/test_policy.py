@@ -89,7 +89,7 @@ def test_it_believes_what_the_broker_tells_before_its_own_merging() -> None:
         ("message-ttl", 1, "policy p"),
     ]
     by_name_only = Policy(vhost="v", name="house")
-    assert one("max-length", {}, None, by_name_only, "classic", "", told=told).source == "operator policy house"
+    assert one("max-length", {}, None, by_name_only, "classic", "", reported=told).source == "operator policy house"
     assert effective({}, policy(max_length=7), None, "classic", "", reported={}) == ()
 
 

@@ -103,9 +103,11 @@ def test_it_has_no_gap_for_the_time_in_which_nobody_looked() -> None:
     broker = make_broker("shop")
     end = time.time_ns() // 1_000_000
     for age in range(50, -1, -1):
-        append_snapshot(broker, {Kind.QUEUE: [seen_queue("/", "q", ready=7.0)]}, at_ms=end - age * MINUTE)
+        append_snapshot(
+            broker, {Kind.QUEUE: [seen_queue("/", "q", ready=7.0)]}, at_ms=end - age * MINUTE, cadence_ms=MINUTE
+        )
         if age == 45:
             hour(broker, 0)
-    upkeep.run(broker.pk)
+    upkeep.keep(broker.pk, seconds=600)
     assert Snapshot.objects.count() < 25
     assert hour(broker, 0)[0][-50:].tolist() == [7.0] * 50

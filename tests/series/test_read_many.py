@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from brokers.registry.models import Broker
-from brokers.series import bulk, store, upkeep
+from brokers.series import block_totals, store, upkeep
 from brokers.series.codec import Frame, Table
 from brokers.series.frames import frames
 from brokers.series.metrics import Kind
@@ -136,7 +136,7 @@ def test_it_ranks_by_rate_as_if_each_had_been_read_by_itself(seed: int, monkeypa
         # One came late into a block's time.
         write(broker, 605, {slot: {"ready": 1.0, "published": 3.0} for slot in range(50)})
     quick: dict[tuple[str, str], list[Ranked]] = {}
-    plain = bulk.standing_still
+    plain = block_totals.standing_still
     still: list[int] = []
 
     def counted(*arguments: Any) -> np.ndarray:
@@ -148,7 +148,7 @@ def test_it_ranks_by_rate_as_if_each_had_been_read_by_itself(seed: int, monkeypa
         return np.full(len(slots), math.nan)
 
     for told, into in ((counted, quick), (nothing, slow := {})):
-        monkeypatch.setattr(bulk, "standing_still", told)
+        monkeypatch.setattr(block_totals, "standing_still", told)
         for metric in ("publish_rate", "published"):
             for by in ("mean", "max", "min", "last"):
                 into[metric, by] = top(broker.id, Kind.QUEUE, metric, count, START + 65_000, START + 2_900_000, by=by)

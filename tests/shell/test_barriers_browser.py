@@ -34,6 +34,7 @@ PAGES = (
     "/charts",
     "/alerts",
     "/alerts/rules",
+    "/alerts/rules/new",
     "/alerts/channels",
     "/access",
     "/access?operation=queue.purge&name=dead",
@@ -93,6 +94,8 @@ def test_pages_have_no_barriers_and_do_not_jump(
         assert answer.ok, address
         if address == letters:
             expect(page.get_by_role("heading", name="Failure groups")).to_be_visible()
+        if address == "/alerts/rules/new":
+            expect(page.get_by_role("heading", name="Backtest")).to_be_visible()
         shifted = page.evaluate("window.shifted")
         if shifted > MOST_SHIFT:
             found.append(f"{page.url} shifts by {shifted:.2f}")

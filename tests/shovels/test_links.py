@@ -29,6 +29,10 @@ VALUE = {
 }
 
 
+def has_shovels(broker: TestBroker) -> bool:
+    return broker.api("GET", "shovels", expect=(404, 406)) is not None
+
+
 def test_a_shovel_that_failed_keeps_its_ends_and_shows_no_password() -> None:
     told = ShovelInfo(name="move", vhost="/", state="terminated", reason='"failed to connect"')
     [one] = shovels([told], [ShovelParameter(name="move", vhost="/", value=VALUE)])
@@ -61,7 +65,7 @@ def test_a_link_tells_why_it_failed() -> None:
 def test_the_list_shows_one_that_runs_and_restarts_it(
     any_broker: TestBroker, vhost: str, read: Tick, tick: Tick
 ) -> None:
-    if "rabbitmq_shovel_management" not in any_broker.api("GET", "nodes")[0]["enabled_plugins"]:
+    if not has_shovels(any_broker):
         pytest.skip("This broker has no shovels.")
     shop = register(any_broker)
     read(shop)
@@ -84,3 +88,17 @@ def test_the_list_shows_one_that_runs_and_restarts_it(
     assert "Restart shovels…" in told
     sure = {"operation": "shovel.restart", "all": "1", "sure": "1"}
     assert "all done" in client.post(page.replace("?", "/chosen?"), sure, follow=True).content.decode()
+
+
+@pytest.mark.django_db(transaction=True)
+def test_a_broker_without_the_plugins_is_told_which_to_enable(broker: TestBroker, read: Tick, tick: Tick) -> None:
+    if has_shovels(broker):
+        pytest.skip("This broker has shovels.")
+    shop = register(broker)
+    read(shop)
+    tick(shop)
+    client = Client()
+    client.force_login(make_user("root", Role.ADMINISTRATOR))
+    address = f"/brokers/{shop.pk}/shovels"
+    wait_until(lambda: "rabbitmq-plugins enable rabbitmq_shovel_management" in client.get(address).content.decode())
+    assert client.get(address).context["list"].cells["page.all"].text == "—"

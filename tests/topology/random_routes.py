@@ -61,7 +61,7 @@ def wrong_routes(broker: TestBroker, row: Broker, vhost: str, seeds: range, mess
         # The last pass finds nothing more, so that a copy too many is seen too.
         while arrived.total() != before or (expected - arrived and time.monotonic() < deadline):
             before = arrived.total()
-            for queue in (name for name, dying in topology.dying.items() if not dying.expires):
+            for queue in (name for name, dying in topology.dead_lettering.items() if not dying.expires):
                 while (delivery := channel.get(queue.encode())) is not None:
                     arrived[queue, bytes(delivery.body)] += 1
     return arrived.total(), sorted({body.decode() for _, body in (arrived - expected) + (expected - arrived)})

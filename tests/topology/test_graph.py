@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 from brokers.rabbitmq.links import Link, LinkKind, LinkState
 from brokers.rabbitmq.structs import Exchange, MessageStats, Queue
 from brokers.topology.clients import Client
-from brokers.topology.fold import fold
 from brokers.topology.graph import Kind, Way, draw
 from brokers.topology.layout import lay_out
 from brokers.topology.mermaid import mermaid
+from brokers.topology.name_groups import fold
 from brokers.topology.reading import topology
 from brokers.topology.retry import plan_retry
-from dashboard.queries.topology.picture import Look, picture
+from dashboard.queries.topology.picture import NodeStyle, picture
 from tests.topology.test_advice import queue
 from tests.topology.test_journey import SHOP, bound
 
@@ -107,7 +107,7 @@ def test_a_line_has_a_rate_where_it_alone_leads_to_a_queue() -> None:
     exchanges = [Exchange(name=name, type="topic") for name in ("one", "two")]
     bindings = [bound("one", "orders", "order.#"), bound("one", "all", "a"), bound("two", "all", "b")]
     graph = draw(topology(queues, exchanges, bindings, "4.3.6"))
-    drawn = picture(graph, lambda *_: Look("", ""), into=lambda _: 2.5)
+    drawn = picture(graph, lambda *_: NodeStyle("", ""), into=lambda _: 2.5)
     assert sorted(line.label for line in drawn.lines) == ["a", "b", "order.# 2.5/s"]
 
 

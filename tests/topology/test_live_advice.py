@@ -11,7 +11,7 @@ import pytest
 from django.test import Client as Browser
 
 from brokers.rabbitmq.structs import Queue
-from brokers.topology.advice import Advice, Advised
+from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client
 from brokers.topology.live_advice import Evidence, advise_live
 from brokers.topology.reading import read_topology, topology
@@ -61,7 +61,7 @@ def test_it_names_a_version_without_support() -> None:
 def test_the_fix_of_an_unbounded_queue_is_previewed_and_applied(any_broker: TestBroker, vhost: str) -> None:
     any_broker.api("PUT", f"queues/{vhost}/work", {"durable": True})
     row, browser = register(any_broker), _administrator()
-    advised = Advised(Advice.UNBOUNDED, ("work",), figure=10_000)
+    advised = AdviceItem(Advice.UNBOUNDED, ("work",), figure=10_000)
     _, address = next(fixes(row.pk, vhost, read_topology(row, vhost), advised))
     assert browser.get(address).context["usable"]
     assert any_broker.api("GET", f"policies/{vhost}") == []

@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class Declared:
+class BrokerDefinitions:
     """What one reading brought. None: not told; then `remarks` has a sentence that tells why."""
 
     overview: Overview | None = None
@@ -74,12 +74,12 @@ class _SpentError(BrokerError):
     """The reading as a whole took too long, or brought too much."""
 
 
-def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = MAX_BYTES) -> Declared:
+def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = MAX_BYTES) -> BrokerDefinitions:
     """Ask for everything. What is refused is left out and said.
 
     Raises BrokerError where the broker can't be reached, does not accept the sign-in, or told nothing at all.
     """
-    declared = Declared()
+    declared = BrokerDefinitions()
     ends = time.monotonic() + deadline_s
     left = max_bytes
 
@@ -100,7 +100,7 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
                 "Check that the address is RabbitMQ's own, and what stands between.",
             )
 
-    asking = _Asking(declared, Management(clients.endpoint, client=clients.patient, measured=measured))
+    asking = _Reader(declared, Management(clients.endpoint, client=clients.patient, measured=measured))
     api = asking.api
     declared.overview = asking.ask("its overview", api.overview)
     declared.nodes = asking.ask("its nodes", api.nodes)
@@ -128,8 +128,8 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
 
 
 @dataclass(slots=True)
-class _Asking:
-    declared: Declared
+class _Reader:
+    declared: BrokerDefinitions
     api: Management
     answered: int = 0
     error: BrokerError | None = None
@@ -154,7 +154,7 @@ class _Asking:
         return answer
 
 
-def _ask_channels(declared: Declared, asking: _Asking, channels: int) -> None:
+def _ask_channels(declared: BrokerDefinitions, asking: _Reader, channels: int) -> None:
     if channels > MOST_CHANNELS:
         declared.channels_missing = (
             f"The broker has {channels:,} channels; more than {MOST_CHANNELS:,} aren't listed, to spare it."
@@ -166,7 +166,7 @@ def _ask_channels(declared: Declared, asking: _Asking, channels: int) -> None:
         declared.channels_missing = " ".join(declared.remarks[before:])
 
 
-def _ask_streams(declared: Declared, asking: _Asking) -> None:
+def _ask_streams(declared: BrokerDefinitions, asking: _Reader) -> None:
     if not any(queue.type == "stream" for queue in declared.queues or ()):
         return
 
@@ -189,7 +189,7 @@ def _ask_streams(declared: Declared, asking: _Asking) -> None:
     declared.streams_missing = declared.streams_missing or " ".join(declared.remarks[before:])
 
 
-def _letters_go(declared: Declared) -> bool:
+def _letters_go(declared: BrokerDefinitions) -> bool:
     """Tell whether any queue may have a dead-letter exchange: only then bindings are worth their price."""
     key = "dead-letter-exchange"
     policies = (*(declared.policies or ()), *(declared.operator_policies or ()))
@@ -206,7 +206,7 @@ def _open(api: Management, vhost: str) -> bool:
         return True
 
 
-def _closed(declared: Declared, asking: _Asking) -> tuple[frozenset[str] | None, frozenset[str]]:
+def _closed(declared: BrokerDefinitions, asking: _Reader) -> tuple[frozenset[str] | None, frozenset[str]]:
     """Return the vhosts that are listed and not open to the user, and those of which that could not be found out.
 
     Every vhost has exchanges from its beginning, the default one at least: one that shows none is closed, which

@@ -10,7 +10,7 @@ import msgspec
 
 from brokers.collect.answers.channels import prefetches
 from brokers.collect.answers.protocols import consumers_counted
-from brokers.collect.definitions.ask import Declared
+from brokers.collect.definitions.ask import BrokerDefinitions
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_problems import Fault
 from brokers.rabbitmq.dead_letters import DeadLettering, Sources
@@ -54,7 +54,9 @@ class Declarations:
         return Kind.VHOST in self.complete and name.vhost not in self.listed
 
 
-def declarations_of(declared: Declared, registered: Mapping[Kind, Mapping[ObjectName, KnownObject]]) -> Declarations:
+def declarations_of(
+    declared: BrokerDefinitions, registered: Mapping[Kind, Mapping[ObjectName, KnownObject]]
+) -> Declarations:
     """Return the details of everything that was told. `registered`: the objects as they are in the registry now."""
     declarations = Declarations(remarks=list(declared.remarks), paged=declared.paged)
     declarations.complete = frozenset(
@@ -86,7 +88,7 @@ def declarations_of(declared: Declared, registered: Mapping[Kind, Mapping[Object
     return declarations
 
 
-def _node(node: Node, declared: Declared) -> bytes:
+def _node(node: Node, declared: BrokerDefinitions) -> bytes:
     overview = declared.overview
     # Before 4.3 the list of nodes has no versions; the overview tells those of the node that answered.
     here = overview if overview is not None and overview.node == node.name else None
@@ -101,7 +103,7 @@ def _node(node: Node, declared: Declared) -> bytes:
     )
 
 
-def _vhosts(declared: Declared) -> dict[ObjectName, bytes]:
+def _vhosts(declared: BrokerDefinitions) -> dict[ObjectName, bytes]:
     policies = _by_vhost(declared.policies)
     operators = _by_vhost(declared.operator_policies)
     closed = declared.closed
@@ -135,7 +137,7 @@ def _exchange(exchange: Exchange) -> bytes:
 
 
 def _queues(
-    declared: Declared, before: Mapping[ObjectName, KnownObject], remarks: list[str]
+    declared: BrokerDefinitions, before: Mapping[ObjectName, KnownObject], remarks: list[str]
 ) -> dict[ObjectName, bytes]:
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = _by_vhost(declared.operator_policies)
@@ -181,7 +183,7 @@ def _queues(
     return details
 
 
-def _version(declared: Declared) -> str:
+def _version(declared: BrokerDefinitions) -> str:
     """Return the version that the broker runs, empty where it does not report."""
     overview = declared.overview
     versions = [overview.rabbitmq_version] if overview is not None else []
@@ -241,7 +243,7 @@ _NONE = _Part(_NOBODY)
 
 
 def _letters(
-    declared: Declared, dying: Mapping[str, list[DeadLettering]], remarks: list[str], version: str
+    declared: BrokerDefinitions, dying: Mapping[str, list[DeadLettering]], remarks: list[str], version: str
 ) -> dict[ObjectName, _Part] | None:
     """Return each queue's part, without those that have none; None where bindings or exchanges were not told."""
     if not declared.bindings_wanted:

@@ -18,7 +18,7 @@ from brokers.collect.answers import channels, costs, streams
 from brokers.collect.answers.costs import CallMeasure, TickMeasures
 from brokers.collect.asking import same_cluster
 from brokers.collect.claims import PollType, holds, release
-from brokers.collect.definitions.ask import Declared, read
+from brokers.collect.definitions.ask import BrokerDefinitions, read
 from brokers.collect.definitions.facts import Declarations, declarations_of
 from brokers.collect.frame.labels import cache_of, objects_in
 from brokers.collect.models import PollState
@@ -113,7 +113,7 @@ def _every_ms(broker: Broker, directory: Directory) -> int:
     return definitions_every_ms(objects_in(directory), stretch(broker.budget_percent, broker.budget_kb_s))
 
 
-def _readers(declared: Declared, directory: Directory) -> streams.Readers:
+def _readers(declared: BrokerDefinitions, directory: Directory) -> streams.Readers:
     at_ms = now_ms()
 
     def ages(behind: Sequence[tuple[str, str, int]]) -> list[tuple[float, bool] | None]:

@@ -28,8 +28,8 @@ from brokers.collect.frame.counter_source import Base, CounterSource
 from brokers.collect.frame.counters import Parts
 from brokers.collect.frame.events import PolledBroker, PolledNode
 from brokers.collect.frame.labels import LabelCache
-from brokers.collect.frame.placing import summed
 from brokers.collect.frame.queues import figure_slots, head_timestamps, node_sum, queue_table
+from brokers.collect.frame.slot_positions import summed
 from brokers.collect.frame.vhosts import vhost_table
 from brokers.lag.queue_roles import roles_of
 from brokers.rabbitmq.capabilities import release_of

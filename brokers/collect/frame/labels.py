@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import ByBroker
-from brokers.collect.frame.placing import NOBODY, BySlot, Placing
+from brokers.collect.frame.slot_positions import NOBODY, BySlot, Placing
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.incremental_parser import Labels
 from brokers.registry.slots import UNDEFINED, Directory, ObjectName

@@ -21,7 +21,7 @@ from brokers.collect.answers.families import (
 from brokers.collect.answers.figures import held_back
 from brokers.collect.answers.types import NO_SAMPLES, Figures, Samples, Scrape
 from brokers.collect.frame.labels import LabelCache
-from brokers.collect.frame.placing import summed
+from brokers.collect.frame.slot_positions import summed
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectName
 from brokers.series.codec import Frame, Table

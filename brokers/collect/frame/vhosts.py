@@ -18,8 +18,8 @@ from brokers.collect.frame import counters, growth
 from brokers.collect.frame.counter_source import Base, CounterSource
 from brokers.collect.frame.counters import Parts
 from brokers.collect.frame.labels import LabelCache
-from brokers.collect.frame.placing import Placing, summed
 from brokers.collect.frame.queues import QueueTable
+from brokers.collect.frame.slot_positions import Placing, summed
 from brokers.lag.queue_roles import roles_of
 from brokers.registry.details import VhostDetail
 from brokers.series.codec import Table

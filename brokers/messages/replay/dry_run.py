@@ -244,7 +244,7 @@ def lost_if_rejected(name: str, topology: Topology) -> str:
     queue = topology.queues.get(name)
     if queue is None or queue.type == "stream":
         return ""
-    dead = topology.dying[name]
+    dead = topology.dead_lettering[name]
     if dead.exchange is None or dead.keeps:
         return ""
     key = name if dead.key is None else dead.key

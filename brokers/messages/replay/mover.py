@@ -17,12 +17,12 @@ from typing import Final
 from brokers.jobs.running_job import Reason, RunningJob, Stop
 from brokers.messages.replay import ledger
 from brokers.messages.replay.departures import CAME_AGAIN, Departures
-from brokers.messages.replay.flight import Flight
 from brokers.messages.replay.ledger import Entry, LetterOutcome
 from brokers.messages.replay.letter_filter import FormerKeys, LetterFilter
 from brokers.messages.replay.outgoing import Preparer
 from brokers.messages.replay.pace import Pace
 from brokers.messages.replay.page import GONE, NOT_CHOSEN, NOT_SENT, LetterSource, Page, PageLetter, SourceLetter
+from brokers.messages.replay.page_publisher import Flight
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import too_slow
 from brokers.rabbitmq.amqp.wire import wait

@@ -13,13 +13,13 @@ from brokers.messages.models import InboxLetter
 from brokers.messages.replay import ledger
 from brokers.messages.replay.departures import CAME_AGAIN, Departures
 from brokers.messages.replay.exchanges import Exchanges
-from brokers.messages.replay.flight import Flight
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.letter_filter import FormerKeys, LetterFilter
 from brokers.messages.replay.mover import Mover, PassLimits
 from brokers.messages.replay.outgoing import Preparer
 from brokers.messages.replay.pace import Pace
 from brokers.messages.replay.page import LetterSource
+from brokers.messages.replay.page_publisher import Flight
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, UnreachableError

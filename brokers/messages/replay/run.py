@@ -6,7 +6,7 @@ import logging
 import time
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.durable import durable
+from brokers.messages.durable_commits import durable
 from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import ledger

@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from django.core.management.base import CommandError, CommandParser
 
-from brokers.messages.lines import LineError, read_lines
+from brokers.messages.json_lines import LineError, read_lines
 from brokers.messages.look import FoundLetter
 from brokers.messages.publish import Fate, PublishOutcome
 from brokers.messages.spool import Spool

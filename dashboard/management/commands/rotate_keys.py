@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 from brokers.alerts.channels.services import reseal_all
 from brokers.registry.credentials import reseal
 from brokers.registry.models import Broker
-from brokers.topology import copies
+from brokers.topology import definition_copies
 from dashboard.accounts.audit import act, by_command
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import on_prepared_tables
@@ -35,7 +35,7 @@ class Command(WarrenCommand):
                 # Stored meanwhile: by the first key already, since a running Warren encrypts under it alone.
                 done += Broker.objects.filter(pk=broker.pk, sealed=bytes(broker.sealed)).update(sealed=fresh)
             lost += [f"the channel {name}" for name in reseal_all()]
-            lost += [f"some copies of the definitions of {name}" for name in copies.reseal_all()]
+            lost += [f"some copies of the definitions of {name}" for name in definition_copies.reseal_all()]
             running.sentence = f"Credentials of {_brokers(done)} stand under the first key."
             if lost:
                 running.sentence += f" Those of {', '.join(lost)} open under no key of the list."

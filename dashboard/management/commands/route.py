@@ -66,11 +66,11 @@ class Command(WarrenCommand):
         if answer.more:
             self.stdout.write(f"{answer.more} more queues. --json lists all.")
         for miss in answer.missed:
-            condition = f" by {miss.asked}" if miss.asked else ""
+            condition = f" by {miss.binding}" if miss.binding else ""
             self.stdout.write(f"not {miss.target}{condition} of {exchange_name(miss.exchange)}: {miss.why}")
 
 
 def _step(step: Step) -> str:
     if step.alternate:
         return f"as the alternate of {step.exchange}"
-    return f"by {step.asked or 'any key'} of {exchange_name(step.exchange)}"
+    return f"by {step.binding or 'any key'} of {exchange_name(step.exchange)}"

@@ -12,7 +12,7 @@ from statistics import median
 from brokers.batch_delete import DAY_MS
 from brokers.probe.flow import SIZE, Step
 from brokers.probe.models import ProbeRound
-from brokers.probe.usual import is_slow, percentile, usual
+from brokers.probe.step_statistics import is_slow, percentile, usual
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard import formats
@@ -44,7 +44,7 @@ _HEIGHT = 180
 
 
 @dataclass(frozen=True, slots=True)
-class StepShown:
+class StepRow:
     """A line of the sequence; `because` explains a slow or failed step. `left` and `width` are percent of the round."""
 
     title: str
@@ -62,7 +62,7 @@ class StepShown:
 
 
 @dataclass(frozen=True, slots=True)
-class RoundShown:
+class RoundDiagram:
     """The last round through one address."""
 
     address: str
@@ -72,7 +72,7 @@ class RoundShown:
     tls: bool
     vhost: str
     took: str
-    steps: tuple[StepShown, ...]
+    steps: tuple[StepRow, ...]
 
     @property
     def verdict(self) -> tuple[str, str]:
@@ -99,7 +99,7 @@ class Day:
     line_p99: str
 
 
-def last_rounds(rights: Rights, broker: Broker, now_ms: int) -> list[RoundShown]:
+def last_rounds(rights: Rights, broker: Broker, now_ms: int) -> list[RoundDiagram]:
     """Return the newest round of each address, as far as the person sees its vhost."""
     rounds = _day(rights, broker, now_ms)
     if not rounds:
@@ -164,7 +164,7 @@ def _day(rights: Rights, broker: Broker, now_ms: int) -> list[ProbeRound]:
     return [as_seen(rights, row) for row in rounds if sees(row.vhost)]
 
 
-def _shown(row: ProbeRound, rounds: Sequence[ProbeRound]) -> RoundShown:
+def _shown(row: ProbeRound, rounds: Sequence[ProbeRound]) -> RoundDiagram:
     alike = [
         [(step, began, took) for step, began, took in other.steps]
         for other in rounds
@@ -179,7 +179,7 @@ def _shown(row: ProbeRound, rounds: Sequence[ProbeRound]) -> RoundShown:
     if row.failed:
         began = sum(took for _, _, took in row.steps)
         steps.append(_failure(row, began / total_ms * 100))
-    return RoundShown(
+    return RoundDiagram(
         row.address,
         dt.datetime.fromtimestamp(row.at_ms / 1000, dt.UTC),
         row.queue_type,
@@ -195,14 +195,14 @@ def _kind(row: ProbeRound) -> tuple[str, str, str]:
     return row.address, row.queue_type, row.protocol
 
 
-def _step(step: Step, row: ProbeRound, place: tuple[float, float], took_ms: float, usual_ms: float | None) -> StepShown:
+def _step(step: Step, row: ProbeRound, place: tuple[float, float], took_ms: float, usual_ms: float | None) -> StepRow:
     slow, because = is_slow(took_ms, usual_ms), ""
     if slow and usual_ms:
         waits = _CONFIRMS[row.queue_type] if step is Step.CONFIRM else _WAITS.get(step, "")
         because = (
             f"{formats.count(round(took_ms / usual_ms))} times its usual {milliseconds(usual_ms)}. {waits}".strip()
         )
-    return StepShown(
+    return StepRow(
         title=_TITLES[step],
         detail=_detail(step, row),
         detail_x=_detail_x(step),
@@ -216,9 +216,9 @@ def _step(step: Step, row: ProbeRound, place: tuple[float, float], took_ms: floa
     )
 
 
-def _failure(row: ProbeRound, left: float) -> StepShown:
+def _failure(row: ProbeRound, left: float) -> StepRow:
     step = Step(row.failed)
-    return StepShown(
+    return StepRow(
         title=_TITLES[step],
         detail=_detail(step, row),
         detail_x=_detail_x(step),

@@ -78,7 +78,7 @@ class ReplayPage:
     doubts: tuple[LedgerRow, ...]
     story: str
     tiles: tuple[Tile, ...]
-    tried_at: dt.datetime | None
+    dry_run_at: dt.datetime | None
     no_worker: bool
     open: bool
     number: int
@@ -201,7 +201,7 @@ def replay_page(
         doubts=tuple(_row(replay, letter, zone) for letter in _doubts(replay, progress)),
         story=story(replay, now_ms),
         tiles=tuple(tiles(progress, replay.count("came_back"), archives=replay.spec.target.kind == "inbox")),
-        tried_at=formats.moment(dry_run.at_ms, zone) if dry_run else None,
+        dry_run_at=formats.moment(dry_run.at_ms, zone) if dry_run else None,
         no_worker=_no_worker(replay, now_ms),
         open=open_only,
         number=number,

@@ -20,7 +20,7 @@ _SUGGESTED = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class RouteQuestion:
     """What the page's address asks: where a message would go, and what reaches `queue`. `exchange` None: nothing."""
 
     exchange: str | None = None
@@ -33,20 +33,20 @@ class Asked:
 class Answers:
     """`errors` has a sentence for each field that can't be used. `letters_of`: queues whose dead letters get there."""
 
-    asked: Asked
+    question: RouteQuestion
     errors: Mapping[str, str] = field(default_factory=dict)
     route: Route | None = None
     sources: tuple[Source, ...] | None = None
     letters_of: tuple[str, ...] = ()
-    whole: bool = True
+    complete: bool = True
 
 
-def asked_of(query: Mapping[str, str]) -> Asked:
+def question_of(query: Mapping[str, str]) -> RouteQuestion:
     """Return what an address asks."""
-    return Asked(query.get("exchange"), query.get("key", ""), query.get("headers", ""), query.get("queue", ""))
+    return RouteQuestion(query.get("exchange"), query.get("key", ""), query.get("headers", ""), query.get("queue", ""))
 
 
-def answers(topology: Topology, question: Asked) -> Answers:
+def answers(topology: Topology, question: RouteQuestion) -> Answers:
     """Answer what is asked."""
     errors: dict[str, str] = {}
     try:
@@ -63,7 +63,7 @@ def answers(topology: Topology, question: Asked) -> Answers:
     if not question.queue or "queue" in errors:
         return Answers(question, errors, message_route)
     into = inflow(topology, question.queue)
-    return Answers(question, errors, message_route, sources(topology, into), into.letters_of, into.whole)
+    return Answers(question, errors, message_route, sources(topology, into), into.letters_of, into.complete)
 
 
 def headers_from(text: str) -> Table:

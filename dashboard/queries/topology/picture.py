@@ -26,7 +26,7 @@ _ICONS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class NodeStyle:
     """What a node shows below its name, where it leads to, and its tone (`critical`, `warning` or none)."""
 
     detail: str
@@ -47,7 +47,7 @@ class Box:
     icon: str
     label: str
     name: str
-    look: Look
+    look: NodeStyle
     # Numbers of the boxes that its lines lead to.
     onward: str
 
@@ -119,7 +119,7 @@ class Picture:
 
 def picture(
     graph: Graph,
-    look: Callable[[Node, tuple[str, ...]], Look],
+    look: Callable[[Node, tuple[str, ...]], NodeStyle],
     path: Collection[tuple[Kind, str, str]] = (),
     into: Callable[[str], float] = lambda _: math.nan,
 ) -> Picture:

@@ -17,15 +17,15 @@ _STEPS = 12
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """Out of an exchange: `asked` is what the binding asks of a message, empty for everything."""
+    """Out of an exchange: `binding` is what the binding asks of a message, empty for everything."""
 
     exchange: str
-    asked: str
+    binding: str
     alternate: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Reached:
+class ReachedQueue:
     """A queue that gets the message, on which way, and what becomes of it there: (tone, sentence)."""
 
     queue: str
@@ -34,13 +34,13 @@ class Reached:
 
 
 @dataclass(frozen=True, slots=True)
-class Missed:
+class MissedBinding:
     """A binding that nearly matched."""
 
     exchange: str
     target: str
     is_queue: bool
-    asked: str
+    binding: str
     why: str
 
 
@@ -50,8 +50,8 @@ class Route:
 
     journey: Journey
     count: int
-    reached: tuple[Reached, ...]
-    missed: tuple[Missed, ...]
+    reached: tuple[ReachedQueue, ...]
+    missed: tuple[MissedBinding, ...]
     # Clients can't publish to the exchange.
     internal: bool
 
@@ -84,9 +84,9 @@ def route(topology: Topology, journey: Journey) -> Route:
     return Route(
         journey,
         len(journey.queues),
-        tuple(Reached(name, way(name), _after(deaths, name, journey.key)) for name in journey.queues[:_SHOWN]),
+        tuple(ReachedQueue(name, way(name), _after(deaths, name, journey.key)) for name in journey.queues[:_SHOWN]),
         tuple(
-            Missed(
+            MissedBinding(
                 miss.exchange,
                 miss.place.name,
                 miss.place.is_queue,
@@ -118,10 +118,10 @@ def _after(deaths: dict[tuple[str, str], Death], queue: str, key: str) -> tuple[
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """One way into a queue, as a sentence's parts: messages to `exchange` with `asked`, through the exchanges `via`."""
+    """One way into a queue: messages to `exchange` with `binding`, through the exchanges `via`."""
 
     exchange: str
-    asked: str
+    binding: str
     via: str
     alternate: bool
     closed: bool

@@ -21,14 +21,14 @@ from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import exchange_url, queue_url, queues_url
 from dashboard.queries.queues.states import STATE_BADGES, ranks, state_at
 from dashboard.queries.queues.visible_queues import rows_of
-from dashboard.queries.topology.picture import Look
+from dashboard.queries.topology.picture import NodeStyle
 
 # The gravest state of a group's queues colours it.
 _TONES = {"critical": 2, "warning": 1, "": 0}
 _PLURALS = {Kind.QUEUE: "queues", Kind.RETRY: "retries", Kind.PUBLISHER: "publishers", Kind.CONSUMER: "consumers"}
 
 
-class Looks:
+class NodeStyles:
     """Tells the look of each node: `Looks(…)(node, members)`. `address` is the query of the page that is shown."""
 
     def __init__(
@@ -60,33 +60,33 @@ class Looks:
         """
         return self._inflow.get(queue, math.nan) if self._rates.get(DEFAULT_EXCHANGE) == 0 else math.nan
 
-    def __call__(self, node: Node, members: tuple[str, ...]) -> Look:
+    def __call__(self, node: Node, members: tuple[str, ...]) -> NodeStyle:
         if node.group is not None:
             return self._group(node, members)
         if node.kind is Kind.MISSING:
-            return Look("does not exist", "", "critical")
+            return NodeStyle("does not exist", "", "critical")
         if node.kind is Kind.ELSEWHERE:
-            return Look(
+            return NodeStyle(
                 "on this broker" if node.name == "another vhost" else "another broker",
                 reverse("pages:broker_shovels", args=[self._id]),
             )
         if node.kind is Kind.UNREPORTED:
-            return Look("exchange unknown", "")
+            return NodeStyle("exchange unknown", "")
         if node.kind in {Kind.PUBLISHER, Kind.CONSUMER}:
             return self._client(node)
         return {Kind.RETRY: self._retry, Kind.QUEUE: self._queue, Kind.EXCHANGE: self._exchange}[node.kind](node.name)
 
-    def _client(self, node: Node) -> Look:
+    def _client(self, node: Node) -> NodeStyle:
         client = self._clients[node.name]
         detail = f"{formats.count(client.connections)} connection{'' if client.connections == 1 else 's'}"
         if node.kind is Kind.PUBLISHER and (rate := sum(client.publishes.values())) > 0:
             detail += f", {formats.rate(rate)}/s"
         query = urlencode({"vhost": self._vhost, "client": client.name})
-        return Look(detail, f"{reverse('pages:broker_connections', args=[self._id])}?{query}")
+        return NodeStyle(detail, f"{reverse('pages:broker_connections', args=[self._id])}?{query}")
 
-    def _queue(self, name: str) -> Look:
+    def _queue(self, name: str) -> NodeStyle:
         if name not in self._queues:
-            return Look("no figures yet", queue_url(self._id, self._vhost, name))
+            return NodeStyle("no figures yet", queue_url(self._id, self._vhost, name))
         has, readers, state = self._queues[name]
         saying = STATE_BADGES[state]
         detail = f"{formats.count(has)} ready"
@@ -96,21 +96,21 @@ class Looks:
             detail = "stream"
         elif readers > 0:
             detail += f", {formats.count(readers)} consumer{'' if readers == 1 else 's'}"
-        return Look(detail, queue_url(self._id, self._vhost, name), saying.edge)
+        return NodeStyle(detail, queue_url(self._id, self._vhost, name), saying.edge)
 
-    def _retry(self, name: str) -> Look:
+    def _retry(self, name: str) -> NodeStyle:
         rooms = self._retries[name].rooms
         waits = sum(self._queues[room][0] if room in self._queues else math.nan for room in rooms)
         steps = f"{len(rooms)} step{'' if len(rooms) == 1 else 's'}"
-        return Look(f"{steps}, {formats.count(waits)} waiting", _opened(self._address, name))
+        return NodeStyle(f"{steps}, {formats.count(waits)} waiting", _opened(self._address, name))
 
-    def _exchange(self, name: str) -> Look:
+    def _exchange(self, name: str) -> NodeStyle:
         kind = self._topology.exchanges[name].type if name in self._topology.exchanges else "direct"
         rate = self._rates.get(name, math.nan)
         detail = f"{kind}, {formats.rate(rate)}/s in" if rate > 0 else kind
-        return Look(detail, exchange_url(self._id, self._vhost, name))
+        return NodeStyle(detail, exchange_url(self._id, self._vhost, name))
 
-    def _group(self, node: Node, members: tuple[str, ...]) -> Look:
+    def _group(self, node: Node, members: tuple[str, ...]) -> NodeStyle:
         of_queues = node.kind is Kind.QUEUE
         detail = f"{formats.count(len(members))} {_PLURALS.get(node.kind, 'exchanges')}"
         tones = [STATE_BADGES[self._queues[name][2]].edge for name in members if of_queues and name in self._queues]
@@ -118,8 +118,10 @@ class Looks:
         if worst:
             detail += f", {tones.count(worst)} {worst}"
         if node.group is not None and node.group.rest:
-            return Look(detail, queues_url(self._id, vhost=self._vhost, name=node.name) if of_queues else "", worst)
-        return Look(detail, _opened(self._address, node.name), worst)
+            return NodeStyle(
+                detail, queues_url(self._id, vhost=self._vhost, name=node.name) if of_queues else "", worst
+            )
+        return NodeStyle(detail, _opened(self._address, node.name), worst)
 
 
 def _opened(address: Mapping[str, str], prefix: str) -> str:
