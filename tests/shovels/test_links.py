@@ -100,5 +100,6 @@ def test_a_broker_without_the_plugins_is_told_which_to_enable(broker: TestBroker
     client = Client()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     address = f"/brokers/{shop.pk}/shovels"
-    wait_until(lambda: "rabbitmq-plugins enable rabbitmq_shovel_management" in client.get(address).content.decode())
+    remedy = "rabbitmq-plugins enable rabbitmq_shovel_management"
+    wait_until(lambda: remedy in client.get(address).content.decode(), 30, "the page names the plugin")
     assert client.get(address).context["list"].cells["page.all"].text == "—"
