@@ -63,7 +63,9 @@ def _measure(told: dict[str, Any], erlang: str) -> None:
         broker = make_broker(management_url=cluster.url())
         found = _timed("read the permissions", lambda: cached_access(broker))
         findings = _timed("find what is wrong", lambda: findings_within(found.index, 600))
-        _timed("count what each expression opens", lambda: [of_vhost(found.index, one) for one in found.index.by_vhost])
+        _timed(
+            "count what each expression opens", lambda: [of_vhost(found.index, one, "") for one in found.index.by_vhost]
+        )
         print(f"{'findings':34} {len(findings):>9,}")
         client = Client(headers={"host": "localhost"})
         client.force_login(make_user("olga", Role.OPERATOR))

@@ -102,7 +102,6 @@ def _ticks(queues: int, rules: int, ticks: int) -> None:
 
 
 def _backtest(queues: int, days: int, cadence_ms: int) -> None:
-    from benchmarks.history_of_ours import keep_in_long_windows
     from benchmarks.synthetic import Queues, frames
     from brokers.alerts.backtest import backtest
     from brokers.alerts.compiled_rule import compile_rule
@@ -118,8 +117,7 @@ def _backtest(queues: int, days: int, cadence_ms: int) -> None:
         for number, frame in enumerate(frames(made, begin_ms, until_ms, every_ms)):
             store.append(broker.pk, frame, every_ms)
             if number % 500 == 499:
-                keep_in_long_windows(broker.pk)
-    keep_in_long_windows(broker.pk)
+                upkeep.keep(broker.pk, seconds=3600)
     while upkeep.keep(broker.pk, seconds=3600):
         pass
     directory = Directory(broker.pk)

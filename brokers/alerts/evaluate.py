@@ -54,9 +54,11 @@ def evaluate(broker_id: int, directory: Directory | None = None, *, silent: bool
         return 0
     watch = _watch(broker, newest_ms)
     until_ms = _silent_until_ms(broker_id) if silent else newest_ms
-    if until_ms <= (newest_ms if silent else watch.at_ms):
+    # Figures in the future are those of a wrong clock: they don't say that a broker answers.
+    clock_is_behind = silent and newest_ms > now_ms()
+    if until_ms <= (newest_ms if silent else watch.at_ms) and not clock_is_behind:
         return 0
-    after_ms = max(watch.at_ms or newest_ms - 1, until_ms - CATCHES_UP_MS)
+    after_ms = max(0 if clock_is_behind else watch.at_ms or newest_ms - 1, until_ms - CATCHES_UP_MS)
     objects = directory or Directory(broker_id)
     if directory is None and not silent:
         objects.refresh()

@@ -10,7 +10,6 @@ from django.db import DatabaseError
 
 from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.outgoing import check, post
-from brokers.collect import clock
 from brokers.collect.models import PollState
 from brokers.leases import now_ms
 
@@ -18,6 +17,7 @@ logger = logging.getLogger(__name__)
 
 # The slowest brokers are asked every five minutes.
 LATE_MS = 600_000
+_CLOCKS_DIFFER_MS = 60_000
 
 
 @shared_task(name="dashboard.notifying.heartbeat.beat", ignore_result=True)
@@ -40,6 +40,7 @@ def beat() -> bool:
 def polls(now: int) -> bool:
     """Tell whether a broker was asked lately, answered or not; a Warren without brokers has nothing to ask."""
     watched = PollState.objects.filter(broker__paused=False)
-    # While polling waits for the clock, no rule sees any figure.
-    polled = watched.filter(last_tick_ms__gte=now - LATE_MS).exclude(error_kind=clock.ERROR_KIND)
-    return polled.exists() or not watched.exists()
+    # While polling waits for the clock, no rule sees any figure. Clocks of two machines may differ a little.
+    if watched.filter(last_ok_ms__gt=now + _CLOCKS_DIFFER_MS).exists():
+        return False
+    return watched.filter(last_tick_ms__gte=now - LATE_MS).exists() or not watched.exists()

@@ -28,9 +28,9 @@ def test_it_calls_an_address_while_it_polls(settings: Any) -> None:
         assert beat()
         PollState.objects.update(last_tick_ms=now_ms() - LATE_MS - 1000)
         assert not beat()
-        PollState.objects.update(last_tick_ms=now_ms(), error_kind="clock")
+        PollState.objects.update(last_tick_ms=now_ms(), last_ok_ms=now_ms() + 3_600_000)
         assert not beat()
         assert len(receiver.requests) == 2
-        PollState.objects.update(error_kind="")
+        PollState.objects.update(last_ok_ms=now_ms())
         receiver.answer = status(500)
         assert not beat()

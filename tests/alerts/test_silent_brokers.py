@@ -150,3 +150,17 @@ def test_a_silent_broker_fires_and_ends_with_its_next_poll(monkeypatch: pytest.M
     alert.refresh_from_db()
     assert alert.state == "ended"
     assert [after for name, *_, after in changes() if name == "orders"] == ["firing"]
+
+
+def test_an_outage_fires_while_the_newest_figures_lie_in_the_future(monkeypatch: pytest.MonkeyPatch) -> None:
+    broker = make_broker("ahead")
+    declare(broker, ["orders"])
+    make_rule(name="No answer", measure="staleness", kind="broker", above=60)
+    poll(broker, 17_280, ready=[0])
+    evaluate(broker.id)
+    event(broker, 100, "unreachable")
+    for now in (START + 3_600_000, START + 3_630_000):
+        PollState.objects.update(failures=50, last_tick_ms=now)
+        monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda now=now: now)
+        evaluate(broker.id, silent=True)
+        assert Alert.objects.count() == 1
