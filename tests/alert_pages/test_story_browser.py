@@ -24,7 +24,7 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     page.goto(f"{server.url}/brokers/1/queue?vhost=payments&name=payments.capture")
     page.get_by_role("link", name="Alert…").click()
     would = page.locator("#rule-would")
-    expect(would).to_have_text("It would have fired once in the last week.")
+    expect(would).to_have_text(re.compile(r"It would have fired once in the [45]\d min.* of history"))
 
     # The threshold is dragged above all that there was, and then typed.
     line = page.locator("[data-threshold-line] .thr-hit").bounding_box()
@@ -33,12 +33,12 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     page.mouse.down()
     page.mouse.move(line["x"] + 200, line["y"] - 400, steps=4)
     page.mouse.up()
-    expect(would).to_have_text("It would not have fired in the last week.")
+    expect(would).to_have_text(re.compile(r"It would not have fired in the [45]\d min.* of history"))
     threshold = page.get_by_role("textbox", name="Threshold")
     assert float(threshold.input_value()) > 700
     threshold.fill("120")
     page.get_by_label("for at least").fill("0")
-    expect(would).to_have_text("It would have fired once in the last week.")
+    expect(would).to_have_text(re.compile(r"It would have fired once in the [45]\d min.* of history"))
     expect(page.locator("#rule-says")).to_contain_text("time lag above 120 s, on queues payments.capture in payments")
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("row", name=re.compile("Time lag above 120 s on payments.capture"))).to_contain_text(

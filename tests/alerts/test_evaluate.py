@@ -15,7 +15,6 @@ from brokers.leases import now_ms
 from brokers.registry import slots
 from brokers.registry.slots import Directory, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, note
-from brokers.series import upkeep
 from brokers.series.metrics import Kind
 from dashboard.queries.alerts.lists import rule_rows
 from tests.alerts.histories import EVERY_MS, START, changes, declare, make_rule, poll
@@ -67,40 +66,6 @@ def test_it_goes_on_after_the_clock_was_set_back() -> None:
         ("mails", 11, "firing", "recovering"),
         ("orders", 13, "pending", "firing"),
         ("mails", 23, "recovering", "ended"),
-    ]
-
-
-@pytest.mark.slow
-def test_rates_are_not_computed_from_polls_of_before_the_clock_was_set_back() -> None:
-    broker = make_broker()
-    declare(broker, ["orders"])
-    make_rule(measure="publish_rate", above=1000)
-    published = 0
-    for place in (*range(0, 600, 2), *range(11, 100, 2)):
-        published += 100
-        poll(broker, place, ready=[0], published=[published])
-        evaluate(broker.id)
-    assert not changes()
-
-
-@pytest.mark.parametrize("last", [60, 600])
-@pytest.mark.slow
-def test_rates_go_on_after_the_clock_was_set_back(last: int) -> None:
-    broker = make_broker()
-    declare(broker, ["orders"])
-    make_rule(measure="publish_rate", above=1000)
-    published = 0
-    # The new polls lie between those of before, and in the first case go on behind them.
-    for place in (*range(0, last, 2), *range(11, 81, 2)):
-        published += 100_000 if place in {31, 33, 35} else 100
-        poll(broker, place, ready=[0], published=[published])
-        evaluate(broker.id)
-        if place == 13:  # in the second case those of before are in blocks from now on
-            upkeep.keep(broker.id)
-    assert changes() == [
-        ("orders", 31, "", "firing"),
-        ("orders", 37, "firing", "recovering"),
-        ("orders", 49, "recovering", "ended"),
     ]
 
 

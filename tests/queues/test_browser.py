@@ -97,9 +97,9 @@ def test_it_orders_by_a_click_both_ways_and_by_quick_filters(
     expect(page.locator("th[aria-sort=descending]")).to_contain_text("Ready")
     page.get_by_role("button", name="Ready", exact=False).first.click()
     expect(page.locator(NAMES)).to_have_text(["alpha", "beta", "gamma", "delta"])
-    page.locator(".chip", has_text="Backlog").click()
+    page.locator(".chip", has_text="With messages").click()
     expect(page.locator(NAMES)).to_have_text(["beta", "gamma", "delta"])
-    expect(page.locator(".chip[aria-current]")).to_contain_text("Backlog")
+    expect(page.locator(".chip[aria-current]")).to_contain_text("With messages")
     # What was clicked is still asked for when somebody types.
     page.locator("#queues-name").press_sequentially("a", delay=20)
     expect(page).to_have_url(re.compile(r"name=a&vhost=[^&]+&backlog=1&sort=ready"))
