@@ -15,6 +15,9 @@ from dashboard.queries.operations.queue_contents import queue_contents
 
 def losses(broker: Broker, operation: Operation, params: Mapping[str, str]) -> tuple[str, ...]:
     """Return a sentence for each; what the broker answers where it has no such thing."""
+    # Nothing goes with a binding, and the routing key that names it can still be changed in the form.
+    if operation.kind == "binding":
+        return ()
     try:
         values = operation.read({field.name: params[field.name] for field in operation.named if params.get(field.name)})
         calls = OperationCalls(acting_client(broker))
