@@ -87,7 +87,8 @@ def dead_letters(broker: str) -> str:
     body = asker.get(f"/brokers/{row.pk}/dead-letters", show="letters", sort="letters", order="desc", page_size=_MOST)
     lines = [f"{body['total']} dead-letter queues hold letters."]
     for dlq in body["items"]:
-        letters = dlq["figures"].get("letters", dlq["figures"].get("ready"))
+        total = dlq["figures"]["total"]
+        letters = "an unknown number of" if total is None else f"{total:,.0f}"
         lines.append(
             f"- {dlq['name']} in {dlq['vhost']}: {letters} letters of {', '.join(dlq['sources']) or 'unknown'}"
         )
