@@ -1,0 +1,85 @@
+"""The page of one connection, on a real broker."""
+
+from __future__ import annotations
+
+import pika
+import pytest
+from pika.exceptions import ConnectionClosedByBroker
+
+from brokers.registry.models import Broker
+from dashboard.accounts.models import Role, User
+from dashboard.queries.connections.handles import handle_of
+from tests.collect.conftest import Tick, register
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_user
+from tests.support.collected import wait_until
+from tests.support.pages import Page, signed_in
+
+# RabbitMQ reports a connection and its channels some seconds late.
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
+
+
+@pytest.fixture
+def shop(any_broker: TestBroker, vhost: str, read: Tick, tick: Tick) -> Broker:
+    found = register(any_broker)
+    read(found)
+    tick(found)
+    return found
+
+
+def address_of_the_connection(broker: TestBroker, shop: Broker, vhost: str) -> str:
+    """Return the page of the vhost's only connection, once the broker lists it."""
+    [listed] = wait_until(lambda: broker.api("GET", f"vhosts/{vhost}/connections"), 120, "the connection is listed")
+    return f"/brokers/{shop.pk}/connection?id={handle_of(listed['name'])[:20]}"
+
+
+def page_with(person: User, address: str, *texts: str) -> Page:
+    """Return the page once it has all these texts."""
+    client, seen = signed_in(person), []
+
+    def complete() -> bool:
+        seen[:] = [Page.open(client, address)]
+        return all(text in seen[0].text for text in texts)
+
+    wait_until(complete, 120, f"the page has {texts}", lambda: seen[0].text)
+    return seen[0]
+
+
+def test_it_shows_what_each_channel_does_and_hosts_only_to_those_who_see_all(
+    shop: Broker, any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection
+) -> None:
+    consuming, publishing = amqp.channel(), amqp.channel()
+    consuming.queue_declare("mails", durable=True)
+    consuming.basic_qos(prefetch_count=5)
+    consuming.basic_consume("mails", lambda *_: None)
+    publishing.confirm_delivery()
+    for _ in range(3):
+        publishing.basic_publish("", "mails", b"x")
+    address = address_of_the_connection(any_broker, shop, vhost)
+    wait_until(
+        lambda: sum(bool(one.get("message_stats")) for one in any_broker.api("GET", f"vhosts/{vhost}/channels")) == 2,
+        120,
+        "both channels have statistics",
+    )
+    page = page_with(make_user("all", Role.VIEWER), address, "reads mails", "3 of 5", "/s with confirms")
+    assert f"User {any_broker.username} on vhost {vhost}" in page.text
+    assert "Protocol AMQP 0-9-1, no TLS" in page.text
+    assert "Heartbeat none" in page.text
+    assert "Library Pika Python Client Library" in page.text
+    assert "From, to" in page.text
+    assert "Close…" not in page.text
+    limited = page_with(make_user("one", (Role.VIEWER, shop, vhost)), address, "reads mails")
+    assert "From, to" not in limited.text
+    other = Page.open(signed_in(make_user("other", (Role.VIEWER, shop, f"not-{vhost}"))), address)
+    assert "There is no such connection." in other.text
+
+
+def test_an_administrator_closes_it_from_its_page(
+    shop: Broker, any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection
+) -> None:
+    address = address_of_the_connection(any_broker, shop, vhost)
+    question = page_with(make_user("root", Role.ADMINISTRATOR), address, "Close…", "No channels").press("Close…")
+    assert "Close 1 connection?" in question.text
+    assert "all done" in question.press("Close 1 connection", reason="It leaks").text
+    with pytest.raises(ConnectionClosedByBroker, match="It leaks"):
+        amqp.process_data_events(60)

@@ -1,0 +1,85 @@
+"""What `warren doctor` prints. The test plays the web process, and does the work of worker and beat itself."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from io import StringIO
+from typing import Any
+
+import pytest
+from django.core.management import call_command
+
+from brokers.collect.models import PollState
+from brokers.jobs.models import Job, JobState
+from brokers.jobs.worker import Worker
+from dashboard.install import broker_check, process_health
+from tests.jobs.conftest import make_worker, worker
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_broker
+from tests.support.collected import wait_until
+from tests.support.letters import watched
+from tests.support.misbehaving import answers, misbehaving
+
+__all__ = ["make_worker", "worker"]
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+@pytest.fixture(autouse=True)
+def _running(settings: Any, monkeypatch: pytest.MonkeyPatch, worker: Worker) -> Iterator[None]:
+    def deliver(arguments: tuple[int], **_: object) -> None:
+        process_health.answer(*arguments)
+        worker.look()
+        wait_until(Job.objects.filter(state=JobState.DONE).exists, 60, "the doctor's job is done")
+
+    monkeypatch.setattr(process_health.answer, "apply_async", deliver)
+    monkeypatch.setattr(broker_check, "_SECONDS", 60.0)
+    with misbehaving(answers({})) as web:
+        settings.WARREN_HOST, settings.WARREN_PORT, settings.WARREN_LEAST_ROOM_MB = "127.0.0.1", web.port, 0
+        yield
+
+
+def complaints() -> str:
+    """Return the report of a doctor who ends with 1."""
+    out = StringIO()
+    with pytest.raises(SystemExit, match="1"):
+        call_command("doctor", stdout=out)
+    return out.getvalue()
+
+
+def test_it_has_a_line_for_each_part_where_all_is_well(any_broker: TestBroker) -> None:
+    watched(any_broker, "shop")
+    out = StringIO()
+    call_command("doctor", stdout=out)
+    *lines, _, verdict = out.getvalue().splitlines()
+    parts = ["Settings", "Data folder", "Database", "Redis", "Keys", "Clock", "web", "worker", "jobs", "beat", "shop"]
+    assert [line.partition(":")[0] for line in lines] == [f"ok     {part}" for part in parts]
+    assert verdict == "All is well."
+    assert not Job.objects.exists()
+
+
+def test_it_names_a_broker_that_refuses_the_password_and_leaves_paused_ones_alone() -> None:
+    with misbehaving(answers({"error": "not_authorized", "reason": "Login failed"}, 401)) as server:
+        make_broker("shop", management_url=server.url)
+        make_broker("resting", management_url=server.url, paused=True)
+        report = complaints()
+    assert "wrong  shop: Sign-in: " in report
+    assert "resting" not in report
+    assert report.endswith("\n1 thing is wrong.\n")
+
+
+def test_it_counts_what_is_wrong_and_gives_a_remedy_for_each(settings: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WARREN_PROT", "8001")
+    settings.DEBUG, settings.WARREN_LEAST_ROOM_MB = True, 10**12
+    with misbehaving(answers({})) as server:
+        make_broker("resting", management_url=server.url, paused=True)
+        PollState.objects.update(last_ok_ms=(time.time() + 3600) * 1000)
+        report = complaints()
+    assert "WARREN_PROT is not a setting of Warren and has no effect.\n       → Did you mean WARREN_PORT?" in report
+    assert "wrong  Settings: WARREN_DEBUG is on" in report
+    assert "wrong  Data folder: The disk of" in report
+    assert "wrong  Clock: The last poll is stored with a time that is" in report
+    assert "ok     Brokers: None is polled." in report
+    assert report.count("→") == 4
+    assert report.endswith("\n4 things are wrong.\n")

@@ -1,0 +1,225 @@
+"""The forms of operations on a real broker: what they ask, what they say is lost, and what the broker has then."""
+
+from __future__ import annotations
+
+import json
+
+import pika
+import pytest
+from django.test import Client
+
+from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.registry.models import Broker
+from dashboard.accounts.models import Role
+from tests.collect.conftest import Tick, register
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_user
+from tests.support.cases import all_cases
+from tests.support.collected import wait_until
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+@pytest.fixture
+def shop(any_broker: TestBroker, vhost: str, read: Tick, tick: Tick) -> Broker:
+    any_broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
+    any_broker.api("PUT", f"exchanges/{vhost}/orders", {"type": "topic"})
+    found = register(any_broker)
+    read(found)
+    tick(found)
+    return found
+
+
+@pytest.fixture
+def admin() -> Client:
+    return signed_in(make_user("root", Role.ADMINISTRATOR))
+
+
+def form(client: Client, broker: Broker, operation: str, /, **given: str) -> Page:
+    return Page.open(client, f"/brokers/{broker.pk}/operations/{operation}", **given)
+
+
+def keys(broker: TestBroker, vhost: str) -> list[str]:
+    """Return the routing keys of the bindings of `orders`."""
+    return sorted(one["routing_key"] for one in broker.api("GET", f"exchanges/{vhost}/orders/bindings/source"))
+
+
+def names(broker: TestBroker, place: str) -> set[str]:
+    return {one["name"] for one in broker.api("GET", place)}
+
+
+def fill(connection: pika.BlockingConnection, count: int) -> None:
+    channel = connection.channel()
+    channel.confirm_delivery()
+    for _ in range(count):
+        channel.basic_publish("", "mails", b"x")
+
+
+def ready(connection: pika.BlockingConnection) -> int:
+    return int(connection.channel().queue_declare("mails", passive=True).method.message_count)
+
+
+@all_cases("name", OPERATIONS)
+def test_every_form_says_what_it_does_and_has_its_fields(shop: Broker, admin: Client, vhost: str, name: str) -> None:
+    operation = OPERATIONS[name]
+    page = form(admin, shop, name, **({"vhost": vhost} if any(f.name == "vhost" for f in operation.fields) else {}))
+    assert operation.says in page.text
+    assert [field.label for field in operation.fields if field.label not in page.text] == []
+    assert page.fields(operation.title).get("vhost", vhost) == vhost
+    assert page.links["Cancel"].startswith((f"/brokers/{shop.pk}", "/queues"))
+    if operation.lasting:
+        assert f"This can’t be undone. {operation.lasting}" in page.text
+
+
+def test_an_exchange_is_declared_as_entered_and_undone(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
+) -> None:
+    page = form(admin, shop, "exchange.declare", vhost=vhost).press(
+        "Declare an exchange", name="refunds", internal="1", arguments='{"alternate-exchange": "orders"}'
+    )
+    assert "Exchange refunds was declared." in page.text
+    assert page.path == f"/brokers/{shop.pk}/exchange"
+    made = any_broker.api("GET", f"exchanges/{vhost}/refunds")
+    assert (made["type"], made["durable"], made["auto_delete"], made["internal"]) == ("direct", True, False, True)
+    assert made["arguments"] == {"alternate-exchange": "orders"}
+    assert "Undone: Exchange refunds was deleted." in page.press("Undo").text
+    assert "refunds" not in names(any_broker, f"exchanges/{vhost}")
+    assert "This was undone already." in page.press("Undo").text
+
+
+@all_cases(
+    ("entered", "sentence"),
+    [
+        ({"name": ""}, "Required."),
+        ({"name": "é" * 128}, "This is longer than 255 bytes."),
+        ({"priority": "high"}, "Enter a whole number."),
+        ({"definition": "max-length: 5"}, "Enter a JSON object, such as"),
+        ({"definition": "[5]"}, "Enter a JSON object."),
+        ({"apply_to": "vhosts"}, "One of these is possible: all, queues,"),
+        ({"definition": '{"max-lenght": 5}'}, "not recognised policy settings"),
+    ],
+)
+def test_wrong_input_is_named_and_kept_and_changes_nothing(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, entered: dict[str, str], sentence: str
+) -> None:
+    sent = {"name": "limits", "pattern": "^mails$", "definition": '{"max-length": 5}', **entered}
+    page = form(admin, shop, "policy.set", vhost=vhost).press("Set a policy", **sent)
+    assert page.status == 422
+    assert sentence in page.text
+    kept = page.fields("Set a policy")
+    assert (kept["name"], kept["pattern"], kept["definition"]) == (sent["name"], "^mails$", sent["definition"])
+    assert any_broker.api("GET", f"policies/{vhost}") == []
+
+
+def test_a_form_begins_with_the_present_values_and_keeps_those_not_touched(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
+) -> None:
+    policy = {"pattern": "^mails$", "apply-to": "queues", "priority": 3, "definition": {"max-length": 5}}
+    any_broker.api("PUT", f"policies/{vhost}/limits", policy)
+    page = form(admin, shop, "policy.set", vhost=vhost, name="limits")
+    assert json.loads(page.fields("Set a policy")["definition"]) == {"max-length": 5}
+    assert "Policy limits was saved." in page.press("Set a policy", priority="1,000").text
+    saved = any_broker.api("GET", f"policies/{vhost}/limits")
+    assert {name: saved[name] for name in policy} == {**policy, "priority": 1000}
+
+
+def test_a_binding_is_added_and_leads_back_to_where_it_was_asked_for(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
+) -> None:
+    given = {"vhost": vhost, "source": "orders", "destination": "mails"}
+    back = f"/brokers/{shop.pk}/operations"
+    page = form(admin, shop, "binding.add", **given, back=back).press("Bind", routing_key="paid.#")
+    assert "mails was bound to orders." in page.text
+    assert page.path == back
+    # An address of another site is not followed.
+    elsewhere = form(admin, shop, "binding.add", **given).press("Bind", routing_key="sent", back="//shop.invalid/")
+    assert elsewhere.path == f"/brokers/{shop.pk}/exchange"
+    assert keys(any_broker, vhost) == ["paid.#", "sent"]
+
+
+def test_a_purge_counts_the_messages_and_takes_the_typed_name(
+    shop: Broker, admin: Client, vhost: str, amqp: pika.BlockingConnection
+) -> None:
+    fill(amqp, 3)
+    question = form(admin, shop, "queue.purge", vhost=vhost, name="mails")
+    assert "Purge mails?" in question.text
+    assert "3 messages ready." in question.text
+    assert "The name that was typed is not mails. Nothing was changed." in question.press("Purge mails", typed="m").text
+    assert ready(amqp) == 3
+    done = question.press("Purge mails", typed="mails")
+    assert "Queue mails was purged." in done.text
+    assert "Undo" not in done.text
+    assert ready(amqp) == 0
+
+
+def test_a_delete_names_what_is_lost_and_undo_brings_the_bindings_back(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection
+) -> None:
+    bound = [f"key{number}" for number in range(6)]
+    channel = amqp.channel()
+    for key in bound:
+        channel.queue_bind("mails", "orders", key)
+    fill(amqp, 1)
+    question = form(admin, shop, "queue.delete", vhost=vhost, name="mails")
+    assert "1 message ready. No consumers. 6 bindings: orders (key" in question.text
+    assert ") and 2 more. You can undo this." in question.text
+    done = question.press("Delete mails", typed="mails")
+    assert "Queue mails was deleted." in done.text
+    assert names(any_broker, f"queues/{vhost}") == set()
+    assert "Undone: Queue mails was declared. 6 more steps followed." in done.press("Undo").text
+    assert keys(any_broker, vhost) == bound
+    assert ready(amqp) == 0
+
+
+def test_an_exchange_is_deleted_after_its_bindings_were_named(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
+) -> None:
+    any_broker.api("POST", f"bindings/{vhost}/e/orders/q/mails", {"routing_key": "paid.#"})
+    question = form(admin, shop, "exchange.delete", vhost=vhost, name="orders")
+    assert "1 binding: mails (paid.#)." in question.text
+    done = question.press("Delete orders")
+    assert "Exchange orders was deleted." in done.text
+    assert done.path == f"/brokers/{shop.pk}/exchanges"
+    assert "orders" not in names(any_broker, f"exchanges/{vhost}")
+    assert (
+        f"There is no exchange orders in {vhost}"
+        in form(admin, shop, "exchange.delete", vhost=vhost, name="orders").text
+    )
+
+
+@pytest.mark.slow
+def test_deleting_a_policy_says_how_many_queues_lose_it(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
+) -> None:
+    any_broker.api("PUT", f"policies/{vhost}/limits", {"pattern": "^mails$", "definition": {"max-length": 5}})
+    wait_until(lambda: any_broker.api("GET", f"queues/{vhost}")[0].get("policy"), 90, "the queue has the policy")
+    question = form(admin, shop, "policy.delete", vhost=vhost, name="limits")
+    assert "1 queue loses what it sets." in question.text
+    assert "Policy limits was deleted." in question.press("Delete limits").text
+    assert any_broker.api("GET", f"policies/{vhost}") == []
+
+
+def test_a_viewer_gets_no_form_and_changes_nothing(shop: Broker, any_broker: TestBroker, vhost: str) -> None:
+    viewer = signed_in(make_user("viewer", Role.VIEWER))
+    page = form(viewer, shop, "queue.delete", vhost=vhost, name="mails")
+    assert "Delete a queue: this takes another role than you have here." in page.text
+    assert "messages ready" not in page.text
+    assert viewer.post(page.path, {"vhost": vhost, "name": "mails", "typed": "mails"}).status_code == 403
+    assert names(any_broker, f"queues/{vhost}") == {"mails"}
+
+
+def test_the_settings_of_a_vhost_are_changed_from_its_page(
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
+) -> None:
+    any_broker.api("PUT", f"vhosts/{vhost}", {"description": "The shop", "tags": "eu,live"})
+    settings = Page.open(admin, f"/brokers/{shop.pk}/access/vhost", name=vhost).follow("Settings…")
+    page = settings.press("Set a vhost", tracing="1", default_queue_type="quorum")
+    assert f"Vhost {vhost} was saved." in page.text
+    assert "tracing is on" in page.text
+    saved = any_broker.api("GET", f"vhosts/{vhost}")
+    assert (saved["description"], saved["tags"], saved["tracing"]) == ("The shop", ["eu", "live"], True)
+    if any_broker.release >= (4,):
+        assert "Queues are quorum by default" in page.text
+    assert "tracing is on" not in page.press("Undo").text
+    assert any_broker.api("GET", f"vhosts/{vhost}")["tracing"] is False

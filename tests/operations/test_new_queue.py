@@ -1,0 +1,87 @@
+"""The page that declares a queue, on a real broker."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+
+from dashboard.accounts.models import Role
+from tests.collect.conftest import Tick, register
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_user
+from tests.support.cases import all_cases
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db(transaction=True)
+Open = Callable[..., Page]
+
+
+@pytest.fixture
+def new_queue(any_broker: TestBroker, vhost: str, read: Tick, tick: Tick) -> Open:
+    """Open the page as the administrator of the test's vhost."""
+    shop = register(any_broker)
+    read(shop)
+    tick(shop)
+    client = signed_in(make_user("ada", (Role.ADMINISTRATOR, shop, vhost)))
+    return partial(Page.open, client, f"/brokers/{shop.pk}/queues/new")
+
+
+def test_it_declares_a_queue_with_the_arguments_of_its_type(
+    new_queue: Open, any_broker: TestBroker, vhost: str
+) -> None:
+    entered = {
+        "x-max-length": "10,000",
+        "x-dead-letter-exchange": "dlx",
+        "x-overflow": "reject-publish",
+        "x-single-active-consumer": "true",
+        # Only classic queues take it.
+        "x-max-priority": "5",
+    }
+    page = new_queue().press("Declare the queue", name="orders", **entered)
+    assert "Queue orders was declared." in page.text
+    made = any_broker.api("GET", f"queues/{vhost}/orders")
+    assert made["durable"]
+    assert made["arguments"] == {
+        "x-queue-type": "quorum",
+        "x-max-length": 10_000,
+        "x-dead-letter-exchange": "dlx",
+        "x-overflow": "reject-publish",
+        "x-single-active-consumer": True,
+    }
+
+
+@all_cases(
+    ("entered", "sentence"),
+    [
+        ({"name": ""}, "Enter a name."),
+        ({"name": "q" * 256}, "This is longer than 255 bytes."),
+        ({"x-message-ttl": "5 s"}, "Enter a whole number."),
+        ({"x-overflow": "explode"}, "One of these is possible: drop-head, reject-publish."),
+        ({"x-message-ttl": "-1"}, "shop refused this"),
+    ],
+)
+def test_it_says_what_is_wrong_and_declares_nothing(
+    new_queue: Open, any_broker: TestBroker, vhost: str, entered: dict[str, str], sentence: str
+) -> None:
+    page = new_queue(type="classic").press("Declare the queue", **{"name": "orders", **entered})
+    assert page.status == 422
+    assert sentence in page.text
+    assert any_broker.api("GET", f"queues/{vhost}") == []
+
+
+def test_it_shows_the_policies_that_will_apply_and_a_name_that_is_taken(
+    new_queue: Open, any_broker: TestBroker, vhost: str
+) -> None:
+    any_broker.api("PUT", f"policies/{vhost}/limits", {"pattern": "^orders", "definition": {"max-length": 500}})
+    any_broker.api("PUT", f"operator-policies/{vhost}/ttl", {"pattern": "^orders", "definition": {"message-ttl": 900}})
+    any_broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
+    page = new_queue(name="orders.eu", type="classic", **{"x-max-length": "20"})
+    assert "Policy that will apply limits, and operator policy ttl" in page.text
+    assert "max-length 500 → 20 yours" in page.text
+    assert "There is a queue with this name" not in page.text
+    taken = new_queue(name="mails")
+    assert f"There is a queue with this name in {vhost}." in taken.text
+    assert "Policy that will apply none" in taken.text
+    assert [one["name"] for one in any_broker.api("GET", f"queues/{vhost}")] == ["mails"]

@@ -1,0 +1,102 @@
+"""The client of a load test against a real broker: each runs in a thread here, and the test is its parent."""
+
+from __future__ import annotations
+
+import multiprocessing
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from multiprocessing.connection import Connection
+from typing import Any
+
+import pika
+import pytest
+
+from brokers.probe.load import client
+from brokers.probe.load.settings import Load
+from brokers.probe.load.tally import Tally
+from brokers.registry.connections import amqp_address, http_clients
+from tests.support.brokers import TestBroker
+from tests.support.collected import wait_until
+from tests.support.letters import watched
+
+pytestmark = pytest.mark.django_db(transaction=True)
+Start = Callable[..., Connection]
+
+
+@pytest.fixture
+def start(any_broker: TestBroker, vhost: str) -> Iterator[Start]:
+    """Start a producer or consumer of the queue `load`; it runs until the test ends."""
+    broker = watched(any_broker)
+    endpoint, url = http_clients(broker).endpoint, amqp_address(broker, vhost).url
+    started: list[tuple[Connection, threading.Thread]] = []
+
+    def serve(pipe: Connection) -> None:
+        with pipe, suppress(EOFError, ConnectionError):
+            client._serve(pipe)
+
+    def one(role: str, **settings: Any) -> Connection:
+        ours, theirs = multiprocessing.Pipe()
+        thread = threading.Thread(target=serve, args=(theirs,), daemon=True)
+        thread.start()
+        started.append((ours, thread))
+        ours.send((role, endpoint, url, b"load", Load(vhost, seconds=120, **settings)))
+        return ours
+
+    yield one
+    for pipe, thread in started:
+        pipe.close()
+        thread.join(60)
+
+
+def count_until(pipe: Connection, enough: Callable[[Tally], object]) -> tuple[Tally, int]:
+    """Let a client begin, and return its total with the seconds that it took to be enough."""
+    assert pipe.recv() == Tally()
+    pipe.send(time.monotonic())
+    total, seconds = Tally(), 0
+    while not enough(total):
+        tally = pipe.recv()
+        total.add(tally)
+        total.error, seconds = tally.error, seconds + 1
+    return total, seconds
+
+
+def test_a_producer_keeps_its_rate_and_counts_confirms_and_nacks(start: Start, amqp: pika.BlockingConnection) -> None:
+    channel = amqp.channel()
+    channel.queue_declare("load", durable=True, arguments={"x-max-length": 5, "x-overflow": "reject-publish"})
+    producer = start("producer", rate=50, window=10, size=300, persistent=True)
+    total, seconds = count_until(producer, lambda total: total.nacked and total.confirms.total() >= 5)
+    assert total.confirms.total() == 5
+    assert 5 + total.nacked <= total.sent <= 50 * seconds + 1
+    _, properties, body = channel.basic_get("load")
+    assert (len(body), properties.delivery_mode) == (300, 2)
+
+
+def test_a_consumer_times_and_acknowledges_each_message(start: Start, amqp: pika.BlockingConnection) -> None:
+    channel = amqp.channel()
+    channel.queue_declare("load", durable=True)
+    for _ in range(20):
+        channel.basic_publish("", "load", (time.monotonic_ns() - 2 * 10**9).to_bytes(8))
+    consumer = start("consumer", prefetch=3)
+    total, _ = count_until(consumer, lambda total: total.deliveries.total() >= 20)
+    figures = total.figures(1, with_confirms=False)
+    assert figures.received == 20
+    assert 1_990 < (figures.p50_ms or 0) < 150_000
+    consumer.close()
+    wait_until(lambda: not channel.queue_declare("load", passive=True).method.consumer_count, 60, "the client ends")
+    assert channel.queue_declare("load", passive=True).method.message_count == 0
+
+
+def test_a_consumer_says_that_its_queue_was_deleted(start: Start, amqp: pika.BlockingConnection) -> None:
+    channel = amqp.channel()
+    channel.queue_declare("load", durable=True)
+    consumer = start("consumer")
+    assert consumer.poll(60)
+    channel.queue_delete("load")
+    total, _ = count_until(consumer, lambda total: total.error)
+    assert total.error.startswith("The broker cancelled a consumer")
+
+
+def test_a_client_says_why_it_cannot_begin(start: Start) -> None:
+    assert "no queue 'load'" in start("consumer").recv().error

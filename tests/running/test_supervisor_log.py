@@ -1,0 +1,120 @@
+"""What the supervisor prints, with its loop in the test's process. Its signals are tested in test_supervisor.py."""
+
+from __future__ import annotations
+
+import errno
+import io
+import json
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import redirect_stdout
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dashboard.supervisor.loop import Supervisor
+from dashboard.supervisor.output import Log
+from dashboard.supervisor.plan import Child, ProcessPlan
+from tests.support.misbehaving import Request, Talk, answers, misbehaving
+
+pytestmark = pytest.mark.timeout(120)
+
+
+@pytest.fixture(autouse=True)
+def _own_signals() -> Iterator[None]:
+    """Give the test's process its handlers back."""
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGCHLD)
+    handlers = {number: signal.getsignal(number) for number in numbers}
+    wakeup = signal.set_wakeup_fd(-1)
+    yield
+    signal.set_wakeup_fd(wakeup)
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
+
+
+def shell(name: str, script: str, **fields: Any) -> Child:
+    return Child(name, ["sh", "-c", script], **fields)
+
+
+def supervise(plan: ProcessPlan, enough: Callable[[str], bool]) -> list[str]:
+    """Run a plan, press Ctrl-C once the log is `enough`, and return its lines."""
+
+    class Screen(io.StringIO):
+        def flush(self) -> None:
+            if "Ending." not in self.getvalue() and enough(self.getvalue()):
+                signal.raise_signal(signal.SIGINT)
+
+    with redirect_stdout(Screen()) as screen:
+        assert Supervisor(plan).run() == 0
+    return screen.getvalue().splitlines()
+
+
+def test_the_address_is_printed_once_the_web_process_answers(tmp_path: Path) -> None:
+    status, statuses = tmp_path / "up.json", []
+
+    def starting(talk: Talk, request: Request) -> None:
+        statuses.append(json.loads(status.read_text()))
+        answers({}, 200 if len(statuses) > 2 else 503)(talk, request)
+
+    with misbehaving(starting) as web:
+        children = [shell("web", "exec sleep 600")]
+        plan = ProcessPlan(children, web.url, f"{web.url}/healthz", str(status), welcome=["Sign in as admin"])
+        lines = supervise(plan, lambda log: "Ctrl-C ends it." in log)
+    assert len(statuses) > 2
+    assert (statuses[0]["address"], list(statuses[0]["children"])) == (web.url, ["web"])
+    assert lines[1:4] == [f"warren │ Warren is at {web.url}", "warren │ Sign in as admin", "warren │ Ctrl-C ends it."]
+    assert lines[-1].startswith("warren │ Ended after ")
+    assert not status.exists()
+
+
+def test_it_says_how_a_child_ended_after_the_childs_last_words(tmp_path: Path) -> None:
+    children = [
+        shell("fails", "printf 'no line end'; exit 3"),
+        shell("killed", "kill -KILL $$"),
+        Child("absent", [str(tmp_path / "absent")]),
+    ]
+    plan = ProcessPlan(children, "", "", str(tmp_path / "up.json"))
+    lines = supervise(plan, lambda log: "fails exited" in log and "killed was" in log)
+    exited = lines.index("warren │ fails exited with 3; it starts again in 0.2 s.")
+    assert "fails  │ no line end" in lines[:exited]
+    assert "warren │ killed was ended by SIGKILL; it starts again in 0.2 s." in lines
+    assert "warren │ absent can't be started: No such file or directory; it is tried again in 0.2 s." in lines
+
+
+def test_it_runs_without_its_status_file_and_prints_what_children_say_at_the_end(tmp_path: Path) -> None:
+    polite = "trap 'echo bye; exit' TERM; echo here; while :; do sleep 0.1; done"
+    children = [
+        shell("polite", polite, patience_s=60, ends_last=True),
+        shell("deaf", "trap '' TERM; echo here; exec sleep 600", patience_s=0.1),
+    ]
+    status = tmp_path / "gone" / "up.json"
+    lines = supervise(ProcessPlan(children, "", "", str(status)), lambda log: log.count("│ here") == 2)
+    assert lines[0] == f"warren │ {status} could not be written: No such file or directory."
+    assert lines.index("warren │ Ending.") < lines.index("polite │ bye")
+
+
+def test_names_have_colours_on_a_terminal_and_a_lost_terminal_ends_nothing() -> None:
+    class Terminal(io.StringIO):
+        gone = False
+
+        def isatty(self) -> bool:
+            return True
+
+        def write(self, text: str) -> int:
+            if self.gone:
+                raise OSError(errno.EIO, "Input/output error")
+            return super().write(text)
+
+    with redirect_stdout(Terminal()) as terminal:
+        log = Log(["web", "beat"])
+    log.feed("web", b"one\r\ntw")
+    log.feed("beat", b"\xff\n")
+    log.feed("web", b"o\n")
+    terminal.gone = True
+    log.say("Ending.")
+    assert terminal.getvalue().splitlines() == [
+        "\x1b[36mweb    │ \x1b[0mone",
+        "\x1b[33mbeat   │ \x1b[0m\ufffd",
+        "\x1b[36mweb    │ \x1b[0mtwo",
+    ]

@@ -1,0 +1,140 @@
+"""The list of shovels and federation links, of a played broker that has both plugins."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from brokers.registry.models import Broker
+from dashboard.accounts.models import Role, User
+from tests.api.conftest import api_of
+from tests.collect.conftest import Tick
+from tests.support.builders import make_broker, make_user
+from tests.support.collected import wait_until
+from tests.support.pages import Page, signed_in
+from tests.support.played_cluster import PlayedCluster, played
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+FAR = "amqps://mover:hush@far.invalid/archive"
+SHOVELS = [
+    {
+        "name": "archive",
+        "vhost": "shop",
+        "state": "running",
+        "src_uri": "amqp:///shop",
+        "src_queue": "orders",
+        "dest_uri": FAR,
+        "dest_queue": "old-orders",
+        "forwarded": 1234,
+        "remaining": "unlimited",
+    },
+    {"name": "rescue", "vhost": "shop", "state": "terminated", "reason": '"far.invalid refused the login"'},
+]
+DECLARED = [
+    {
+        "name": "rescue",
+        "vhost": "shop",
+        "value": {"src-uri": FAR, "src-queue": "lost", "dest-uri": FAR, "dest-queue": "found"},
+    }
+]
+LINKS = [
+    {
+        "id": "a1",
+        "vhost": "billing",
+        "upstream": "paris",
+        "node": "rabbit@localhost",
+        "status": "running",
+        "uri": FAR,
+        "exchange": "invoices",
+        "upstream_exchange": "invoices-fr",
+    }
+]
+
+
+@pytest.fixture
+def cluster() -> Iterator[PlayedCluster]:
+    with played() as one:
+        one.declare("orders", vhost="shop")
+        one.declare("bills", vhost="billing")
+        one.refuses = {
+            "/api/shovels": (200, SHOVELS),
+            "/api/parameters/shovel": (200, DECLARED),
+            "/api/federation-links": (200, LINKS),
+        }
+        yield one
+
+
+@pytest.fixture
+def depot(cluster: PlayedCluster, read: Tick, tick: Tick) -> Broker:
+    broker = make_broker("depot", management_url=cluster.url())
+    read(broker)
+    tick(broker)
+    return broker
+
+
+def listed(person: User, broker: Broker, **query: str) -> Page:
+    """Return the page once the broker has answered."""
+    client = signed_in(person)
+
+    def answered() -> Page | None:
+        page = Page.open(client, f"/brokers/{broker.pk}/shovels", **query)
+        return None if "has not answered yet" in page.text else page
+
+    page = wait_until(answered, 60, "the broker answers")
+    assert page is not None
+    return page
+
+
+def items(person: User, broker: Broker) -> dict[str, Any]:
+    api = api_of(person)
+    found = wait_until(lambda: api.get(f"/brokers/{broker.pk}/shovels")["items"], 60, "the broker answers")
+    return {one["name"]: one for one in found}
+
+
+def test_it_lists_those_that_failed_first_with_their_ends_and_no_password(depot: Broker) -> None:
+    page = listed(make_user("viewer", Role.VIEWER), depot)
+    assert [name for name in page.links if name in {"archive", "paris", "rescue"}] == ["rescue", "archive", "paris"]
+    assert "shovel: far.invalid refused the login" in page.text
+    assert "orders this broker old-orders amqps://far.invalid/archive 1,234" in page.text
+    assert "hush" not in page.text
+    assert page.links["archive"].endswith("name=orders")
+    assert page.links["paris"] == f"/brokers/{depot.pk}/exchange?vhost=billing&name=invoices"
+
+
+def test_it_filters_by_state_and_by_the_name_of_an_end(depot: Broker) -> None:
+    person, every = make_user("viewer", Role.VIEWER), {"archive", "paris", "rescue"}
+    assert listed(person, depot, failed="true").links.keys() & every == {"rescue"}
+    assert listed(person, depot, name="INVOICES-FR").links.keys() & every == {"paris"}
+
+
+def test_the_api_has_no_figure_where_rabbitmq_counts_none(depot: Broker) -> None:
+    found = items(make_user("viewer", Role.VIEWER), depot)
+    assert {name: (one["state"], one["moved"], one["remaining"]) for name, one in found.items()} == {
+        "rescue": ("failed", None, None),
+        "archive": ("running", 1234, None),
+        "paris": ("running", None, None),
+    }
+
+
+def test_people_who_see_one_vhost_read_no_host_and_no_reason(depot: Broker) -> None:
+    page = listed(make_user("limited", (Role.VIEWER, depot, "shop")), depot)
+    assert "old-orders another broker" in page.text
+    assert "People who see the whole broker are told why." in page.text
+    assert "far.invalid" not in page.text
+    assert "paris" not in page.text
+
+
+def test_shovels_are_listed_where_warren_may_not_read_their_definitions(cluster: PlayedCluster, depot: Broker) -> None:
+    cluster.refuses["/api/parameters/shovel"] = (401, {"error": "not_authorised", "reason": "Not policymaker user"})
+    found = items(make_user("viewer", Role.VIEWER), depot)
+    assert (found["archive"]["source"], found["rescue"]["source"]) == ("orders", "")
+
+
+def test_a_broker_that_fails_is_not_said_to_lack_the_plugin(cluster: PlayedCluster, depot: Broker) -> None:
+    cluster.refuses["/api/shovels"] = (500, {"error": "Internal Server Error"})
+    page = listed(make_user("limited", (Role.VIEWER, depot, "shop")), depot)
+    assert "depot: it does not report them now." in page.text
+    assert "rabbitmq-plugins" not in page.text

@@ -1,0 +1,113 @@
+"""A page of Django's test client as a person reads and uses it: its text, its links and its forms."""
+
+from __future__ import annotations
+
+import re
+from html.parser import HTMLParser
+from typing import Any
+from urllib.parse import urljoin
+
+from django.test import Client
+
+from dashboard.accounts.models import User
+
+# These stand in a line of text; every other element begins a new word.
+_INLINE = frozenset({"b", "bdi", "code", "s"})
+
+
+def signed_in(user: User) -> Client:
+    """Return a client with a session of this person."""
+    client = Client()
+    client.force_login(user)
+    return client
+
+
+class Page:
+    """A page without its navigation: its `text` in one line, its `links` by their text, and what its forms send."""
+
+    def __init__(self, answer: Any) -> None:
+        self.client: Client = answer.client
+        self.status: int = answer.status_code
+        self.path: str = answer.wsgi_request.path
+        self.address: str = answer.wsgi_request.get_full_path()
+        parser = _Parser()
+        content = answer.content.decode()
+        main = re.search(r"<main.*</main>", content, re.DOTALL)
+        parser.feed(main[0] if main else content)
+        self.text = _line(parser.words)
+        self.links = parser.links
+        self._buttons = parser.buttons
+
+    @classmethod
+    def open(cls, client: Client, address: str, **query: str) -> Page:
+        """Open an address."""
+        return cls(client.get(address, query, follow=True))
+
+    def follow(self, link: str) -> Page:
+        """Open the first link with this text."""
+        return Page.open(self.client, urljoin(self.address, self.links[link]))
+
+    def fields(self, button: str) -> dict[str, str]:
+        """Return what a button would send, of the form as it is filled."""
+        form, own = self._buttons[button]
+        return {**form.fields, **own}
+
+    def press(self, button: str, **entered: Any) -> Page:
+        """Enter some values into a form and send it by its button; return the page that follows."""
+        address = urljoin(self.address, self._buttons[button][0].action)
+        sent = {**self.fields(button), **entered}
+        return Page(
+            self.client.post(address, sent, follow=True, headers={"Referer": f"http://testserver{self.address}"})
+        )
+
+
+class _Form:
+    def __init__(self, action: str) -> None:
+        self.action = action
+        self.fields: dict[str, str] = {}
+
+
+class _Parser(HTMLParser):
+    def __init__(self) -> None:
+        super().__init__()
+        self.words: list[str] = []
+        self.links: dict[str, str] = {}
+        self.buttons: dict[str, tuple[_Form, dict[str, str]]] = {}
+        self._form = _Form("")
+        # By tag: the attributes of the element that began last, and where its text begins.
+        self._begun: dict[str, tuple[dict[str, str], int]] = {}
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        given = {name: value or "" for name, value in attrs}
+        self.words.append("" if tag in _INLINE else " ")
+        self._begun[tag] = given, len(self.words)
+        if tag == "form":
+            self._form = _Form(given.get("action", ""))
+        elif tag == "input" and _is_sent(given):
+            self._form.fields[given["name"]] = given.get("value", "")
+
+    def handle_endtag(self, tag: str) -> None:
+        given, start = self._begun.get(tag, ({}, len(self.words)))
+        if tag == "a" and "href" in given:
+            self.links.setdefault(given.get("aria-label") or _line(self.words[start:]), given["href"])
+        elif tag == "button":
+            own = {given["name"]: given.get("value", "")} if "name" in given else {}
+            self.buttons.setdefault(_line(self.words[start:]), (self._form, own))
+        elif tag == "textarea":
+            self._form.fields[given["name"]] = "".join(self.words[start:]).strip()
+        elif tag == "option" and "select" in self._begun:
+            name = self._begun["select"][0].get("name", "")
+            if "selected" in given or name not in self._form.fields:
+                self._form.fields[name] = given.get("value", _line(self.words[start:]))
+        self.words.append("" if tag in _INLINE else " ")
+
+    def handle_data(self, data: str) -> None:
+        self.words.append(data)
+
+
+def _is_sent(field: dict[str, str]) -> bool:
+    return "name" in field and (field.get("type") not in {"checkbox", "radio", "file"} or "checked" in field)
+
+
+def _line(words: list[str]) -> str:
+    return " ".join("".join(words).split())

@@ -1,0 +1,177 @@
+"""The topology of a real broker's vhost: what its picture and the API show, and the fate of a message in words."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import urlencode
+
+import pika
+import pytest
+from pika.adapters.blocking_connection import BlockingChannel
+
+from brokers.registry.details import ExchangeDetail, QueueDetail
+from brokers.registry.models import Broker
+from brokers.series.metrics import Kind
+from brokers.topology import graph
+from dashboard.accounts.models import Role
+from tests.api.conftest import api_of
+from tests.support.brokers import TestBroker
+from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
+from tests.support.cases import all_cases
+from tests.support.misbehaving import answers, misbehaving
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db(transaction=True)
+# A poll with this interval stays fresh however long a test takes.
+SELDOM_MS = 600_000
+
+
+@pytest.fixture
+def shop(any_broker: TestBroker) -> Broker:
+    return make_broker(
+        "shop", management_url=any_broker.management, username=any_broker.username, password=any_broker.password
+    )
+
+
+@pytest.fixture
+def channel(amqp: pika.BlockingConnection) -> BlockingChannel:
+    opened = amqp.channel()
+    opened.exchange_declare("orders", "topic")
+    return opened
+
+
+def declare(channel: BlockingChannel, name: str, key: str = "", **arguments: Any) -> None:
+    """Declare a queue, bound to `orders` if there is a key. `message_ttl` stands for `x-message-ttl`."""
+    channel.queue_declare(name, durable=True, arguments={f"x-{k.replace('_', '-')}": v for k, v in arguments.items()})
+    if key:
+        channel.queue_bind(name, "orders", key)
+
+
+def topology(broker: Broker, vhost: str, **query: str) -> Page:
+    client = signed_in(make_user(None, Role.VIEWER))
+    return Page.open(client, f"/brokers/{broker.pk}/topology", vhost=vhost, **query)
+
+
+def test_each_node_has_its_figures_and_leads_to_its_page(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
+    for name in ("mails", "stuck", "new"):
+        declare(channel, name, name)
+    declare(channel, "log", "#", queue_type="stream")
+    queues = [
+        seen_queue(vhost, "mails", ready=0, unacked=0, consumers=2),
+        seen_queue(vhost, "stuck", ready=1200, unacked=0, consumers=0),
+        seen_queue(vhost, "log", ready=9, consumers=0, detail=QueueDetail(type="stream", state="running")),
+    ]
+    exchanges = [Seen(vhost, "orders", {"published": 0}, ExchangeDetail(type="topic"))]
+    append_snapshot(shop, {Kind.QUEUE: queues, Kind.EXCHANGE: exchanges}, cadence_ms=SELDOM_MS)
+    page = topology(shop, vhost)
+    assert {"mails, 0 ready, 2 consumers", "log, stream", "new, no figures yet"} <= page.links.keys()
+    assert page.links["stuck, 1,200 ready, stopped"].endswith("name=stuck")
+    assert "Leads to 4" in page.follow("orders, topic").text
+
+
+def test_many_queues_are_one_node_that_opens(
+    shop: Broker, vhost: str, channel: BlockingChannel, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(graph, "_QUEUES", 3)
+    names = [f"{region}.{kind}" for region in ("eu", "us") for kind in ("mails", "bills", "refunds")]
+    for name in names:
+        declare(channel, name, name)
+    queues = [seen_queue(vhost, name, ready=5 * (name == "eu.mails"), unacked=0, consumers=0) for name in names]
+    append_snapshot(shop, {Kind.QUEUE: queues}, cadence_ms=SELDOM_MS)
+    page = topology(shop, vhost)
+    assert "eu.mails, " not in " ".join(page.links)
+    opened = page.follow("eu.…, 3 queues, 1 warning")
+    assert {"eu.mails, 5 ready, stopped", "us.…, 3 queues"} <= opened.links.keys()
+
+
+def test_a_retry_is_one_node_with_what_waits_in_it(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
+    channel.exchange_declare("later", "fanout")
+    declare(channel, "work", "order.#", dead_letter_exchange="later")
+    declare(channel, "wait", message_ttl=5000, dead_letter_exchange="orders")
+    channel.queue_bind("wait", "later")
+    append_snapshot(shop, {Kind.QUEUE: [seen_queue(vhost, "wait", ready=7, consumers=0)]}, cadence_ms=SELDOM_MS)
+    page = topology(shop, vhost, exchange="orders", key="order.paid")
+    assert "not consumed within 5 s, it goes to work by orders with the key order.paid." in page.text
+    assert "It has been in work before" in page.text
+    assert "later, fanout" in page.follow("later, 1 step, 7 waiting").links
+
+
+def test_it_says_what_becomes_of_a_message_that_dies(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
+    declare(channel, "dead")
+    declare(channel, "brief", message_ttl=500)
+    declare(channel, "log", "log", queue_type="stream")
+    declare(channel, "full", "full", max_length=5, dead_letter_exchange="", dead_letter_routing_key="dead")
+    limited = {"queue_type": "quorum", "delivery_limit": 3}
+    declare(channel, "poison", "poison", **limited, dead_letter_exchange="", dead_letter_routing_key="brief")
+    declare(channel, "leaky", "leaky", dead_letter_exchange="amq.direct")
+    fates = {
+        "log": ["log is a stream: messages stay until its retention removes them."],
+        "full": [
+            "or pushed out by newer ones, it goes to dead by the default exchange with the key dead.",
+            "It stays in dead until somebody deals with it.",
+        ],
+        "poison": ["or returned too often, it goes to brief", "brief keeps it for 500 ms at most, and then drops it."],
+        "leaky": ["it is lost: amq.direct with the key leaky leads to no queue."],
+    }
+    for key, sentences in fates.items():
+        text = topology(shop, vhost, exchange="orders", key=key).text
+        for sentence in sentences:
+            assert sentence in text
+
+
+def test_a_binding_of_a_headers_exchange_is_named_by_its_headers(
+    shop: Broker, vhost: str, channel: BlockingChannel
+) -> None:
+    for name, arguments in {
+        "both": {"x-match": "all", "region": "eu", "tier": 1},
+        "either": {"x-match": "any", "region": "eu", "tier": 2},
+        "other": {"region": "us"},
+    }.items():
+        declare(channel, name)
+        channel.queue_bind(name, "amq.headers", "", arguments)
+    text = topology(shop, vhost, exchange="amq.headers", headers='{"region": "eu", "tier": 1}').text
+    assert "It reaches 2 queues." in text
+    assert "both by all of region=eu, tier=1" in text
+    assert "either by any of region=eu, tier=2" in text
+    assert "not other by region=us" in text
+
+
+def test_the_api_and_mermaid_have_the_graph(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
+    channel.exchange_declare("dlx", "fanout")
+    declare(channel, "work", "order.#", dead_letter_exchange="dlx")
+    declare(channel, "dead")
+    channel.queue_bind("dead", "dlx")
+    found = api_of(make_user("viewer", Role.VIEWER)).get(f"/brokers/{shop.pk}/topology?vhost={vhost}")
+    letters = {one["name"]: one["letters"] for one in found["nodes"]}
+    assert letters == {"orders": False, "work": False, "dlx": True, "dead": True}
+    edges = {(one["source"], one["target"]): one["keys"] for one in found["edges"]}
+    assert edges.keys() == {("orders", "work"), ("work", "dlx"), ("dlx", "dead")}
+    assert edges["orders", "work"] == ["order.#"]
+    mermaid = topology(shop, vhost, format="mermaid").text
+    assert mermaid.startswith("flowchart")
+    assert all(f'"{name}"' in mermaid for name in letters)
+
+
+@all_cases(
+    ("path", "query", "status", "sentence"),
+    [
+        ("route", {"exchange": "nope"}, 404, "There is no exchange nope"),
+        ("route", {"headers": "region=eu"}, 422, "JSON"),
+        ("sources", {"queue": "nope"}, 404, "There is no queue nope"),
+    ],
+)
+def test_the_api_says_what_is_wrong_with_a_question(
+    shop: Broker, vhost: str, path: str, query: dict[str, str], status: int, sentence: str
+) -> None:
+    address = f"/brokers/{shop.pk}/{path}?{urlencode({'vhost': vhost, **query})}"
+    answer = api_of(make_user(None, Role.VIEWER)).call("GET", address)
+    assert answer.status_code == status
+    assert sentence in answer.content.decode()
+
+
+def test_the_api_says_that_a_broker_fails() -> None:
+    with misbehaving(answers({"error": "Internal Server Error"}, 500)) as server:
+        broker = make_broker("shop", management_url=server.url)
+        answer = api_of(make_user("viewer", Role.VIEWER)).call("GET", f"/brokers/{broker.pk}/topology?vhost=eu")
+    assert answer.status_code == 503
+    assert f"127.0.0.1:{server.port}" in answer.json()["detail"]
