@@ -98,7 +98,7 @@ class Judge:
 
 def _contradicts(state: str, fact: dict[str, Any]) -> bool:
     """Tell whether the broker's own figures say that a state is wrong."""
-    if state in {"ok", "falling_behind"}:
+    if state in {"ok", "behind"}:
         return bool(fact["messages"]) and not fact["consumers"]
     return state == "stopped" and bool(fact["consumers"])
 

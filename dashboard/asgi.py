@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 from importlib import import_module
 from typing import Any
@@ -25,6 +26,8 @@ from dashboard.live.socket import live_socket  # noqa: E402
 # All pages and the API are imported now, and not with the first request.
 import_module(settings.ROOT_URLCONF)
 prepare_decoders()
+# What is loaded by now stays for good. Each full garbage collection would go through it, and hold up a page for 80 ms.
+gc.freeze()
 
 
 def _close_connections(**_: object) -> None:

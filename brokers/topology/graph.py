@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -82,6 +82,19 @@ class _Links:
 
     def add(self, source: tuple[Kind, str], target: tuple[Kind, str], way: Way, key: str = "") -> None:
         self.keys.setdefault((source, target, way), {})[key] = None
+
+
+def draw_again(
+    topology: Topology, around: str, open_groups: Sequence[str], shovels: Sequence[Link], clients: Collection[Client]
+) -> Graph:
+    """Return what `draw` does. The topology keeps its last graph, since an open page asks for it every 5 s."""
+    ends = [(link.name, link.begins, link.ends, link.source_uri, link.target_uri) for link in shovels]
+    key = around, open_groups, ends, [(client.name, set(client.publishes), client.queues) for client in clients]
+    last_key, graph = topology.memo.get("graph", (None, None))
+    if last_key != key or not isinstance(graph, Graph):
+        graph = draw(topology, around, open_groups, shovels=shovels, clients=clients)
+        topology.memo["graph"] = key, graph
+    return graph
 
 
 def draw(

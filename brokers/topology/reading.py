@@ -24,7 +24,7 @@ FRESH_S = 10.0
 # A page that refreshes itself must cost the broker little: it keeps a topology for so long for each binding.
 _UNATTENDED_S = 0.01
 # A broker needs a noticeable time to list so many bindings. Such a topology is kept for a day.
-_LARGE, _LARGE_KEPT_S = 2_000, 86_400.0
+_LARGE, _LARGE_KEPT_S = 500, 86_400.0
 
 
 @dataclass(frozen=True)
@@ -38,6 +38,8 @@ class Topology:
     operator_policies: tuple[Policy, ...] = ()
     version: str = ""
     read_ms: int = 0
+    # What readers have computed from it.
+    memo: dict[str, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     @cached_property
     def router(self) -> Router:

@@ -85,7 +85,7 @@ def dead_letters(broker: str) -> str:
     asker = CALLER.get()
     row = asker.broker(broker)
     body = asker.get(f"/brokers/{row.pk}/dead-letters", show="letters", sort="letters", order="desc", page_size=_MOST)
-    lines = [f"{body['total']} dead-letter queues hold letters."]
+    lines = [f"Dead-letter queues with letters: {body['total']}."]
     for dlq in body["items"]:
         total = dlq["figures"]["total"]
         letters = "an unknown number of" if total is None else f"{total:,.0f}"

@@ -16,7 +16,7 @@ from brokers import leases
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.advice import AdviceItem, advise
-from brokers.topology.graph import Kind, Way, draw
+from brokers.topology.graph import Kind, Way, draw_again
 from brokers.topology.live_advice import advise_live
 from brokers.topology.mermaid import mermaid
 from brokers.topology.reading import FRESH_S, Topology, last_topology, recent_topology
@@ -58,7 +58,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     exchanges, queues = suggested(topology)
     address = request.GET.dict() | {"vhost": vhost}
     clients = clients_of(broker, vhost)
-    graph = draw(
+    graph = draw_again(
         topology,
         address.get("around", "").strip(),
         address.get("open", "").split("\n"),

@@ -14,7 +14,7 @@ from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.formats import visible
-from dashboard.queries.alerts.current_values import matches
+from dashboard.queries.alerts.current_values import Matches, matches
 from dashboard.queries.alerts.firing import value_text
 from dashboard.queries.alerts.rule_words import fires_when, plural
 from dashboard.queries.wording import and_more
@@ -70,12 +70,16 @@ def preview(rule: Rule, brokers: Iterable[Broker], now_ms: int) -> Preview:
         count += len(watched.objects)
         unknown += int(np.isnan(watched.values).sum())
         hit += int(watched.met.sum())
-        all_names = [visible(candidate.name) if candidate else watched.broker.name for candidate in watched.objects]
-        names += all_names[: _NAMED - len(names)]
+        names += [_name(watched, place) for place in range(min(len(watched.objects), _NAMED - len(names)))]
         met = np.flatnonzero(watched.met)[: _NAMED - len(hits)].tolist()
         texts = ["" if rule.states else value_text(rule, float(watched.values[place])) for place in met]
-        hits += [(all_names[place], text) for place, text in zip(met, texts, strict=True)]
+        hits += [(_name(watched, place), text) for place, text in zip(met, texts, strict=True)]
     return Preview(Kind(rule.kind), count, tuple(names), unknown, hit, tuple(hits))
+
+
+def _name(watched: Matches, place: int) -> str:
+    candidate = watched.objects[place]
+    return visible(candidate.name) if candidate else watched.broker.name
 
 
 @dataclass(frozen=True, slots=True)
