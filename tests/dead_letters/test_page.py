@@ -60,6 +60,15 @@ def test_it_lists_the_queues_with_letters_and_says_how_they_stand(shop: Broker) 
     assert "> 8 d" in said
 
 
+def test_a_row_offers_a_replay_only_in_vhosts_where_the_person_may(shop: Broker) -> None:
+    def offered(user: User) -> list[str]:
+        return re.findall(r'aria-label="Replay ([^"]+)"', page_of(user))
+
+    assert offered(make_user("all", Role.ADMINISTRATOR)) == ["orders.dlq", "old.graves", "veiled.dead"]
+    assert offered(make_user("some", Role.VIEWER, (Role.ADMINISTRATOR, shop, "shop"))) == ["orders.dlq", "old.graves"]
+    assert offered(make_user("none", Role.VIEWER)) == []
+
+
 @pytest.mark.parametrize(
     ("query", "expected"),
     [

@@ -18,7 +18,7 @@ from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from brokers.series.read import history_starts_ms
 from dashboard import formats
-from dashboard.accounts.rights import Rights
+from dashboard.accounts.rights import Power, Rights
 from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Indices
 from dashboard.lists.dead_letters import sentences, words
@@ -33,7 +33,7 @@ from dashboard.lists.selection import Selection, in_order
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import ABOUT, AT_LEAST, source_of
-from dashboard.queries.queues.addresses import letters_url
+from dashboard.queries.queues.addresses import letters_url, replay_url
 from dashboard.queries.queues.table import BrokerPart, Flags, Floats, Rows
 from dashboard.queries.queues.visible_queues import rows_of
 
@@ -189,7 +189,13 @@ COLUMNS: tuple[QueueColumn, ...] = (
     ),
     figure("oldest", "Oldest", "How long ago the oldest letter came", _oldest, measure="time_lag", css="p2"),
     QueueColumn(key="lag_source", says="Where the age of the oldest letter is known from.", measure="lag_source"),
-    QueueColumn(key="looking", head="Looking", cell=lambda line: looking(line.part, line.queue.name, line.detail)),
+    QueueColumn(
+        key="looking",
+        head="Looking",
+        says="What looking at the letters would do to them",
+        css="m0",
+        cell=lambda line: looking(line.part, line.queue.name, line.detail),
+    ),
 )
 
 
@@ -198,6 +204,19 @@ class LetterRow(Row):
     """A dead-letter queue as the table draws it."""
 
     detail: QueueDetail
+    broker_id: int
+
+    @property
+    def place(self) -> tuple[int, str]:
+        """Its broker and vhost, on which rights are granted."""
+        return self.broker_id, self.vhost
+
+    @property
+    def replay_url(self) -> str:
+        """The form that replays its letters; empty where no letter can be taken out."""
+        if self.detail.type == "stream" or self.detail.exclusive:
+            return ""
+        return replay_url(self.broker_id, self.vhost, self.name)
 
     @property
     def by_name(self) -> bool:
@@ -284,6 +303,7 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
             edge="critical" if looking(part, queue.name, line.detail).state == "critical" else "",
             stale=not part.fresh,
             detail=line.detail,
+            broker_id=part.broker_id,
         )
 
     def sentences(self, rows: Rows, selection: Selection, query: LettersQuery, broker: BrokerFacts | None) -> Cells:
@@ -293,9 +313,15 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
     def beside(
         self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
     ) -> tuple[Mapping[str, Any], Cells]:
-        """Return the queues whose dead letters get lost."""
+        """Return the queues whose dead letters get lost, and the vhosts in which the person may replay."""
+        parts = self.rows(rights, all_facts).parts
+        places = {(part.broker_id, part.table.objects[row].vhost) for part in parts for row in part.visible.tolist()}
         groups = lost(rows_of(rights, all_facts).parts)
-        return {"lost": groups[:SHOWN], "more_lost": max(0, len(groups) - SHOWN)}, {}
+        return {
+            "lost": groups[:SHOWN],
+            "more_lost": max(0, len(groups) - SHOWN),
+            "may_replay": sorted(place for place in places if rights.can(Power.REPLAY, *place)),
+        }, {}
 
 
 def _flags(rows: Rows) -> dict[Show, Flags]:

@@ -26,6 +26,11 @@ def letters_url(broker_id: int, vhost: str, name: str) -> str:
     return f"{reverse('pages:letters', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 
 
+def replay_url(broker_id: int, vhost: str, name: str) -> str:
+    """Return the address of the form that replays the letters of one queue."""
+    return f"{reverse('pages:new_replay', args=[broker_id])}?{urlencode({'vhost': vhost, 'queue': name})}"
+
+
 def exchange_url(broker_id: int, vhost: str, name: str) -> str:
     """Return the address of an exchange; the default one is ""."""
     return f"{reverse('pages:exchange', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
