@@ -95,6 +95,19 @@ class NotFoundError(AnswerError):
     """The API is there, the object is not."""
 
 
+class RejectedError(AnswerError):
+    """RabbitMQ does not take what was sent. `reason` has its own words, and no address."""
+
+    def __init__(self, where: str, reason: str) -> None:
+        super().__init__(
+            ErrorKind.REFUSED_REQUEST,
+            f"{where} refused the call: {reason.rstrip('.')}.",
+            "Correct that, and try again.",
+            status=400,
+        )
+        self.reason = reason
+
+
 class NoPermissionRowError(AnswerError):
     """The user has no permission row in the vhost, so it can't look into it.
 

@@ -16,6 +16,7 @@ from brokers.rabbitmq.errors import (
     ErrorKind,
     ForbiddenError,
     NotFoundError,
+    RejectedError,
     ServerSideError,
     UnauthorisedError,
     clipped,
@@ -77,6 +78,8 @@ def refusal(answer: Answer, endpoint: Endpoint, *, missing_tag: str = "managemen
             "Ask for the first page again.",
             status=status,
         )
+    if status == HTTPStatus.BAD_REQUEST and reason:
+        return RejectedError(where, reason)
     return AnswerError(
         ErrorKind.REFUSED_REQUEST,
         f"{where} refused the call: HTTP {status}{_because(reason)}.",
