@@ -77,6 +77,7 @@ class LoadTestFull(LoadTest):
 @router.post(_PATH, response={201: LoadTest}, summary="Start a load test")
 def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> Status[dict[str, Any]]:
     """Send messages through a temporary queue. Other clients may slow down. Takes an administrator of the broker."""
+    refuse_unknown(request)
     broker = broker_or_404(rights(request), broker_id)
     job = acting.start(actor(request), broker, Load(**body.model_dump(exclude={"confirm"})), body.confirm)
     return Status(201, _summary(LoadRun(job)))
@@ -101,6 +102,7 @@ def get_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, 
 @router.post(_PATH + "/{run_id}/stop", response=LoadTest, summary="Stop a load test")
 def stop_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, Any]:
     """End a run after its present second. Its figures stay. Takes an administrator of the broker."""
+    refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.VIEWER)
     acting.stop(actor(request), run_or_404(broker, run_id).job)
     return _summary(run_or_404(broker, run_id))

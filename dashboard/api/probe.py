@@ -58,6 +58,7 @@ def probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[list[Ro
 
     Its queue is there only for that. A step that fails ends the round, which is no error of this call.
     """
+    refuse_unknown(request)
     broker = broker_or_404(rights(request), broker_id)
     check_vhost(rights(request), broker, body.vhost)
     rounds = acting.probe(actor(request), broker, Probe(**body.model_dump()))

@@ -52,12 +52,12 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
         what = ("purge", row.pk, vhost, queue)
         if not confirm:
             ask = f"Ask your person. To delete them, repeat the call with confirm={ready}-{_code(asker, *what, ready)}."
-            return as_data([f"Nothing was deleted yet. {ready} messages are ready in {queue}.", ask])
+            return as_data([f"Nothing was deleted yet. Messages ready in {queue}: {ready}.", ask])
         if not announced.isdecimal() or not _agreed(asker, code, *what, int(announced)):
             raise NoAnswerError(_WRONG_CODE)
         if ready > int(announced):
             raise NoAnswerError(
-                f"Nothing was deleted: {ready} messages are ready now, not {announced}. Call without `confirm`."
+                f"Nothing was deleted. Messages ready now: {ready}, not {announced}. Call without `confirm`."
             )
         done = operations.run(asker.actor, row, OPERATIONS["queue.purge"], {"vhost": vhost, "name": queue})
     return as_data([done.sentence])
@@ -76,7 +76,7 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
     with _refusals(asker, row):
         if not confirm:
             trial = replays.try_out(asker.actor, row, request)
-            lines = [f"Nothing was sent yet. {trial.examined} of {trial.total} letters were read, {trial.chosen} fit."]
+            lines = [f"Nothing was sent yet. Letters read: {trial.examined} of {trial.total}. Chosen: {trial.chosen}."]
             lines += [trial.why, trial.lost_if_rejected, *trial.full]
             lines += [
                 f"- {part.count} would go to {', '.join(part.queues) or 'no queue, and stay'}" for part in trial.go

@@ -88,10 +88,8 @@ def dead_letters(broker: str) -> str:
     lines = [f"Dead-letter queues with letters: {body['total']}."]
     for dlq in body["items"]:
         total = dlq["figures"]["total"]
-        letters = "an unknown number of" if total is None else f"{total:,.0f}"
-        lines.append(
-            f"- {dlq['name']} in {dlq['vhost']}: {letters} letters of {', '.join(dlq['sources']) or 'unknown'}"
-        )
+        letters = "an unknown number of letters" if total is None else f"{total:,.0f} letter{'' if total == 1 else 's'}"
+        lines.append(f"- {dlq['name']} in {dlq['vhost']}: {letters} of {', '.join(dlq['sources']) or 'unknown'}")
     lines += [f"- Lost: {dlq['name']} in {dlq['vhost']}. {dlq['fault']['sentence']}" for dlq in body["lost"][:_MOST]]
     return as_data([*lines, asker.link(reverse("pages:broker_dead_letters", args=[row.pk]))])
 
@@ -106,7 +104,7 @@ def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> st
     except (ActRefusedError, RefusedError) as error:
         raise NoAnswerError(str(error)) from error
     examples = {message.position: message.letter.body for message in scan.letters}
-    lines = [f"{scan.looked.count} messages were read. {scan.looked.fewer}"]
+    lines = [f"Messages read: {scan.looked.count}. {scan.looked.fewer}"]
     for group in scan.groups[:_CAUSES]:
         body = examples.get(group.sample, b"")[:_LONGEST_BODY].decode(errors="replace")
         lines.append(f"- {group.count} × {group.title}. {group.detail} Group {group.key}. An example: {body}")
@@ -138,7 +136,7 @@ def changes(hours: int = 24) -> str:
     asker = CALLER.get()
     since = timezone.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
     rows = trail.visible(asker.rights).filter(at__gte=since).order_by("-pk")
-    lines = [f"{rows.count()} changes."]
+    lines = [f"Changes: {rows.count()}."]
     for entry in rows[:_MOST]:
         where = " ".join(filter(None, (entry.broker_name, entry.vhost, entry.subject)))
         _, sentence = trail.visible_details(asker.rights, entry)
@@ -150,7 +148,7 @@ def alerts() -> str:
     """The alerts that fire now."""
     asker = CALLER.get()
     body = asker.get("/alerts", state="firing", page_size=_MOST)
-    lines = [f"{body['total']} alerts fire."]
+    lines = [f"Alerts that fire: {body['total']}."]
     lines += [
         f"- {alert['severity']}: {alert['rule']}. {alert['says']} Since {alert['fired_at']}." for alert in body["items"]
     ]

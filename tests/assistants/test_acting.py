@@ -42,12 +42,12 @@ def test_a_purge_is_said_first_and_deletes_no_more_than_it_said(any_broker, vhos
             with pytest.raises(NoAnswerError, match=sentence):
                 purge_queue(*where)
         ask_as(Role.OPERATOR, Power.PURGE)
-        said = wait_until(lambda: "1 messages are ready" in (told := purge_queue(*where)) and told, 30, "the count")
+        said = wait_until(lambda: ": 1." in (told := purge_queue(*where)) and told, 30, "the count")
         with pytest.raises(NoAnswerError, match="not the code"):
             purge_queue(*where, confirm="1-000000000000")
         publish()
-        wait_until(lambda: "2 messages are ready" in purge_queue(*where), 30, "the count")
-        with pytest.raises(NoAnswerError, match="2 messages are ready now, not 1"):
+        wait_until(lambda: ": 2." in purge_queue(*where), 30, "the count")
+        with pytest.raises(NoAnswerError, match="ready now: 2, not 1"):
             purge_queue(*where, confirm=code(said))
         assert ready() == 2
         purge_queue(*where, confirm=code(purge_queue(*where)))

@@ -144,7 +144,7 @@ def test_it_groups_failed_messages_leaves_them_and_lists_their_replay(
     broker, shop = watched(any_broker, "shop"), Shop(any_broker, vhost)
     shop.die([json.dumps({"order": 7}).encode()] * 3)
     said = assistant.ask("failed_messages", broker="shop", vhost=vhost, queue="dead")
-    assert "3 messages were read." in said
+    assert "Messages read: 3." in said
     assert "- 3 × Rejected" in said
     assert 'An example: {"order": 7}' in said
     shop.wait("dead", 3)

@@ -55,7 +55,7 @@ class Connection(Wire):
     """A connection that is signed in."""
 
     def __init__(self, sock: socket.socket, address: Address, timeout: float) -> None:
-        super().__init__(sock, f"{address.host}:{address.port}", timeout)
+        super().__init__(sock, address.where, timeout)
         self._address = address
 
     def __enter__(self) -> Connection:

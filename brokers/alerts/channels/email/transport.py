@@ -15,6 +15,7 @@ from brokers.alerts.channels.email.settings import Email
 from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.outgoing import call, context, open_socket
 from brokers.alerts.message import Message
+from brokers.rabbitmq.endpoint import bracketed
 from brokers.rabbitmq.errors import clipped
 
 _TITLE_MOST = 200
@@ -22,7 +23,7 @@ _TITLE_MOST = 200
 
 def send(email: Email, message: Message, key: str) -> str:
     """Hand a message to the SMTP server. Raises DeliveryError."""
-    where = f"{email.host}:{email.real_port}"
+    where = f"{bracketed(email.host)}:{email.real_port}"
     to = tuple(address for address in email.recipients if not message.recipients or address in message.recipients)
     if not to:
         return "Nobody who missed the message is to get it any more."
