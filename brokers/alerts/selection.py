@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from brokers.alerts.machine import Slots
 from brokers.alerts.models import Rule
+from brokers.measures.streams import is_stream
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import Directory, KnownObject
 from brokers.series.metrics import Kind
@@ -25,7 +26,7 @@ _THE_BROKER: Slots = np.zeros(1, np.uint32)
 class RuleScope:
     """What a rule watches; an empty pattern takes all.
 
-    `dead_letters` takes dead-letter queues only, `consumed` all but those.
+    `dead_letters` takes dead-letter queues only, `consumed` all but those, `backlogs` all but streams.
     """
 
     kind: Kind
@@ -34,6 +35,7 @@ class RuleScope:
     object: str = ""
     dead_letters: bool = False
     consumed: bool = False
+    backlogs: bool = False
 
     def takes_broker(self, name: str) -> bool:
         """Tell whether the rule is about a broker of this name."""
@@ -44,9 +46,11 @@ def scope_of(rule: Rule) -> RuleScope:
     """Return what a stored rule watches.
 
     Messages of a dead-letter queue wait for a person: rules on their time lag take those that are asked for.
+    A stream keeps what was read: rules on how many messages wait take those that are asked for.
     """
+    backlogs = rule.kind == Kind.QUEUE and rule.measure in {"ready", "total"} and not rule.object
     consumed = rule.measure == "time_lag" and not (rule.dead_letters or rule.object)
-    return RuleScope(Kind(rule.kind), rule.broker, rule.vhost, rule.object, rule.dead_letters, consumed)
+    return RuleScope(Kind(rule.kind), rule.broker, rule.vhost, rule.object, rule.dead_letters, consumed, backlogs)
 
 
 def slots_of(scope: RuleScope, directory: Directory, *, existing: bool = True) -> Slots:
@@ -71,6 +75,7 @@ def matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
             (names is None or names(entry.name) is not None)
             and (vhosts is None or vhosts(vhost) is not None)
             and (not (scope.dead_letters or scope.consumed) or holds_letters(entry) == scope.dead_letters)
+            and not (scope.backlogs and is_stream(entry.detail))
         )
 
     return test

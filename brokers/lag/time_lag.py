@@ -109,15 +109,14 @@ def advance(
     source = np.where(about, float(LagSource.ABOUT), float(LagSource.COUNTERS))
     source = np.where(at_least | perhaps, float(LagSource.AT_LEAST), source)
     source = np.where(is_stream & ~at_least, float(LagSource.STREAM_OFFSETS), source)
-    # A queue that told of no message within the last beat has none that is older than that.
-    lag = np.where((reading.total == 0) & ~is_stream, np.minimum(lag, reading.every_ms / 2000.0), lag)
     unknown = (
         np.isnan(behind)
         | np.isnan(columns["surplus"])
         | (columns["in_ms"] < reading.at_ms - guessed_ms(columns["in_span"]))
     )
     unknown |= np.isnan(reading.total)
-    empty = (behind < 0.5) | ((reading.total == 0) & ~is_stream & unknown)
+    # A queue that reports no message has no lag, whatever the counters let one guess.
+    empty = (behind < 0.5) | ((reading.total == 0) & ~is_stream)
     lag = np.where(unknown, np.nan, lag)
     lag = np.where(empty & ~np.isnan(reading.total), 0.0, lag)
     if unordered is not None:

@@ -166,6 +166,8 @@ def undo(actor: Actor, broker: Broker, entry_id: int) -> OperationResult:
         done.sentence = f"Undone: {first.done.format_map(first.read(steps[0].values))}"
         if len(steps) > 1:
             done.sentence += f" {len(steps) - 1:,} more step{'s' if len(steps) > 2 else ''} followed."
+        if "after_undo" in entry.intent:
+            done.sentence += f" {entry.intent['after_undo']}"
     return OperationResult(done.entry_id, done.sentence, undoable=False)
 
 

@@ -35,15 +35,30 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
                 operation = OPERATIONS[step.operation]
                 calls.do(operation, operation.read(step.values), None)
             before = calls.before(policy, values)
-            done.note(undo=[{"operation": step.operation, "values": step.values} for step in before.undo])
+            done.note(
+                undo=[{"operation": step.operation, "values": step.values} for step in before.undo],
+                after_undo=_what_stays(retry),
+            )
             calls.do(policy, values, before.record)
             note_result(done, calls, before.undo)
-            done.sentence = f"{retry.queue} tries rejected messages again, {len(retry.waits_ms)} times at most."
+            tries = len(retry.waits_ms)
+            often = "once" if tries == 1 else f"up to {tries} times"
+            done.sentence = f"{retry.queue} now retries a rejected message {often}."
     except BrokerError as error:
         raise ActRefusedError(explain(actor.rights, broker, error)) from error
     finally:
         forget(broker)
     return OperationResult(done.entry_id, done.sentence, bool(before.undo))
+
+
+def _what_stays(retry: Retry) -> str:
+    """Say what an undo leaves on the broker."""
+    if not retry.rooms:
+        return f"The queue {retry.letters} stays."
+    return (
+        f"{retry.letters} and the queues and exchanges {retry.queue}.retry… stay, so that waiting messages still come "
+        "back. Delete them when the queues are empty."
+    )
 
 
 def send_test_message(actor: Actor, broker: Broker, vhost: str, retry: Retry) -> Trial:

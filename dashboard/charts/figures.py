@@ -104,7 +104,7 @@ CONSUMERS = Figure(
 LAG = Figure(
     "lag",
     "Time lag",
-    "age of the oldest unacknowledged message",
+    "age of the oldest message, ready or unacknowledged",
     Axis.SECONDS,
     (Trace("time_lag", "time lag", "--s-lag", area="plain", band=True),),
     floor=5,

@@ -16,8 +16,10 @@ from brokers import leases
 from brokers.alerts.durations import seconds_of
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.topology.graph import Node
+from brokers.topology.layout import Layout, Place
 from brokers.topology.reading import read_topology, recent_topology
-from brokers.topology.retry import RetryRefusedError, plan_retry
+from brokers.topology.retry import Retry, RetryRefusedError, plan_retry
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost, refusal
 from dashboard.accounts.operation_rights import may
@@ -29,7 +31,7 @@ from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.queues.addresses import queue_url
 from dashboard.queries.replays.replay_targets import queue_names
 from dashboard.queries.topology.node_styles import NodeStyles
-from dashboard.queries.topology.picture import picture
+from dashboard.queries.topology.picture import NodeStyle, picture
 
 
 @never_cache
@@ -76,13 +78,24 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if retry is not None:
         [facts] = facts_of(rights, leases.now_ms(), [broker_id])
         looks = NodeStyles(rights, facts, vhost, retry.after, {})
-        context["picture"] = picture(retry.outline(), looks)
+
+        def look(node: Node, members: tuple[str, ...]) -> NodeStyle:
+            return looks(node, members) if node.name in topology.queues else NodeStyle("new", "")
+
+        context["picture"] = picture(retry.outline(), look, layout=_steps_downwards(retry))
         context["definitions"] = [
             (OPERATIONS[step.operation].title, json.dumps(_without(step.values), ensure_ascii=False))
             for step in retry.steps
         ]
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem and request.method == "POST" else HTTPStatus.OK
     return render(request, "topology/retry.html", context, status=status)
+
+
+def _steps_downwards(retry: Retry) -> Layout[Node]:
+    """Place the queue on the left, and what follows it on the right: in the order in which a message gets there."""
+    queue, *following = retry.outline().nodes
+    places = {node: Place(1, row) for row, node in enumerate(following)}
+    return Layout({queue: Place(0, (len(following) - 1) / 2), **places}, {})
 
 
 def _waits_ms(text: str) -> list[int]:

@@ -246,6 +246,15 @@ def test_selections_follow_queues_that_come_and_go() -> None:
     assert held.of(wanted, directory).tolist() == slots_of(wanted, directory).tolist() == [2]
 
 
+def test_what_a_stream_keeps_is_no_backlog_unless_a_rule_names_it() -> None:
+    broker = make_broker()
+    declare(broker, ["log"], type="stream")
+    make_rule(name="all", measure="ready", above=1000)
+    make_rule(name="named", measure="ready", above=1000, object="log")
+    poll(broker, 0, ready=[9000])
+    assert [alert.rule.name for alert in Alert.objects.all()] == ["named"]
+
+
 def test_messages_wait_in_dead_letter_queues_without_an_alert_unless_a_rule_asks_for_them() -> None:
     broker = make_broker()
     declare(broker, ["dlq"], dead_letters_of=("orders",))

@@ -99,5 +99,5 @@ def test_a_backtest_prints_each_time_that_a_rule_would_have_fired(file: Path) ->
     [line] = rules("backtest", file, "--span", "6h", errors=said).splitlines()
     episode = json.loads(line)
     assert {"rule": "Many wait", "broker": "shop", "object": "orders", "peak": 900}.items() <= episode.items()
-    assert said.getvalue() == "Many wait would have fired once.\nNobody reads would have fired not once.\n"
+    assert said.getvalue() == "Many wait would have fired once.\nNobody reads would have fired 0 times.\n"
     assert stored() == {}

@@ -72,7 +72,7 @@ def test_the_page_probes_and_shows_each_step(any_broker, vhost):
     assert "Nothing was probed" in words(client.get(address))
     assert client.post(address, {"act": "now", "vhost": vhost, "queue_type": "classic"}).status_code == 302
     said = words(client.get(address))
-    assert "Goes all the way" in said
+    assert "Passed" in said
     assert "Alert…" in said
     assert all(step.value.capitalize() in said for step in flow.Step)
     assert AuditEntry.objects.get(action="probe.run").outcome == "done"

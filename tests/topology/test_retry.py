@@ -179,7 +179,8 @@ def test_a_message_that_fails_is_tried_again_and_then_rests_once(
     while time.monotonic() < deadline and not _count(channel, "work.dlq"):
         time.sleep(0.05)
     assert _drained(channel, "work.dlq") == ["expired"]
-    operations.undo(by_command(), row, made.entry_id)
+    undone = operations.undo(by_command(), row, made.entry_id)
+    assert ("work.dlq stays" if delayed else "work.retry… stay") in undone.sentence
     assert broker.api("GET", f"policies/{vhost}") == []
 
 

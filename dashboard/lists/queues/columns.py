@@ -84,6 +84,8 @@ def _rate(key: str, head: str, says: str, css: str, *, usual: bool = True) -> Qu
     name = f"{key}_rate"
 
     def draw(line: QueueLine) -> Cell:
+        if key == "publish" and line.figure(name) == 0 and line.detail.dead_letters_of:
+            return cell_of.rate(np.nan, "RabbitMQ does not count the dead letters that enter a queue.", unit=False)
         return cell_of.rate(line.figure(name), line.why(name), unit=False)
 
     return figure(key, head, says, draw, measure=name, api=name, unit="/s", css=css, usual=usual)
@@ -159,7 +161,7 @@ _ALL: tuple[QueueColumn, ...] = (
         css="m0",
     ),
     # These two matter most beside the backlog: they stay where the screen is narrow.
-    figure("time_lag", "Lag", "Age of the oldest unacknowledged message", _lag, css="p2"),
+    figure("time_lag", "Lag", "Age of the oldest message, ready or unacknowledged", _lag, css="p2"),
     QueueColumn(key="lag_source", measure="lag_source"),
     _measured("consumers", "Consumers", "Subscribed consumers", count, "p2"),
     QueueColumn(key="consumer_state", measure="consumer_state"),

@@ -34,7 +34,8 @@ class Command(WarrenCommand):
         add("broker", help="the broker's name in Warren")
         add("--vhost", default="/", help="where the queue is declared")
         for name, number in NUMBERS.items():
-            add(*number.flags, dest=name, type=int, default=getattr(Load(), name), help=number.hint)
+            says = f"{number.label}. {number.hint} Default: %(default)s."
+            add(*number.flags, dest=name, type=int, default=getattr(Load(), name), help=says)
         add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgements")
         add("-f", "--flag", choices=["persistent"], help="publish persistent messages")
         add("-d", "--id", dest="label", default="", help="a label for this run")

@@ -106,7 +106,7 @@ class Command(WarrenCommand):
                     for episode in backtest(rule, broker, directory, now - span_ms, now):
                         count += 1
                         self.stdout.write(json.dumps(_line(document.name, broker.name, episode)))
-            times = "once" if count == 1 else f"{formats.count(count)} times" if count else "not once"
+            times = "once" if count == 1 else f"{formats.count(count)} times"
             self.say(f"{document.name} would have fired {times}.")
 
 

@@ -73,7 +73,7 @@ class BacktestSummary:
 
     @property
     def says(self) -> str:
-        """Say how often it would have fired: `once`, `3 times`, `not once`."""
+        """Say how often it would have fired: `once`, `3 times`, `0 times`."""
         return times(self.times)
 
     @property
@@ -85,7 +85,7 @@ class BacktestSummary:
 
 def times(number: int) -> str:
     """Say how often something happened."""
-    return "not once" if not number else "once" if number == 1 else f"{formats.count(number)} times"
+    return "once" if number == 1 else f"{formats.count(number)} times"
 
 
 _lock = threading.Lock()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import math
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -146,7 +147,8 @@ def state_cell(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> Cell:
         return Cell(text="Quiet", state="ok")
     if len(notices) == 1:
         return Cell(text=notices[0].short, state=notices[0].icon or notices[0].severity)
-    return Cell(text=counted(notices), state=notices[0].severity)
+    # The narrow cell breaks its line at the comma, and not between a number and its word.
+    return Cell(text=re.sub(r"(?<=\d) ", "\N{NO-BREAK SPACE}", counted(notices)), state=notices[0].severity)
 
 
 def summary(all_facts: Sequence[BrokerFacts], once: Sequence[BrokerFacts] | None = None) -> str:

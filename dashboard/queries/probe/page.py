@@ -81,7 +81,7 @@ class RoundDiagram:
         if wrong:
             return "critical", f"{wrong.title} fails"
         slow = max((step for step in self.steps if step.slow), key=lambda step: step.width, default=None)
-        return ("warning", f"Slow {slow.title.lower()}") if slow else ("ok", "Goes all the way")
+        return ("warning", f"Slow {slow.title.lower()}") if slow else ("ok", "Passed")
 
 
 @dataclass(frozen=True, slots=True)

@@ -151,7 +151,7 @@ def peak(hour: Series, now: float, zone: dt.tzinfo) -> str:
 
 def balance(entered: float, left: float) -> str:
     """Say whether more leaves a queue than enters it; rates a second."""
-    if math.isnan(entered) or math.isnan(left):
+    if math.isnan(entered) or math.isnan(left) or entered == left == 0:
         return ""
     difference = left - entered
     if abs(difference) < max(0.5, 0.02 * max(entered, left)):

@@ -270,10 +270,10 @@ def _steps(replay: Replay, progress: Progress, dry_run: DryRunSummary | None) ->
     count = "" if progress.expected is None else f"{formats.count(progress.expected)} "
     chosen = f"{count}letters" if spec.select.all else f"{count}chosen letters"
     yield ReplayStep("Choose", "first " + chosen if spec.first else chosen, "is-done")
-    yield ReplayStep("Dry run", dry_run.says() if dry_run else "left out", "is-done" if dry_run else "is-todo")
+    yield ReplayStep("Dry run", dry_run.says() if dry_run else "skipped", "is-done" if dry_run else "is-todo")
     trying = bool(spec.canary) and not job.confirmed
     if not spec.canary:
-        yield ReplayStep("Canary", "left out", "is-todo")
+        yield ReplayStep("Canary", "skipped", "is-todo")
     else:
         says = f"{formats.count(spec.canary)} sent first"
         if trying:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from brokers.topology.graph import Edge, Graph, Kind, Node, Way
-from brokers.topology.layout import Place, lay_out
+from brokers.topology.layout import Layout, Place, lay_out
 from dashboard import formats
 
 _ROW, _HEIGHT, _MARGIN = 60, 44, 20
@@ -122,13 +122,15 @@ def picture(
     look: Callable[[Node, tuple[str, ...]], NodeStyle],
     path: Collection[tuple[Kind, str, str]] = (),
     into: Callable[[str], float] = lambda _: math.nan,
+    layout: Layout[Node] | None = None,
 ) -> Picture:
     """Draw a graph. `path`: steps of a message as (kind of the target, exchange, target), which are drawn bold.
 
     `into` returns how many messages a second bindings bring into a queue. It stands on the line where there is one.
     """
     # What has waited goes back: to the left.
-    layout = lay_out(graph.nodes, [(edge.source, edge.target) for edge in graph.edges if edge.way is not Way.RETRY])
+    onward_edges = [(edge.source, edge.target) for edge in graph.edges if edge.way is not Way.RETRY]
+    layout = layout or lay_out(graph.nodes, onward_edges)
     names = {node: _name(node) for node in graph.nodes}
     columns = max((place.column for place in layout.places.values()), default=0) + 1
     widths, gaps = [_NARROWEST] * columns, [60] * columns
@@ -145,7 +147,8 @@ def picture(
         here, target_column = layout.places[edge.source].column, layout.places[edge.target].column
         column = target_column if here > target_column else target_column - 1
         if label and column >= 0:
-            gaps[column] = max(gaps[column], 56 + round(_KEY_LETTER * len(label)))
+            room = 160 if edge.way is Way.RETRY else 56
+            gaps[column] = max(gaps[column], room + round(_KEY_LETTER * len(label)))
         elif label:
             left = max(left, _MARGIN + round(_KEY_LETTER * len(label)))
     lefts = [left]
