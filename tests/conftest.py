@@ -18,7 +18,7 @@ from xdist.scheduler import LoadFileScheduling
 from brokers import by_broker
 from brokers.series import snapshots
 from dashboard.queries.charts import series as chart_series
-from dashboard.queries.queue import queue_from_broker as queue_asked
+from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker
 

@@ -18,7 +18,7 @@ from django.db import DatabaseError, InterfaceError, OperationalError, connectio
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from brokers import leases
-from brokers.alerts.channels.kind import DeliveryError
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import settings_of, tell_undelivered
 from brokers.alerts.message import Message, message_of

@@ -8,8 +8,8 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.form import FormError
-from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.services import shown_settings
 from brokers.alerts.models import Channel
 from dashboard.accounts.guards import require

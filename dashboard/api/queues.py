@@ -19,7 +19,7 @@ from dashboard.api.raw_path import decoded
 from dashboard.api.shapes import Moment, moment, plain, refuse_unknown
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
-from dashboard.queries.queue.stream_readers import readers_of, without_address
+from dashboard.queries.queue_page.stream_readers import readers_of, without_address
 
 router = Router(tags=["queues"])
 _FIGURES = tuple(dict.fromkeys((*measures_listed(QUEUES), *(measure.name for measure in measures_of(Kind.QUEUE)))))

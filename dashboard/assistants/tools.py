@@ -22,10 +22,10 @@ from dashboard.assistants.caller import CALLER, NoAnswerError, as_data, queue_pa
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, everywhere
 from dashboard.queries.find.page import find
 from dashboard.queries.fleet.page import fleet
-from dashboard.queries.queue import queue_from_broker as queue_asked
-from dashboard.queries.queue.consumers import at_fault
-from dashboard.queries.queue.page import queue_page
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
+from dashboard.queries.queue_page.consumer_rows import at_fault
+from dashboard.queries.queue_page.page import queue_page
+from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.queues.addresses import queue_url
 
 _MOST: Final = 30

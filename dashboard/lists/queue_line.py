@@ -18,8 +18,8 @@ from dashboard.lists.columns import Column, Floats, Indices
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import why_measure
 from dashboard.queries.figures.read_time import read_ms, with_read_time
+from dashboard.queries.queues.arrays import BrokerPart, Rows, detail_of
 from dashboard.queries.queues.states import State, ranks, state_at
-from dashboard.queries.queues.table import BrokerPart, Rows, detail_of
 from dashboard.queries.queues.why_unknown import why_queue
 
 # A stock of a broker that is silent is its last; what is derived from it is unknown.

@@ -35,9 +35,9 @@ from dashboard.queries.charts.page import chart_page, live
 from dashboard.queries.collector.page import collector
 from dashboard.queries.figures.figure_age import late_figures, watched_brokers
 from dashboard.queries.fleet.page import fleet
-from dashboard.queries.queue.charts import queue_live
-from dashboard.queries.queue.page import queue_page
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page.charts import queue_live
+from dashboard.queries.queue_page.page import queue_page
+from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.replays.page import replay_page
 from dashboard.queries.replays.params import page_of, show_of
 from dashboard.queries.replays.replay_list import replay_list

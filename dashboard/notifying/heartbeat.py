@@ -8,7 +8,7 @@ from celery import shared_task
 from django.conf import settings
 from django.db import DatabaseError
 
-from brokers.alerts.channels.kind import DeliveryError
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import check, post
 from brokers.collect.models import PollState
 from brokers.leases import now_ms

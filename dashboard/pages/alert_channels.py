@@ -14,8 +14,8 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST
 
+from brokers.alerts.channels.base import ChannelKind, DeliveryError
 from brokers.alerts.channels.form import FormError, fields_of
-from brokers.alerts.channels.kind import ChannelKind, DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import shown_settings
 from brokers.alerts.models import AlertSeverity, Channel

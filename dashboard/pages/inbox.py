@@ -30,7 +30,7 @@ from dashboard.queries.letters.groups_and_letters import found_in_inbox, letter_
 from dashboard.queries.letters.inbox import inbox_queues, inbox_url
 from dashboard.queries.letters.letter import letter_json
 from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page.visible_queue import find_queue
 
 
 @never_cache

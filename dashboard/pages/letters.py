@@ -38,7 +38,7 @@ from dashboard.queries.letters.groups_and_letters import SHOWN, LettersPage, fou
 from dashboard.queries.letters.letter import letter_json
 from dashboard.queries.letters.nouns import LETTERS, nouns_of
 from dashboard.queries.letters.page import MOST, USUAL, LookCallout, count_of, look_callout, start_of, wanted_of
-from dashboard.queries.queue.visible_queue import VisibleQueue, find_queue
+from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url, queues_url
 
 # A person waits for the page no longer; what is not taken by then stays in the queue.

@@ -23,16 +23,16 @@ from dashboard.charts.figures import queue_figures
 from dashboard.queries.charts.alert_marks import queue_marks
 from dashboard.queries.charts.cards import window_points
 from dashboard.queries.figures.facts import facts_of
-from dashboard.queries.queue import queue_from_broker as queue_asked
-from dashboard.queries.queue.charts import queue_charts, subject_of
-from dashboard.queries.queue.consumers import at_fault
-from dashboard.queries.queue.definition import rows
-from dashboard.queries.queue.handles import connection_of
-from dashboard.queries.queue.newest_only import purpose
-from dashboard.queries.queue.page import queue_page
-from dashboard.queries.queue.similar_queues import nearest
-from dashboard.queries.queue.stream_readers import ReaderTable, reading
-from dashboard.queries.queue.visible_queue import VisibleQueue, find_queue
+from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
+from dashboard.queries.queue_page.charts import queue_charts, subject_of
+from dashboard.queries.queue_page.consumer_rows import at_fault
+from dashboard.queries.queue_page.definition import rows
+from dashboard.queries.queue_page.handles import connection_of
+from dashboard.queries.queue_page.newest_only import purpose
+from dashboard.queries.queue_page.page import queue_page
+from dashboard.queries.queue_page.similar_queues import nearest
+from dashboard.queries.queue_page.stream_readers import ReaderTable, reading
+from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url, queues_url
 
 _OFFERED = ("binding.add", "queue.purge", "queue.delete")

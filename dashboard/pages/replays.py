@@ -31,7 +31,7 @@ from dashboard.acting import replays as acting
 from dashboard.acting.replay_request import ReplayRequest, UnusableNameError
 from dashboard.ids import id_of
 from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
-from dashboard.queries.queue.visible_queue import VisibleQueue, find_queue
+from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url
 from dashboard.queries.replays.dry_run import DryRunSummary, StartButton, summarize
 from dashboard.queries.replays.ledger import place_of

@@ -14,8 +14,8 @@ from cryptography.fernet import Fernet
 
 from brokers.alerts.address_guard import networks
 from brokers.alerts.channels import outgoing, services
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.form import FormError
-from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.delivery import attempt
 from brokers.alerts.message import Message, Object

@@ -25,7 +25,7 @@ from dashboard.lists.dead_letters.listing import DEAD_LETTERS, LettersQuery
 from dashboard.lists.dead_letters.look_safety import looking
 from dashboard.lists.page import list_page
 from dashboard.live.topics import TOPICS
-from dashboard.queries.queues.table import BrokerPart
+from dashboard.queries.queues.arrays import BrokerPart
 from dashboard.zone import zone_named
 from tests.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user

@@ -28,8 +28,8 @@ from dashboard.lists.queues.listing import QUEUES
 from dashboard.queries.broker.page import broker_page
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
 from dashboard.queries.fleet.page import answered, churn, fleet, grows, peak, summary, summed_spark, trend
-from dashboard.queries.queue.strip import balance
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page.strip import balance
+from dashboard.queries.queue_page.visible_queue import find_queue
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 pytestmark = pytest.mark.django_db

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from brokers.health.queue_capacity import full
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail
-from dashboard.queries.queue.definition import arguments_text, rows, settings, value_text
+from dashboard.queries.queue_page.definition import arguments_text, rows, settings, value_text
 from dashboard.queries.queues.capacity_words import full_text, lost_text
 
 QUORUM = QueueDetail(

@@ -22,8 +22,8 @@ from dashboard.accounts.rights import rights_of
 from dashboard.queries.attention import state_start
 from dashboard.queries.attention.state_start import StateStart, start_of_state, state_starts
 from dashboard.queries.fleet.page import fleet
-from dashboard.queries.queue.page import queue_page
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page.page import queue_page
+from dashboard.queries.queue_page.visible_queue import find_queue
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 OK, STALLED, BEHIND, NAN = ConsumerState.OK, ConsumerState.STALLED, ConsumerState.FALLING_BEHIND, math.nan

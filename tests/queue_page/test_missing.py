@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.queries.queue.similar_queues import SHOWN, closest
+from dashboard.queries.queue_page.similar_queues import SHOWN, closest
 
 NAMES = [("shop", "payments.capture"), ("shop", "payments.refund"), ("mail", "payments.capture"), ("shop", "orders")]
 

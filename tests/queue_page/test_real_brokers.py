@@ -16,7 +16,7 @@ from brokers.collect import poll
 from brokers.registry import services
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from dashboard.queries.queue import queue_from_broker as queue_asked
+from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

@@ -15,7 +15,7 @@ from brokers.registry.details import QueueDetail
 from brokers.series.read import Series
 from dashboard.cell_markup import TONES
 from dashboard.live.topics import TOPICS
-from dashboard.queries.queue.state import EVIDENCE_METRICS, Polls, QueueContext, StateEvidence, polls, standing
+from dashboard.queries.queue_page.state import EVIDENCE_METRICS, Polls, QueueContext, StateEvidence, polls, standing
 from dashboard.queries.queues.states import queue_state_of
 
 NAN = math.nan

@@ -7,7 +7,7 @@ import datetime as dt
 import numpy as np
 
 from brokers.series.read import Series
-from dashboard.queries.queue.strip import peak
+from dashboard.queries.queue_page.strip import peak
 from tests.support.cases import all_cases
 
 NAN = float("nan")

@@ -6,7 +6,7 @@ import math
 
 from brokers.lag.time_lag import LagSource
 from dashboard.queries.figures.measure_cells import lag_cell, source_of
-from dashboard.queries.queue.strip import _from
+from dashboard.queries.queue_page.strip import _from
 from tests.support.cases import all_cases
 
 

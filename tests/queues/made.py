@@ -13,7 +13,7 @@ from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestTable
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import select
-from dashboard.queries.queues.table import BrokerPart, Rows, traits
+from dashboard.queries.queues.arrays import BrokerPart, Rows, traits
 
 NAN = float("nan")
 

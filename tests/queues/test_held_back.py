@@ -11,8 +11,8 @@ from brokers.series.latest_snapshot import present
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
-from dashboard.queries.queue.page import queue_page
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page.page import queue_page
+from dashboard.queries.queue_page.visible_queue import find_queue
 from tests.collect.conftest import Tick, directory, read, tick
 from tests.support.builders import make_broker, make_user
 from tests.support.played_cluster import played

@@ -16,7 +16,7 @@ from dashboard.lists.queues.select import select
 from dashboard.lists.queues.sentences import matching, waiting
 from dashboard.lists.selection import page_of
 from dashboard.queries.figures.cell_keys import queue_key
-from dashboard.queries.queues.table import BrokerPart, Rows
+from dashboard.queries.queues.arrays import BrokerPart, Rows
 from tests.queues.made import NAN, names, part, queue
 
 SHOP = part(

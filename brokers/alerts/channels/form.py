@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from brokers.alerts.channels.kind import ChannelKind, Settings
+from brokers.alerts.channels.base import ChannelKind, Settings
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.alerts.channels import alertmanager, apprise, email, webhook
-from brokers.alerts.channels.kind import ChannelKind
+from brokers.alerts.channels.base import ChannelKind
 
 KINDS: dict[str, ChannelKind] = {
     kind.name: kind for kind in (email.KIND, webhook.KIND, apprise.KIND, alertmanager.KIND)

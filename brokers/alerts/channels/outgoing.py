@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 from django.conf import settings
 
 from brokers.alerts.address_guard import refusal
-from brokers.alerts.channels.kind import DeliveryError
+from brokers.alerts.channels.base import DeliveryError
 from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect, resolve
 from brokers.rabbitmq.endpoint import address_of
 from brokers.rabbitmq.errors import clipped

@@ -9,8 +9,8 @@ from cryptography.fernet import InvalidToken
 from django.db import IntegrityError, transaction
 from django.db.models import Exists, OuterRef
 
+from brokers.alerts.channels.base import ChannelKind, DeliveryError, Settings
 from brokers.alerts.channels.form import FormError, enter, visible
-from brokers.alerts.channels.kind import ChannelKind, DeliveryError, Settings
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.models import OPEN, Alert, AlertSeverity, Channel, Notification, Rule
 from brokers.leases import now_ms

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from brokers.by_broker import ByBroker
 from brokers.measures.read import read_each
 from brokers.series.metrics import Kind
-from dashboard.queries.queues.table import Floats
+from dashboard.queries.queues.arrays import Floats
 
 STEP_MS = 900_000
 POINTS = 86_400_000 // STEP_MS + 1

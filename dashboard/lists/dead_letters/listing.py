@@ -34,7 +34,7 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import ABOUT, AT_LEAST, source_of
 from dashboard.queries.queues.addresses import letters_url, replay_url
-from dashboard.queries.queues.table import BrokerPart, Flags, Floats, Rows
+from dashboard.queries.queues.arrays import BrokerPart, Flags, Floats, Rows
 from dashboard.queries.queues.visible_queues import rows_of
 
 OLD_S = 7 * 86_400

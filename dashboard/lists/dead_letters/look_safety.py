@@ -7,7 +7,7 @@ from brokers.messages.look_words import words
 from brokers.registry.details import QueueDetail
 from dashboard import formats
 from dashboard.cells import Cell
-from dashboard.queries.queues.table import BrokerPart
+from dashboard.queries.queues.arrays import BrokerPart
 
 # A look at a queue of this list is planned for so many letters.
 _WANTED = 500

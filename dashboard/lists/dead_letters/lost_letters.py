@@ -14,7 +14,7 @@ from brokers.registry.details import QueueDetail
 from dashboard import formats
 from dashboard.lists.dead_letters.words import ANY_KEY, of_queue
 from dashboard.queries.queues.addresses import queue_url
-from dashboard.queries.queues.table import BrokerPart, Indices, Traits, detail_of
+from dashboard.queries.queues.arrays import BrokerPart, Indices, Traits, detail_of
 
 # So many groups are listed, those with the most queues.
 SHOWN = 6

@@ -9,7 +9,7 @@ import numpy as np
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.queues.addresses import letters_url
-from dashboard.queries.queues.table import Rows
+from dashboard.queries.queues.arrays import Rows
 from dashboard.queries.wording import number_of
 
 # Messages a minute: what rounds to none is none.

@@ -15,9 +15,9 @@ from dashboard.lists.queue_line import QueueColumn, QueueLine, by_text, count, f
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queues.addresses import queues_url
+from dashboard.queries.queues.arrays import features
 from dashboard.queries.queues.capacity_words import full_text
 from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, ranks, seen_from
-from dashboard.queries.queues.table import features
 
 _EVIDENCE = tuple(QueueSigns.__dataclass_fields__)
 _FEATURES = {

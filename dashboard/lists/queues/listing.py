@@ -23,8 +23,8 @@ from dashboard.lists.selection import Selection
 from dashboard.queries.collector.broker_polling import poll_state, polled
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import queue_url
+from dashboard.queries.queues.arrays import BrokerPart, Rows
 from dashboard.queries.queues.states import STATE_BADGES, State
-from dashboard.queries.queues.table import BrokerPart, Rows
 from dashboard.queries.queues.visible_queues import rows_of
 from dashboard.queries.wording import and_more
 

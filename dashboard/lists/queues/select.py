@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.selection import Selection, in_order
+from dashboard.queries.queues.arrays import Flags, Indices, Rows, TextColumn
 from dashboard.queries.queues.states import in_state
-from dashboard.queries.queues.table import Flags, Indices, Rows, TextColumn
 
 # RE2 takes time in proportion to a name's length, times its expression's size: the product may still be large.
 _EXPRESSION_LONGEST = 250

@@ -7,7 +7,7 @@ import numpy as np
 from dashboard import formats
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.selection import Selection
-from dashboard.queries.queues.table import Rows
+from dashboard.queries.queues.arrays import Rows
 
 
 def matching(rows: Rows, selection: Selection, query: QueuesQuery, where: str) -> str:

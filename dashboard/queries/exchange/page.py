@@ -17,7 +17,7 @@ from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from dashboard import formats
-from dashboard.queries.queue.definition import arguments_text, value_text
+from dashboard.queries.queue_page.definition import arguments_text, value_text
 from dashboard.queries.queues.addresses import exchange_url, queue_url
 
 _SHOWN = 300

@@ -13,7 +13,7 @@ from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, Setting, effective, match
 from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
-from dashboard.queries.queue.definition import value_text
+from dashboard.queries.queue_page.definition import value_text
 
 
 @dataclass(frozen=True, slots=True)

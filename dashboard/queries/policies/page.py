@@ -19,7 +19,7 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.queries.figures.facts import BrokerFacts
-from dashboard.queries.queue.definition import value_text
+from dashboard.queries.queue_page.definition import value_text
 
 _NAMED = 3
 

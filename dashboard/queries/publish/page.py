@@ -14,7 +14,7 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import recent_topology
 from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.queries.queue.visible_queue import find_queue
+from dashboard.queries.queue_page.visible_queue import find_queue
 
 _TITLES: Final = {
     Fate.ROUTED: ("ok", "Confirmed, and in at least one queue."),

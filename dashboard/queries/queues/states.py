@@ -12,8 +12,8 @@ from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import Uncounted
 from brokers.registry.details import DOWN, QueueDetail
+from dashboard.queries.queues.arrays import Flags, Floats, Rows
 from dashboard.queries.queues.evidence import evidence
-from dashboard.queries.queues.table import Flags, Floats, Rows
 
 
 class State(StrEnum):

@@ -10,7 +10,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.queries.figures.cell_of import why_unknown
 from dashboard.queries.figures.facts import BrokerFacts
-from dashboard.queries.queues.table import BrokerPart, Rows, traits_of
+from dashboard.queries.queues.arrays import BrokerPart, Rows, traits_of
 
 
 def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:

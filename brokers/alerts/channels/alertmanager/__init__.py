@@ -2,7 +2,7 @@
 
 from brokers.alerts.channels.alertmanager.settings import Alertmanager, describe, place, problems
 from brokers.alerts.channels.alertmanager.transport import REPEAT_MS, send
-from brokers.alerts.channels.kind import ChannelKind
+from brokers.alerts.channels.base import ChannelKind
 
 KIND = ChannelKind(
     "alertmanager",

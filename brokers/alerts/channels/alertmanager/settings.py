@@ -7,8 +7,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from brokers.alerts.channels.base import Authorities, Settings
 from brokers.alerts.channels.checks import authority_problem, origin, url_problem
-from brokers.alerts.channels.kind import Authorities, Settings
 
 
 class Alertmanager(Settings, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ It makes its own calls, past our guard: so only services whose hosts nobody can 
 from brokers.alerts.channels.apprise.services import SERVICES
 from brokers.alerts.channels.apprise.settings import Service, describe, place, problems
 from brokers.alerts.channels.apprise.transport import send
-from brokers.alerts.channels.kind import ChannelKind
+from brokers.alerts.channels.base import ChannelKind
 
 KIND = ChannelKind(
     "apprise",

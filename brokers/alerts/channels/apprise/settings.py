@@ -8,7 +8,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from brokers.alerts.channels.apprise.services import SERVICES, open_service, service_of
-from brokers.alerts.channels.kind import Settings
+from brokers.alerts.channels.base import Settings
 
 
 class Service(Settings, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ import requests
 
 from brokers.alerts.channels.apprise.services import incidents_of, open_service, service_of
 from brokers.alerts.channels.apprise.settings import Service, describe
-from brokers.alerts.channels.kind import DeliveryError
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import is_refusal, pause_ms
 from brokers.alerts.message import Message
 from brokers.rabbitmq.errors import clipped

@@ -9,8 +9,8 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, field
 
+from brokers.alerts.channels.base import Authorities, Settings
 from brokers.alerts.channels.checks import authority_problem
-from brokers.alerts.channels.kind import Authorities, Settings
 
 PORTS = {"starttls": 587, "tls": 465, "none": 25}
 MOST_RECIPIENTS = 50

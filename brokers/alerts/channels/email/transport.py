@@ -11,8 +11,8 @@ from email.message import EmailMessage
 from email.utils import format_datetime
 from typing import Any
 
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.email.settings import Email
-from brokers.alerts.channels.kind import DeliveryError
 from brokers.alerts.channels.outgoing import call, context, open_socket
 from brokers.alerts.message import Message
 from brokers.rabbitmq.endpoint import bracketed

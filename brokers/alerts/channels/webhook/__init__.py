@@ -1,6 +1,6 @@
 """A POST of JSON to any address, signed where a secret is set."""
 
-from brokers.alerts.channels.kind import ChannelKind
+from brokers.alerts.channels.base import ChannelKind
 from brokers.alerts.channels.webhook.settings import Webhook, describe, place, problems
 from brokers.alerts.channels.webhook.transport import send
 

@@ -8,8 +8,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from brokers.alerts.channels.base import Authorities, Settings
 from brokers.alerts.channels.checks import authority_problem, origin, url_problem
-from brokers.alerts.channels.kind import Authorities, Settings
 from brokers.alerts.channels.webhook.template import FIELDS, template_problem
 
 _HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 import time
 
-from brokers.alerts.channels.kind import DeliveryError
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import check, post
 from brokers.alerts.channels.webhook.settings import Webhook
 from brokers.alerts.channels.webhook.template import body

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from django.utils.crypto import constant_time_compare
 
 from dashboard.queries.connections.handles import handle_of
-from dashboard.queries.queue.consumers import ConsumerRow
+from dashboard.queries.queue_page.consumer_rows import ConsumerRow
 
 
 def connection_of(handle: str, consumers: Iterable[ConsumerRow]) -> str:

@@ -13,7 +13,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.queries.figures.cell_keys import queue_key
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
-from dashboard.queries.queues.table import detail_of
+from dashboard.queries.queues.arrays import detail_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,12 +19,12 @@ from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject, series_of
 from dashboard.queries.figures.cell_of import age
 from dashboard.queries.figures.facts import BrokerFacts
-from dashboard.queries.queue import state as queue_state
-from dashboard.queries.queue import strip
-from dashboard.queries.queue.current_figures import CLOSED, FiguresNow, figures_of
-from dashboard.queries.queue.definition import DefinitionRow, SettingRow, rows, settings
-from dashboard.queries.queue.state import QueueContext, QueueStanding, StateEvidence
-from dashboard.queries.queue.visible_queue import VisibleQueue
+from dashboard.queries.queue_page import state as queue_state
+from dashboard.queries.queue_page import strip
+from dashboard.queries.queue_page.current_figures import CLOSED, FiguresNow, figures_of
+from dashboard.queries.queue_page.definition import DefinitionRow, SettingRow, rows, settings
+from dashboard.queries.queue_page.state import QueueContext, QueueStanding, StateEvidence
+from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.capacity_words import full_text
 from dashboard.queries.queues.states import queue_state_of
 

@@ -14,7 +14,7 @@ from dashboard.charts.figures import metrics_of, queue_figures
 from dashboard.queries.charts.cards import Charts, charts, live_points
 from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject
-from dashboard.queries.queue.visible_queue import VisibleQueue
+from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.addresses import queue_url
 
 

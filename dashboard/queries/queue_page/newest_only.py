@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.health.models import NewestOnly
 from brokers.health.queue_capacity import limit_of
 from dashboard import formats
-from dashboard.queries.queue.visible_queue import VisibleQueue
+from dashboard.queries.queue_page.visible_queue import VisibleQueue
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,9 +28,9 @@ from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.queries.connections.handles import handle_of
-from dashboard.queries.queue.consumers import ConsumerRow, consumer_row, with_channel, without_hosts
-from dashboard.queries.queue.definition import SettingRow, arguments_text, settings
-from dashboard.queries.queue.visible_queue import VisibleQueue
+from dashboard.queries.queue_page.consumer_rows import ConsumerRow, consumer_row, with_channel, without_hosts
+from dashboard.queries.queue_page.definition import SettingRow, arguments_text, settings
+from dashboard.queries.queue_page.visible_queue import VisibleQueue
 
 T = TypeVar("T")
 CONSUMERS_SHOWN = 100

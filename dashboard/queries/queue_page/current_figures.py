@@ -11,7 +11,7 @@ from dashboard.cells import Cell
 from dashboard.queries.figures.cell_of import why_unknown
 from dashboard.queries.figures.measure_cells import why_measure
 from dashboard.queries.figures.read_time import read_ms, with_read_time
-from dashboard.queries.queue.visible_queue import VisibleQueue
+from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.why_unknown import why_queue
 
 CLOSED = "Warren's user has no access to this vhost."

@@ -13,7 +13,7 @@ from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
-from dashboard.queries.queue.current_figures import FiguresNow
+from dashboard.queries.queue_page.current_figures import FiguresNow
 from dashboard.queries.wording import redelivered
 
 # What the strip shows: the end of the key, the metric.

@@ -9,7 +9,7 @@ from brokers.health.stuck_consumers import HeldMessages, stuck
 from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.structs import Consumer
 from dashboard import formats
-from dashboard.queries.queue.definition import arguments_text
+from dashboard.queries.queue_page.definition import arguments_text
 
 
 @dataclass(frozen=True, slots=True)
