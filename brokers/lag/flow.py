@@ -134,7 +134,7 @@ _FRESH: Mapping[str, float] = {
     "low_read": -np.inf,
     "high_read": np.inf,
     "since_ms": np.inf,  # nothing is known of the queue before
-    "born": 0.0,  # 1: it was declared at `since_ms`: nothing in it is older
+    "born": 0.0,  # 1: nothing in it is older than `since_ms`, when it was declared or its head came in
     "empty_ms": -np.inf,  # when it was told to be empty last
     "head_ms": np.nan,  # when the head of the last reading had come in
     "held_ms": np.nan,  # a purge left messages with consumers: when the oldest of them had come in

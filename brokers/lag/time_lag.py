@@ -189,11 +189,11 @@ def seed(ages: TimeLags, lag: Floats, source: Floats) -> None:
     seeded.append(flow.at_ms, wrapped(entered))
     ages.arrivals = seeded
     sure = has_lag & (source != float(LagSource.AT_LEAST))
-    since = np.where(has_lag, flow.at_ms - age_ms, flow.columns["since_ms"])
-    flow.columns["since_ms"] = np.where(sure, -np.inf, since)
-    # Older than the seeded time is older than anything: it must not look as if the head had come in then.
     empty = (flow.depth == 0) & ~np.isnan(flow.columns["surplus"])
-    flow.columns["since_ms"] = np.where(empty, -np.inf, flow.columns["since_ms"])
+    since = np.where(empty, flow.at_ms - BEAT_MS, flow.columns["since_ms"])
+    flow.columns["since_ms"] = np.where(has_lag, flow.at_ms - age_ms, since)
+    # Nothing in a queue is older than its own head was, however far the history of the others reaches.
+    flow.columns["born"] = np.where(sure | empty, 1.0, flow.columns["born"])
 
 
 def take(ages: TimeLags, reading: QueueReading) -> None:

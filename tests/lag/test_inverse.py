@@ -323,3 +323,26 @@ def test_after_a_restart_it_is_remembered_that_messages_are_out_of_order() -> No
         seen = one(START + place * TICK_MS, 100, 1_000 + 50.0 * place, 900 + 50.0 * place)
         found = advance(ages, replace(seen, redelivered=np.array([7.0])), unordered=unordered)
     assert found.source[0] == LagSource.AT_LEAST
+
+
+def test_after_a_restart_a_queue_is_not_given_the_age_of_another() -> None:
+    def both(tick: int, young: float, acknowledged: float) -> QueueReading:
+        slots, published = np.array([0, 1], dtype=np.uint32), np.array([500.0, 1_000.0])
+        return QueueReading(
+            START + tick * TICK_MS, slots, np.array([500, young]), published, np.array([0, acknowledged])
+        )
+
+    ages = TimeLags()
+    take(ages, both(0, 100, 900))
+    seed(ages, np.array([7_200.0, 60.0]), np.full(2, float(LagSource.COUNTERS)))
+    for tick in range(1, 9):
+        # Dead letters arrive, which no counter counts.
+        lag = advance(ages, both(tick, 100 + 3 * tick, 900)).time_lag
+        assert lag[1] == pytest.approx(60 + 5 * tick, abs=8)
+
+
+def test_a_queue_that_reports_no_message_has_no_lag() -> None:
+    ages = TimeLags()
+    for tick in range(1, 20):
+        lag = advance(ages, replace(one(START + tick * TICK_MS, 0, 50 * tick, 50 * tick - tick % 3 * 9), live=False))
+        assert lag.time_lag[0] == 0
