@@ -252,6 +252,7 @@ def test_what_a_stream_keeps_is_no_backlog_unless_a_rule_names_it() -> None:
     make_rule(name="all", measure="ready", above=1000)
     make_rule(name="named", measure="ready", above=1000, object="log")
     poll(broker, 0, ready=[9000])
+    evaluate(broker.id)
     assert [alert.rule.name for alert in Alert.objects.all()] == ["named"]
 
 
