@@ -53,5 +53,5 @@ def test_letters_appear_while_somebody_looks(
     expect(page).to_have_url(f"{server.url}/dead-letters?show=all")
     page.get_by_role("link", name="Queue", exact=True).click()
     expect(page).to_have_url(f"{server.url}/dead-letters?show=all&sort=name")
-    row.get_by_role("link", name=graves).click()
+    row.get_by_role("link", name=graves, exact=True).click()
     expect(page.locator("h1")).to_contain_text(graves)
