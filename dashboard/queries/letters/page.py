@@ -7,14 +7,14 @@ import logging
 from dataclasses import dataclass, replace
 from typing import Final
 
-from brokers.messages.look import count, plan_look
+from brokers.messages.facts import QueueInfo, address_of
+from brokers.messages.look import count, prepare
 from brokers.messages.look_plan import Method, QueueFacts, WayToLook
 from brokers.messages.look_plan import plan as plan_of
 from brokers.messages.look_words import words
 from brokers.messages.streams import Start
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.connections import amqp_address
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
@@ -71,24 +71,25 @@ def look_callout(
     `letters`: the queue's messages are called so.
     """
     try:
-        facts, plan = plan_look(broker, vhost, queue, number, raise_limit=True)
+        info, plan = prepare(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
         title, detail = (
             (error.sentence, error.remedy) if sees_all_vhosts else (f"{broker.name} can't be asked now.", "")
         )
         return LookCallout("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
+    facts = info.facts
     if plan.method not in {Method.REFUSE, Method.OFFSET}:
-        ready = _ready(broker, vhost, queue)
+        ready = _ready(broker, vhost, queue, info)
         if ready is not None:
             facts = replace(facts, ready=ready)
             plan = plan_of(facts)
     return of_plan(facts, plan, queue, missing, letters=letters)
 
 
-def _ready(broker: Broker, vhost: str, queue: str) -> int | None:
+def _ready(broker: Broker, vhost: str, queue: str, info: QueueInfo) -> int | None:
     """Count the letters now: the management API is some seconds late, also after letters were taken."""
     try:
-        with connect(amqp_address(broker, vhost), "Warren: count letters", timeout=_COUNT_WITHIN_S) as connection:
+        with connect(address_of(broker, vhost, info), "Warren: count letters", timeout=_COUNT_WITHIN_S) as connection:
             return count(connection, queue)[0]
     except BrokerError as error:
         logger.info("The letters of %s are not counted: %s", queue, error.sentence)
