@@ -68,7 +68,8 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
     if request.method == "GET" and vhost and may(rights, operation, broker_id, vhost):
         params = {**params.dict(), **current_values(broker, operation, params.dict())}  # type: ignore[attr-defined]
     [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
-    choices = {"vhost": vhosts, "node": [node.name for node in facts.nodes]}
+    # The name of a new vhost is in no list.
+    choices = {"vhost": [] if operation.name == "vhost.set" else vhosts, "node": [node.name for node in facts.nodes]}
     context = {
         "broker": broker,
         "operation": operation,

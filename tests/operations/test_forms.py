@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pika
 import pytest
@@ -70,6 +71,11 @@ def test_every_form_says_what_it_does_and_has_its_fields(shop: Broker, admin: Cl
     assert page.links["Cancel"].startswith((f"/brokers/{shop.pk}", "/queues"))
     if operation.lasting:
         assert f"This can’t be undone. {operation.lasting}" in page.text
+
+
+def test_the_name_of_a_new_vhost_can_be_typed(shop: Broker, admin: Client) -> None:
+    page = admin.get(f"/brokers/{shop.pk}/operations/vhost.set").content.decode()
+    assert re.search(r'<input[^>]* name="vhost"', page)
 
 
 def test_an_exchange_is_declared_as_entered_and_undone(
