@@ -1,6 +1,7 @@
-"""The probe's percentiles beside pika's for the same steps: `python -m benchmarks.probe_agreement [VERSION]`.
+"""The probe's percentiles beside those of two plain clients: `python -m benchmarks.probe_agreement [VERSION]`.
 
-The clients take turns in random order. Pika runs twice: how far it differs from itself is the noise of the run.
+All take the same steps, in turns and in random order. Each plain client runs twice: how far it differs from itself is
+the noise of the run. A round holds the client's own work too, so its CPU time is printed as well.
 """
 
 from __future__ import annotations
@@ -9,7 +10,11 @@ import argparse
 import random
 import secrets
 import time
+from collections.abc import Callable
+from typing import NamedTuple
+from urllib.parse import urlsplit
 
+import amqp
 from pika import BasicProperties
 
 from benchmarks.probe_broker import own_vhost
@@ -17,6 +22,14 @@ from brokers.probe import flow
 from brokers.probe.step_statistics import percentile
 from brokers.rabbitmq.amqp.address import Address
 from tests.support.brokers import TestBroker
+
+
+class Times(NamedTuple):
+    """Milliseconds of one round."""
+
+    whole_round: float
+    publish_to_confirm: float
+    cpu: float
 
 
 def _by_probe(address: Address, queue_type: str) -> tuple[float, float]:
@@ -30,7 +43,7 @@ def _by_pika(broker: TestBroker, vhost: str, queue_type: str) -> tuple[float, fl
     with broker.connect(vhost) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        channel.queue_declare(queue, durable=True, arguments={"x-queue-type": queue_type, "x-expires": 60_000})
+        channel.queue_declare(queue, durable=True, arguments=_arguments(queue_type))
         channel.queue_bind(queue, flow.EXCHANGE, queue)
         published = time.perf_counter()
         channel.basic_publish(flow.EXCHANGE, queue, bytes(flow.SIZE), BasicProperties(delivery_mode=2), mandatory=True)
@@ -41,23 +54,60 @@ def _by_pika(broker: TestBroker, vhost: str, queue_type: str) -> tuple[float, fl
         return (time.perf_counter() - began) * 1000, (confirmed - published) * 1000
 
 
+def _by_py_amqp(broker: TestBroker, vhost: str, queue_type: str) -> tuple[float, float]:
+    host = urlsplit(broker.amqp).netloc.rpartition("@")[2]
+    queue, began = secrets.token_hex(8), time.perf_counter()
+    with amqp.Connection(host, broker.username, broker.password, virtual_host=vhost) as connection:
+        channel = connection.channel()
+        channel.confirm_select()
+        channel.queue_declare(queue, durable=True, auto_delete=False, arguments=_arguments(queue_type))
+        channel.queue_bind(queue, flow.EXCHANGE, queue)
+        published = time.perf_counter()
+        channel.basic_publish(amqp.Message(bytes(flow.SIZE), delivery_mode=2), flow.EXCHANGE, queue, mandatory=True)
+        channel.wait(amqp.spec.Basic.Ack, timeout=10)
+        confirmed = time.perf_counter()
+        delivered: list[amqp.Message] = []
+        channel.basic_consume(queue, callback=delivered.append, on_cancel=lambda _tag: None)
+        while not delivered:
+            connection.drain_events(timeout=10)
+        channel.basic_ack(delivered[0].delivery_tag)
+        channel.basic_qos(0, 0, a_global=False)
+        channel.queue_delete(queue)
+        return (time.perf_counter() - began) * 1000, (confirmed - published) * 1000
+
+
+def _arguments(queue_type: str) -> dict[str, object]:
+    return {"x-queue-type": queue_type, "x-expires": 60_000}
+
+
+def _timed(client: Callable[[], tuple[float, float]]) -> Times:
+    before = time.thread_time()
+    return Times(*client(), cpu=(time.thread_time() - before) * 1000)
+
+
 def compare(broker: TestBroker, address: Address, queue_type: str, seconds: float) -> None:
     """Let the clients take turns for so long, and print their percentiles."""
-    rounds: dict[str, list[tuple[float, float]]] = {"probe": [], "pika": [], "pika again": []}
+    plain = {
+        "py-amqp": lambda: _by_py_amqp(broker, address.vhost, queue_type),
+        "pika": lambda: _by_pika(broker, address.vhost, queue_type),
+    }
+    clients = {"probe": lambda: _by_probe(address, queue_type), **plain}
+    clients |= {f"{name} again": client for name, client in plain.items()}
+    rounds: dict[str, list[Times]] = {name: [] for name in clients}
     end = time.monotonic() + seconds
     while time.monotonic() < end:
-        for name in random.sample(list(rounds), 3):
-            times = _by_probe(address, queue_type) if name == "probe" else _by_pika(broker, address.vhost, queue_type)
-            rounds[name].append(times)
+        for name in random.sample(list(clients), len(clients)):
+            rounds[name].append(_timed(clients[name]))
     print(f"{queue_type} queue, {len(rounds['probe'])} rounds each")
-    for index, part in enumerate(("whole round", "publish to confirm")):
-        for share in (0.5, 0.99):
-            probe, pika, again = (percentile(sorted(row[index] for row in rows), share) for rows in rounds.values())
-            print(
-                f"  {part}, p{share * 100:.0f}: probe {probe:.2f} ms, pika {pika:.2f} ms: {probe / pika - 1:+.0%} "
-                f"(pika against itself: {again / pika - 1:+.0%})",
-                flush=True,
+    for index, part in enumerate(Times._fields):
+        for share in (0.5,) if part == "cpu" else (0.5, 0.99):
+            ms = {name: percentile(sorted(row[index] for row in rows), share) for name, rows in rounds.items()}
+            beside = (
+                f"{name} {ms[name]:.2f} ms: {ms['probe'] / ms[name] - 1:+.0%} "
+                f"(against itself {ms[f'{name} again'] / ms[name] - 1:+.0%})"
+                for name in plain
             )
+            print(f"  {part.replace('_', ' ')}, p{share * 100:.0f}: probe {ms['probe']:.2f} ms", *beside, sep="; ")
 
 
 def main() -> None:
