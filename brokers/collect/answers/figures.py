@@ -71,7 +71,8 @@ def held_back(
     messages: NDArray[np.float64], ready: NDArray[np.float64], unacked: NDArray[np.float64]
 ) -> NDArray[np.float64]:
     """Return how many messages of queues are neither ready nor unacknowledged, by the total that the broker tells."""
-    return np.maximum(messages - ready - unacked, 0.0)
+    with np.errstate(over="ignore"):  # figures that no broker can have
+        return np.maximum(messages - ready - unacked, 0.0)
 
 
 def of_exchanges(exchanges: list[Exchange] | None, *, counted: bool) -> Figures | None:
