@@ -96,7 +96,7 @@ class Flow:
 
     def begin_anew(self, where: NDArray[np.bool_]) -> None:
         """Forget how many messages came and went in some queues: nothing told it."""
-        for name in ("surplus", "empty_ms"):
+        for name in ("surplus", "empty_ms", "born"):
             self.columns[name] = np.where(where, _FRESH[name], self.columns[name])
 
     def know(self, slots: NDArray[np.uint32]) -> None:

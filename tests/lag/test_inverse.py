@@ -346,3 +346,15 @@ def test_a_queue_that_reports_no_message_has_no_lag() -> None:
     for tick in range(1, 20):
         lag = advance(ages, replace(one(START + tick * TICK_MS, 0, 50 * tick, 50 * tick - tick % 3 * 9), live=False))
         assert lag.time_lag[0] == 0
+
+
+def test_what_waited_while_nothing_was_counted_is_at_least_as_old_as_the_counting() -> None:
+    ages = TimeLags()
+    take(ages, one(START, 0, 0, 0))
+    seed(ages, np.zeros(1), np.full(1, float(LagSource.COUNTERS)))
+    for tick in range(1, 120):
+        advance(ages, one(START + tick * TICK_MS, 100, 0, 0))
+        ages.flow.begin_anew(np.array([True]))
+    for done in range(1, 4):
+        found = advance(ages, one(START + (119 + done) * TICK_MS, 100 - done, 0, done))
+    assert found.source[0] == LagSource.AT_LEAST
