@@ -56,8 +56,8 @@ def _what_stays(retry: Retry) -> str:
     if not retry.rooms:
         return f"The queue {retry.letters} stays."
     return (
-        f"{retry.letters} and the queues and exchanges {retry.queue}.retry… stay, so that waiting messages still come "
-        "back. Delete them when the queues are empty."
+        f"The queues and exchanges whose names begin with {retry.queue}.retry stay, so that waiting messages still "
+        f"come back. Delete them when those queues are empty. The queue {retry.letters} stays too."
     )
 
 

@@ -180,7 +180,7 @@ def test_a_message_that_fails_is_tried_again_and_then_rests_once(
         time.sleep(0.05)
     assert _drained(channel, "work.dlq") == ["expired"]
     undone = operations.undo(by_command(), row, made.entry_id)
-    assert ("work.dlq stays" if delayed else "work.retry… stay") in undone.sentence
+    assert ("work.dlq stays" if delayed else "work.retry stay") in undone.sentence
     assert broker.api("GET", f"policies/{vhost}") == []
 
 
