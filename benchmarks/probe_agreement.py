@@ -1,7 +1,7 @@
 """The probe's percentiles beside those of two plain clients: `python -m benchmarks.probe_agreement [VERSION]`.
 
 All take the same steps, in turns and in random order. Each plain client runs twice: how far it differs from itself is
-the noise of the run. A round holds the client's own work too, so its CPU time is printed as well.
+the noise of the run. A round includes the client's own work, so its CPU time is printed too, closing included.
 """
 
 from __future__ import annotations

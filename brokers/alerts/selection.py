@@ -45,8 +45,8 @@ class RuleScope:
 def scope_of(rule: Rule) -> RuleScope:
     """Return what a stored rule watches.
 
-    Messages of a dead-letter queue wait for a person: rules on their time lag take those that are asked for.
-    A stream keeps what was read: rules on how many messages wait take those that are asked for.
+    Rules on `time_lag` skip dead-letter queues unless they ask for them: messages wait there for a person.
+    Rules on `ready` and `total` skip streams unless `object` is set: a stream keeps what was read.
     """
     backlogs = rule.kind == Kind.QUEUE and rule.measure in {"ready", "total"} and not rule.object
     consumed = rule.measure == "time_lag" and not (rule.dead_letters or rule.object)

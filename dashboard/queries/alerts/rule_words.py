@@ -36,7 +36,7 @@ def watched(rule: Rule) -> str:
     what = f"{name} {visible(rule.object)}" if rule.object else f"all {name}"
     if scope_of(rule).consumed:
         what += " but dead-letter queues"
-    elif scope_of(rule).backlogs and not rule.dead_letters:
+    elif scope_of(rule).backlogs:
         what += " but streams"
     vhost = f" in {visible(rule.vhost)}" if rule.vhost else ""
     return f"{what}{vhost}{f' on {visible(rule.broker)}' if rule.broker else ''}"
