@@ -15,8 +15,8 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-ind
 INSTALL := bash .ci/install-packages
 # Pytest's own arguments: make test PYTEST_ARGS="tests/queues"
 PYTEST_ARGS ?=
-# Twice the cores of a small machine: tests with a broker or a browser wait half of their time.
-WORKERS ?= 4
+# One more than the cores of a small machine: the one with the browser waits a lot.
+WORKERS ?= 3
 # The benchmarks' own: make bench BENCH_ARGS="--parts history"
 BENCH_ARGS ?=
 

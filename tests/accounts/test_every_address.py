@@ -143,7 +143,8 @@ def test_they_are_closed_to_who_is_not_signed_in(shop: Broker) -> None:
                 assert answer.headers["Location"].startswith("/account/sign-in"), (method, address)
 
 
-@pytest.mark.parametrize("sees", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("sees", [True, False])
 def test_they_tell_nothing_of_what_a_person_does_not_see(shop: Broker, sees: bool) -> None:
     person = make_user("limited", (Role.OPERATOR, shop, "mine")) if sees else make_user("nobody")
     token = tokens.create(person, "test")[0]

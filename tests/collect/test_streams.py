@@ -96,6 +96,7 @@ def test_it_names_the_plugin_that_is_not_enabled(status: int, read: Tick, tick: 
 
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 def test_a_consumer_that_stalls_falls_behind_in_messages_and_in_time(
     broker: TestBroker, vhost: str, amqp: pika.BlockingConnection, tick: Tick, read: Tick
 ) -> None:

@@ -77,6 +77,7 @@ def test_a_broker_whose_answers_take_long_is_read_as_often_as_a_quick_one(any_br
         assert not [call.error for call in decode(state.measures).calls if call.error]
 
 
+@pytest.mark.slow
 def test_a_broker_that_does_not_answer_in_time_is_asked_again_within_half_a_minute(any_broker: TestBroker) -> None:
     row = register(any_broker)
     once(row)

@@ -16,6 +16,7 @@ from tests.support.brokers import TestBroker
 SECONDS = 45.0
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.timeout(240)
 def test_it_is_as_old_as_the_head(
