@@ -2,7 +2,7 @@
 
 `python -m benchmarks.healthy_hour [--minutes 60 --version 4.3]` lets services work on a real broker (see
 WARREN_TEST_BROKERS): publishers, consumers that all restart every seven minutes, and a batch each quarter of an hour.
-Every ready rule is on and evaluated at each poll. Afterwards the recorded hour is taken through the same rules again.
+Every ready-made rule is on and evaluated at each poll. Then the recorded hour goes through the same rules again.
 Prints how often each fired, and the advice that any poll would have shown; ends with 1 where there was either.
 """
 

@@ -10,7 +10,7 @@ from brokers.alerts.document import RuleDocument
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A ready rule, and why one wants it."""
+    """A ready-made rule, and why one wants it."""
 
     why: str
     document: RuleDocument

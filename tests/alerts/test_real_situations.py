@@ -1,4 +1,4 @@
-"""What the ready rules are for, produced on real nodes: each is told to a receiver, and told to be over."""
+"""What the ready-made rules are for, produced on real nodes: each is told to a receiver, and told to be over."""
 
 from __future__ import annotations
 

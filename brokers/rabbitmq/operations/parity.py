@@ -103,7 +103,7 @@ operations (`brokers/rabbitmq/operations/table.py`) by `python -m brokers.rabbit
 | there | here |
 |---|---|
 | charts of up to 24 hours, Grafana's RabbitMQ overview | *Charts*. *Better:* any [measure](measures.md), for a year |
-| the usual alert rules for Prometheus | [ready rules](alerts.md). *Better:* each shows when it would have fired |
+| the usual alert rules for Prometheus | [ready-made rules](alerts.md). *Better:* each shows when it would have fired |
 | alerts on shovels and federation links | *left out:* Warren reads them only while somebody looks at *Shovels* |
 
 ## Operations
