@@ -80,20 +80,20 @@ def test_a_look_shows_messages_and_leaves_them(shop: Shop, call: Call) -> None:
 
 
 def test_letters_go_through_the_inbox_and_back(shop: Shop, here: Broker, vhost: str, call: Call) -> None:
-    shop.die([b"1", b"2", b"x" * 300_000, b"4"])
+    shop.die([b"1", b"second", b"x" * 300_000, b"4"])
     status, taken = call("POST", "/queues/VHOST/dead/messages/take", {"count": 3})
     assert (status, len(taken["ids"]), shop.count("dead")) == (200, 3, 1)
     status, listed = call("GET", "/inbox?vhost=VHOST&queue=dead&page_size=3")
-    assert [one["body"] for one in listed["items"]] == ["1", "2", None]
+    assert [one["body"] for one in listed["items"]] == ["1", "second", None]
     assert call("GET", f"/inbox/{taken['ids'][2]}")[1]["body"] == "x" * 300_000
-    assert call("GET", "/inbox?vhost=VHOST&queue=dead&text=2")[1]["total"] == 1
+    assert call("GET", "/inbox?vhost=VHOST&queue=dead&text=second")[1]["total"] == 1
     chosen = {"vhost": vhost, "queue": "dead", "ids": taken["ids"][:1]}
     assert call("POST", "/inbox/put-back", chosen) == (200, {"put_back": 1})
     all_of_them = {**chosen, "ids": None}
     assert call("POST", "/inbox/put-back", all_of_them) == (200, {"put_back": 2})
     assert call("POST", "/queues/VHOST/dead/messages/take", {"count": 2})[0] == 200
     assert call("POST", "/inbox/discard", all_of_them) == (200, {"deleted": 2})
-    assert shop.bodies("dead") == [b"2", b"x" * 300_000]
+    assert shop.bodies("dead") == [b"second", b"x" * 300_000]
     assert {one.place for one in InboxLetter.objects.all()} == {"put_back", "discarded"}
 
 
