@@ -15,8 +15,9 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-ind
 INSTALL := bash .ci/install-packages
 # Pytest's own arguments: make test PYTEST_ARGS="tests/queues"
 PYTEST_ARGS ?=
-# One more than the cores of a small machine: the one with the browser waits a lot.
-WORKERS ?= 3
+# More than the cores of a small machine, since tests wait a lot. The slow ones start whole programs, and get fewer.
+test: WORKERS ?= 4
+test-all: WORKERS ?= 3
 # The benchmarks' own: make bench BENCH_ARGS="--parts history"
 BENCH_ARGS ?=
 
@@ -40,7 +41,7 @@ demo: setup ## Run Warren with a RabbitMQ of its own, a little shop on it and tr
 
 # A file's tests share what its module starts, so that they go to one worker. They start hundreds of processes, which must
 # not compile Warren each time.
-PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 
 test: setup test-needs lint-and-compile ## Run linters and the quick tests, on one RabbitMQ
 	@$(PYTEST) -m "not slow" $(PYTEST_ARGS)

@@ -23,7 +23,7 @@ if _other_database:
     os.environ["WARREN_DATABASE_URL"] = _other_database
 
 from dashboard.settings import *  # noqa: E402, F403
-from dashboard.settings import DATABASES, STATIC_ROOT, STORAGES  # noqa: E402
+from dashboard.settings import DATABASES, LOGGING, STATIC_ROOT, STORAGES  # noqa: E402
 
 if _other_database:
     DATABASES["default"]["TEST"] = {"NAME": f"test_{DATABASES['default']['NAME']}"}
@@ -34,3 +34,5 @@ else:
 STATIC_ROOT.mkdir()
 STORAGES["staticfiles"]["BACKEND"] = "django.contrib.staticfiles.storage.StaticFilesStorage"
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
+# It tells each step of each connection, which would bury what a failed test has to say.
+LOGGING["loggers"]["pika"] = {"level": "WARNING"}
