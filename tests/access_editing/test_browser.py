@@ -55,7 +55,7 @@ def test_a_finding_is_fixed_and_undone(page: Page, shop: Place, shop_dashboard: 
     expect(page.locator("h1 .badge")).to_have_text("Applied")
     assert shop.row(user, vhost) == {"configure": "", "write": "", "read": "orders"}
     page.goto(f"{server.url}/brokers/1/access/history")
-    expect(page.locator("tbody tr").first).to_contain_text("admin")
+    expect(page.locator("tbody tr", has_text=user).first).to_contain_text("admin")
 
     page.goto(f"{server.url}/brokers/1/access/edit?operation=delete_user&user={user}")
     page.get_by_role("button", name="Preview").click()
