@@ -180,7 +180,7 @@ def _try(broker: TestBroker, admin: Api, viewer: Api, base: str, name: str, case
     for first, values in case.first:
         assert admin.status(f"{base}/{first}", "POST", {"vhost": vhost, **values}) == 200, (name, first)
     values = {"vhost": vhost, **case.values} if "vhost" in {one.name for one in operation.fields} else case.values
-    connection = broker.connect(vhost) if name == "connection.close" else None
+    connection = broker.connect(vhost, name="to be closed") if name == "connection.close" else None
     if "node" in {one.name for one in operation.fields}:
         values = {**values, "node": max(node["name"] for node in broker.api("GET", "nodes"))}
     if name == "queue.purge":
@@ -230,6 +230,9 @@ def _begun(broker: TestBroker, what: str, vhost: str) -> dict[str, Any]:
 
     def there() -> bool:
         found[:] = [one for one in broker.api("GET", what) if one.get("vhost") == vhost]
+        if what == "connections":
+            # Those that earlier cases have closed can be listed for a while.
+            found[:] = [one for one in found if one.get("user_provided_name") == "to be closed"]
         return bool(found)
 
     wait_until(there, 60, f"the broker tells of {what}")

@@ -109,13 +109,15 @@ class TestBroker:
         """Delete a user, present or not."""
         self.api("DELETE", f"users/{quote(name, safe='')}", expect=(404,))
 
-    def connect(self, vhost: str = "/") -> pika.BlockingConnection:
-        """Open an AMQP connection to a vhost as the administrator."""
+    def connect(self, vhost: str = "/", name: str = "") -> pika.BlockingConnection:
+        """Open an AMQP connection to a vhost as the administrator; `name` is what the client calls it."""
         address = self.amqp.rsplit("/", 1)[0]
         parameters = pika.URLParameters(f"{address}/{quote(vhost, safe='')}")
         parameters.blocked_connection_timeout = 30
         # Tests leave it alone while they wait for something else, for longer than a broker bears silence.
         parameters.heartbeat = 0
+        if name:
+            parameters.client_properties = {"connection_name": name}
         return pika.BlockingConnection(parameters)
 
 
