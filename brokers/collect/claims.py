@@ -50,7 +50,7 @@ _SPAN_MS = {
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The right to poll one broker in one poll_type until `until_ms`."""
+    """The right to poll one broker for one type of poll until `until_ms`."""
 
     broker_id: int
     poll_type: PollType

@@ -1,4 +1,4 @@
-"""Definitions are read in a poll_type of their own: what is declared, what is gone, and what nobody may look into."""
+"""Definitions are read in a poll of their own: what is declared, what is gone, and what nobody may look into."""
 
 from __future__ import annotations
 
@@ -10,12 +10,15 @@ from brokers import by_broker
 from brokers.collect import claims, poll
 from brokers.collect.answers import costs
 from brokers.collect.models import PollState
-from brokers.registry import services
+from brokers.rabbitmq.http import Limits
+from brokers.registry import connections, services
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from tests.collect.conftest import Tick, detail, directory, gone_ms, newest
 from tests.support.brokers import TestBroker
+from tests.support.builders import make_broker
 from tests.support.collected import wait_until
+from tests.support.misbehaving import Behaviour, answers, by_path, misbehaving, never
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -250,3 +253,23 @@ def test_it_believes_the_definitions_and_not_a_node_that_still_tells_of_a_queue(
     read(watched)
     tick(watched)
     assert slot in newest(watched).table(Kind.QUEUE).slots
+
+
+def test_a_reading_that_is_waited_for_in_vain_says_so_and_is_tried_again_in_a_minute(
+    monkeypatch: pytest.MonkeyPatch, tick: Tick, read: Tick
+) -> None:
+    monkeypatch.setattr(connections, "LIST_LIMITS", Limits(connect=1, read=0.8, total=0.9))
+    paths: dict[str, Behaviour] = {
+        "/api/overview": answers({"rabbitmq_version": "4.0.5", "queue_totals": {}}),
+        "/api/queues": answers([]),
+        "/api/exchanges": answers([]),
+    }
+    with misbehaving(by_path(paths)) as there:
+        row = make_broker(management_url=there.url)
+        assert tick(row) is poll.PollOutcome.STORED
+        paths["/api/overview"] = never
+        began = poll.now_ms()
+        assert read(row) is poll.PollOutcome.FAILED
+    state = PollState.objects.get(broker=row)
+    assert "did not finish answering" in state.definitions_error
+    assert began <= state.definitions_due_ms - 60_000 <= poll.now_ms()

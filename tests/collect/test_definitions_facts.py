@@ -41,7 +41,7 @@ def test_it_takes_no_stream_for_the_source_of_letters() -> None:
     assert (found["dlq"].dead_letters_of, found["dlq"].dead_letter_sources) == (("orders",), 1)
 
 
-def test_it_remembers_what_it_knew_while_bindings_are_not_declarations_of() -> None:
+def test_it_remembers_what_it_knew_while_bindings_are_not_told() -> None:
     retry = {"x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"}
     whole = declared(queue("orders"), queue("orders.retry", **retry), queue("dlq"))
     before = details(whole)

@@ -123,6 +123,7 @@ def test_it_names_what_is_read_less_often_and_tells_readers_how_long_it_stands()
     assert "3.10.8" in chosen.unknown["queue.published"]
     assert "every 2 min" in chosen.unknown["queue.published"]
     assert "every 60 s" in chosen.unknown["queue.consumers"]
+    assert "every 6.7 min" in chosen.unknown["queue.capacity"]
     told = cadences(chosen)
     assert (told["queue.published"], told["broker.published"], told["queue.capacity"]) == (120_000, 60_000, 400_000)
     assert "queue.ready" not in told

@@ -110,6 +110,7 @@ def test_only_a_broker_that_was_kept_busy_is_asked_less_often() -> None:
         RETRY_LONGEST_MS,
     ]
     assert retry_ms(60_000, 3, ErrorKind.TOO_SLOW) == 60_000
+    assert retry_ms(5000, 1, ErrorKind.TOO_LARGE) == retry_ms(5000, 1, ErrorKind.TRUNCATED) == 10_000
     assert retry_ms(5000, 9, ErrorKind.REFUSED) == 5000
 
 

@@ -1,4 +1,4 @@
-"""On real brokers: each tier brings its figures, and a broker that is slow is asked as often as a quick one."""
+"""Each tier brings its figures. A broker that is slow is asked as often as a quick one, and a large one less often."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ from brokers.series.metrics import Kind
 from tests.collect.conftest import Tick, directory, newest, register
 from tests.support.before_prometheus import before
 from tests.support.brokers import TestBroker
+from tests.support.builders import make_broker
+from tests.support.misbehaving import answers, by_path, misbehaving
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -101,3 +103,20 @@ def test_a_broker_that_does_not_answer_in_time_is_asked_again_within_half_a_minu
         if not state_after.failures:
             break
     assert state_after.next_due_ms - poll.now_ms() <= 5000
+
+
+def test_a_poll_tells_readers_the_intervals_of_a_large_broker(tick: Tick) -> None:
+    queues = [{"vhost": "/", "name": f"q{number}", "messages_ready": 1} for number in range(4000)]
+    paths = {
+        "/api/overview": answers({"rabbitmq_version": "4.0.5", "queue_totals": {}}),
+        "/api/queues": answers(queues),
+        "/api/exchanges": answers([]),
+    }
+    with misbehaving(by_path(paths)) as there:
+        row = make_broker(management_url=there.url)
+        # The first one learns how many queues there are.
+        assert [tick(row), tick(row)] == [poll.PollOutcome.STORED] * 2
+    row.refresh_from_db()
+    assert PollState.objects.get(broker=row).cadence_ms == 10_000
+    assert row.read_every_ms["broker.published"] == 20_000
+    assert "queue.ready" not in row.read_every_ms

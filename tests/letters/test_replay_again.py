@@ -2,6 +2,7 @@
 
 import threading
 import time
+from unittest.mock import Mock
 
 import pika
 import pytest
@@ -13,8 +14,10 @@ from brokers.messages import inbox
 from brokers.messages.models import InboxLetter, LedgerPage, Place
 from brokers.messages.queue_lock import QueueLock
 from brokers.messages.replay import doubt_decisions, ledger, safety_queue_letters
+from brokers.messages.replay.departures import departures
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.page_publisher import Flight
+from brokers.messages.replay.queue_pass import QueuePass
 from brokers.messages.replay.spec import ChosenLetters, Target
 from brokers.messages.scan import WantedLetters, scan
 from tests.letters.test_replay import SENT, counts
@@ -157,6 +160,29 @@ def test_letters_that_are_found_at_their_target_after_a_crash_are_in_no_doubt(br
     assert (job.state, counts(job)) == ("done", SENT | {"sent": 250})
     assert ledger.counts(job.pk) == {LetterOutcome.SENT: 250}
     assert shop.bodies("work") == bodies
+    shop.close()
+
+
+def test_a_letter_that_was_found_at_its_target_is_known_when_its_queue_gives_it_back(broker, vhost):
+    shop, source = Shop(broker, vhost), watched(broker)
+    shop.die([b"a", b"b", b"c"])
+    job = start(source, vhost)
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(Flight, "hear", _die_before_the_confirms)
+        with pytest.raises(KeyboardInterrupt):
+            go_on(job)
+        shop.wait("dead", 3)
+        # A later pass left them in doubt, and the queue heard all that it had to say.
+        job.refresh_from_db()
+        Job.objects.filter(pk=job.pk).update(claimed_until_ms=0, progress=job.progress | {"heard": 1})
+        patched.setattr(QueuePass, "run", Mock(side_effect=KeyboardInterrupt))
+        with pytest.raises(KeyboardInterrupt):
+            go_on(job)
+    # They count as sent, and the acknowledgement gets lost.
+    found = list(ledger.lines(job.pk, {LetterOutcome.FOUND}))
+    assert found
+    ledger.mark(job.pk, {(line.page, line.place): LetterOutcome.SENT for line in found})
+    assert {line.entry.digest for line in found} <= set(departures(source, vhost, "dead", job.pk).left)
     shop.close()
 
 

@@ -11,8 +11,10 @@ from django.db import close_old_connections, connection
 from brokers import leases
 from brokers.series import rollup, spans, upkeep
 from brokers.series.levels import Level
+from brokers.series.metrics import Kind
 from brokers.series.models import Span, Upkeep
 from brokers.series.snapshots import MovedError
+from brokers.series.top import top
 from tests.series.histories import (
     BEGIN,
     HOUR,
@@ -103,6 +105,23 @@ def test_it_looks_again_where_a_snapshot_was_moved_while_it_read(
     written: Written, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = everything(written)
+    _compact_amid_the_next_read(written, monkeypatch)
+    assert_same(before[:1], everything(written)[:1])
+    assert Span.objects.exists()
+
+
+def test_it_looks_again_where_snapshots_were_moved_while_it_ranked(
+    written: Written, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    asked = (written.broker.id, Kind.QUEUE, "ready", 9, BEGIN, BEGIN + 50 * MINUTE)
+    before = top(*asked, by="max")
+    assert before
+    _compact_amid_the_next_read(written, monkeypatch)
+    assert top(*asked, by="max") == before
+    assert Span.objects.exists()
+
+
+def _compact_amid_the_next_read(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
     plain = spans.spans_between
     moved: Iterator[int] = iter([1])
 
@@ -113,8 +132,6 @@ def test_it_looks_again_where_a_snapshot_was_moved_while_it_read(
         return found
 
     monkeypatch.setattr("brokers.series.history.spans_between", spans_between)
-    assert_same(before[:1], everything(written)[:1])
-    assert Span.objects.exists()
 
 
 def test_no_roll_up_is_made_while_a_finer_one_of_its_time_is_still_to_be_made(monkeypatch: pytest.MonkeyPatch) -> None:
