@@ -9,7 +9,7 @@ import pytest
 from django.db import close_old_connections, connection
 
 from brokers import leases
-from brokers.series import rollup, spans, upkeep
+from brokers.series import rollup, snapshots, spans, upkeep
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Span, Upkeep
@@ -122,6 +122,8 @@ def test_it_looks_again_where_snapshots_were_moved_while_it_ranked(
 
 
 def _compact_amid_the_next_read(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
+    # What the process remembers is not read again.
+    snapshots.forget()
     plain = spans.spans_between
     moved: Iterator[int] = iter([1])
 
