@@ -147,7 +147,9 @@ def test_what_comes_in_place_of_figures_is_said_and_nothing_is_stored(
         assert says not in collector_page()
 
 
-def test_a_password_that_is_changed_is_said_and_its_return_ends_it(any_broker: TestBroker, vhost: str) -> None:
+def test_a_password_that_is_changed_is_said_and_its_return_ends_it(
+    any_broker: TestBroker, vhost: str, tick: Tick
+) -> None:
     name = f"watch-{time.time_ns()}"
 
     def password(value: str) -> None:
@@ -158,18 +160,18 @@ def test_a_password_that_is_changed_is_said_and_its_return_ends_it(any_broker: T
         any_broker.api("PUT", f"permissions/{vhost}/{name}", {"configure": "", "write": "", "read": ""})
         row = register(any_broker)
         watched = make_broker("watched", management_url=any_broker.management, username=name, password="first")
-        assert (once(row), once(watched)) == (poll.PollOutcome.STORED, poll.PollOutcome.STORED)
+        assert (tick(row), tick(watched)) == (poll.PollOutcome.STORED, poll.PollOutcome.STORED)
         password("second")
         for _ in range(2):
-            assert once(watched) is poll.PollOutcome.FAILED
+            assert tick(watched) is poll.PollOutcome.FAILED
         state = PollState.objects.get(broker=watched)
         assert state.error_kind == "unauthorised"
         page = collector_page()
         assert name in page
         assert "first" not in state.error_sentence + state.error_remedy
-        assert once(row) is poll.PollOutcome.STORED
+        assert tick(row) is poll.PollOutcome.STORED
         password("first")
-        assert once(watched) is poll.PollOutcome.STORED
+        assert tick(watched) is poll.PollOutcome.STORED
     finally:
         any_broker.api("DELETE", f"users/{name}", expect=(404,))
 
