@@ -35,6 +35,12 @@ class _DefinitionsWithLimits(Definitions, frozen=True):
     users: tuple[LimitedUser, ...] = ()
 
 
+class _ListedVhost(DescribedVhost, frozen=True):
+    """A vhost in the list of all, where its name can be missing."""
+
+    name: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class AccessState:
     """`acting` is the user that Warren signs in as to change things."""
@@ -99,7 +105,9 @@ def _api(broker: Broker) -> Management:
 def _records(
     api: Management, users: tuple[LimitedUser, ...], rows: tuple[PermissionRow, ...], topics: tuple[TopicRow, ...]
 ) -> Records:
-    vhosts = _decoded(api, ["vhosts"], tuple[DescribedVhost, ...])
+    # RabbitMQ lists a vhost that is being deleted without its name, or as an empty list.
+    listed = _decoded(api, ["vhosts"], tuple[_ListedVhost | tuple[()], ...])
+    vhosts = [vhost for vhost in listed if isinstance(vhost, _ListedVhost) and vhost.name]
     return records_of(users, vhosts, rows, topics, _decoded(api, ["vhost-limits"], tuple[VhostLimits, ...]))
 
 

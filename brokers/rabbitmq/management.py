@@ -146,7 +146,8 @@ class Management:
 
     def vhosts(self) -> list[Vhost]:
         """Return the vhosts: all with the tag monitoring, those with a permission row without it."""
-        return unique(self._list(["vhosts"], Vhost))
+        # One that is being deleted is listed without its name.
+        return unique([vhost for vhost in self._list(["vhosts"], Vhost) if vhost.name])
 
     # --- definitions
 

@@ -61,7 +61,7 @@ class Place:
 
     def is_there(self, vhost: str) -> bool:
         """Tell whether the broker has a vhost."""
-        return any(one["name"] == vhost for one in self.real.api("GET", "vhosts"))
+        return vhost in self._names("vhosts")
 
     def plan(self, *edits: dict[str, Any]) -> Plan:
         """Plan edits."""
@@ -89,10 +89,13 @@ class Place:
     def clean(self) -> None:
         """Delete what is marked as this test's."""
         for kind in ("users", "vhosts"):
-            for one in self.real.api("GET", kind):
-                # RabbitMQ lists a vhost that is being deleted as an empty list.
-                if isinstance(one, dict) and self.mark in one["name"]:
-                    self.real.api("DELETE", f"{kind}/{_q(one['name'])}", expect=(404,))
+            for name in self._names(kind):
+                if self.mark in name:
+                    self.real.api("DELETE", f"{kind}/{_q(name)}", expect=(404,))
+
+    def _names(self, kind: str) -> list[str]:
+        # RabbitMQ lists a vhost that is being deleted without its name, or as an empty list.
+        return [one["name"] for one in self.real.api("GET", kind) if "name" in one]
 
 
 def apply(plan: Plan, by_whom: str = "tester") -> tuple[Plan, dict[str, str]]:
