@@ -1,27 +1,261 @@
-"""Text files as people save them: UTF-8, UTF-16 or UTF-32, with or without a byte-order mark."""
+"""The one reader for files that users provide: bytes to text, and text to JSON.
+
+It reads UTF-8, UTF-16 and UTF-32, with or without a byte order mark (BOM), and never replaces or drops a byte.
+Errors name the line, the column and the cause. They never quote a value, because files can contain passwords.
+"""
 
 from __future__ import annotations
 
 import codecs
-from typing import Final
+import io
+import json
+import math
+import re
+from collections.abc import Iterator
+from typing import Any, Final
 
-# The longer marks first: that of UTF-32 begins as that of UTF-16 does.
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
+# Far beyond any real document, and low enough for recursive code to process the result.
+MAX_DEPTH: Final = 200
+
+# Longest first: the UTF-32 BOM starts with the UTF-16 BOM.
+_BOMS: Final = (
+    (codecs.BOM_UTF8, "utf-8"),
+    (codecs.BOM_UTF32_LE, "utf-32-le"),
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
+_BOM: Final = "\ufeff"
+_COMPRESSED: Final = (
+    (re.compile(rb"\x1f\x8b"), "gzip"),
+    (re.compile(rb"PK[\x03\x05][\x04\x06]"), "zip"),
+    (re.compile(rb"\x28\xb5\x2f\xfd"), "zstd"),
+    (re.compile(rb"BZh[1-9]1AY&SY"), "bzip2"),
+    (re.compile(rb"\xfd7zXZ"), "xz"),
+    (re.compile(rb"7z\xbc\xaf"), "7z"),
+)
+_SIGNATURE_BYTES: Final = 10
+_MARK_INVALID: Final = "warren.mark_invalid"
+_NOT_TEXT: Final = re.compile("[\0\ud800-\udfff]")
+
+_TOKEN: Final = re.compile(r'(?P<string>"(?:[^"\\]++|\\.)*+")(?P<key>\s*+:)?|[{}\[\]]|[-+.\w]++')
+_SURROGATE_ESCAPE: Final = re.compile(r"\\u[dD][89a-fA-F]")
+_SURROGATE: Final = re.compile("[\ud800-\udfff]")
+_YAML: Final = re.compile(r"(?:\s*+#[^\r\n]*+)*+\s*+(?:---|%YAML|-\s|[\w.-]++:(?:\s|$))")
+# By the start of the message of Python's parser.
+_CAUSES: Final = (
+    ("Expecting property name", "expected a key in double quotes"),
+    ("Expecting ':'", "missing colon after the key"),
+    ("Expecting ','", "missing comma or closing bracket"),
+    ("Expecting value", "expected a value (text needs double quotes)"),
+    ("Unterminated string", "missing closing quote"),
+    ("Invalid control character", "line break or control character inside a string"),
+    ("Invalid \\", "invalid escape (write a backslash as \\\\)"),
+    ("Extra data", "more text after the end of the JSON value"),
 )
 
 
+class FileError(ValueError):
+    """A file that can't be read. The message is a complete error message for the user."""
+
+
+def decode_text(data: bytes) -> str:
+    """Return the text of a file without its BOM. Line endings stay as they are. Raises FileError."""
+    text = data.decode(_detect_encoding(data[:_SIGNATURE_BYTES]), _MARK_INVALID).lstrip(_BOM)
+    _check_characters(text, 1)
+    return text
+
+
+def read_json(data: bytes) -> Any:
+    """Return the JSON value of a file. Raises FileError."""
+    return parse_json(decode_text(data))
+
+
+def parse_json(text: str, *, first_line: int = 1) -> Any:
+    """Return the JSON value of a text, such as a pasted file or one line from `split_lines`. Raises FileError.
+
+    Duplicate keys, NaN, Infinity, unpaired surrogates and more than MAX_DEPTH levels are errors.
+    """
+    text = text.lstrip(_BOM)
+    _check_characters(text, first_line)
+    if not text or text.isspace():
+        raise FileError("The file is empty.")
+    try:
+        value = _DECODER.decode(text)
+    except json.JSONDecodeError as error:
+        if _YAML.match(text):
+            position, cause = len(text) - len(text.lstrip()), "this looks like YAML. Convert it to JSON"
+        else:
+            position, cause = _explain_syntax_error(text, error)
+        raise _invalid_json(text, position, first_line, cause) from None
+    except (ValueError, RecursionError):
+        _check_tokens(text, first_line)
+        raise
+    if _SURROGATE_ESCAPE.search(text) or _is_too_deep(value):
+        _check_tokens(text, first_line)
+    return value
+
+
+def split_lines(stream: io.BufferedReader, max_length: int) -> Iterator[tuple[int, str]]:
+    """Yield the non-blank lines of a stream with their numbers, as they arrive. Raises FileError.
+
+    Pass each line to `parse_json`, which reports invalid bytes, so that the caller can continue after a bad line.
+    """
+    encoding = _detect_encoding(stream.peek(_SIGNATURE_BYTES)[:_SIGNATURE_BYTES])
+    text = io.TextIOWrapper(stream, encoding=encoding, errors=_MARK_INVALID)
+    try:
+        for number, line in enumerate(iter(lambda: text.readline(max_length), ""), 1):
+            if len(line) == max_length:
+                raise FileError(f"Line {number} is longer than {max_length:,} characters.")
+            # Concatenated files have a BOM at the start of each part.
+            if (content := line.lstrip(_BOM).removesuffix("\n")).strip():
+                yield number, content
+    finally:
+        if not stream.closed:
+            text.detach()  # otherwise the wrapper closes the stream
+
+
 def encoding_of(start: bytes) -> str:
-    """Return the encoding of a text that begins with an ASCII character, from its first four bytes."""
-    for mark, name in _MARKS:
-        if start.startswith(mark):
+    """Return a codec name that also consumes the BOM. Only the access commands still use this function."""
+    name = _detect_encoding(start)
+    if not start.startswith(tuple(bom for bom, _ in _BOMS)):
+        return name
+    return "utf-8-sig" if name == "utf-8" else name[:6]
+
+
+def _detect_encoding(start: bytes) -> str:
+    """Return the encoding from the BOM, or else from the zero bytes of the first character, which is ASCII."""
+    for signature, name in _COMPRESSED:
+        if signature.match(start):
+            raise FileError(f"The file is compressed ({name}). Extract it and try again.")
+    for bom, name in _BOMS:
+        if start.startswith(bom):
             return name
-    if len(start) == 4 and start[:1] != b"\0" == start[1:2]:
-        return "utf-32-le" if start[2:4] == b"\0\0" else "utf-16-le"
-    if len(start) == 4 and start[:1] == b"\0":
-        return "utf-32-be" if start[1:3] == b"\0\0" else "utf-16-be"
+    match [byte == 0 for byte in start[:4]]:
+        case [False, True, True, True]:
+            return "utf-32-le"
+        case [True, True, True, False]:
+            return "utf-32-be"
+        case [False, True, *_]:
+            return "utf-16-le"
+        case [True, False, *_]:
+            return "utf-16-be"
     return "utf-8"
+
+
+def _mark_invalid(error: UnicodeError) -> tuple[str, int]:
+    """Decode an invalid byte as a lone surrogate, which valid text never has, so that its line can be reported."""
+    if not isinstance(error, UnicodeDecodeError):
+        raise error
+    marker = 0xDC00 + error.object[error.start] if error.encoding == "utf-8" else 0xD800
+    return chr(marker), error.end
+
+
+codecs.register_error(_MARK_INVALID, _mark_invalid)
+
+
+def _check_characters(text: str, first_line: int) -> None:
+    if (text.isascii() and "\0" not in text) or (found := _NOT_TEXT.search(text)) is None:
+        return
+    code = ord(found[0])
+    if code == 0:
+        cause = "a zero byte, so the file is binary or mixes encodings"
+    elif 0xDC80 <= code <= 0xDCFF:
+        cause = f"byte 0x{code - 0xDC00:02X} is not UTF-8"
+    else:
+        cause = "an incomplete character"
+    place = describe_position(text, found.start(), first_line)
+    raise FileError(f"Invalid text at {place}: {cause}. Save the file as UTF-8 and try again.")
+
+
+def describe_position(text: str, position: int, first_line: int = 1) -> str:
+    """Return an offset in a text as "line 12, column 5"."""
+    breaks = text.count("\n", 0, position) + text.count("\r", 0, position) - text.count("\r\n", 0, position)
+    line_start = max(text.rfind("\n", 0, position), text.rfind("\r", 0, position)) + 1
+    return f"line {first_line + breaks}, column {position - line_start + 1}"
+
+
+def _invalid_json(text: str, position: int, first_line: int, cause: str) -> FileError:
+    return FileError(f"Invalid JSON at {describe_position(text, position, first_line)}: {cause}.")
+
+
+def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
+    """Return the position and the cause of a syntax error, the same on every Python version."""
+    position = error.pos
+    before, found = text[:position].rstrip(), text[position : position + 1]
+    if error.msg.startswith("Illegal trailing comma"):  # Python 3.13 and later
+        return position, "trailing comma"
+    if not found:
+        return len(before), "unexpected end (a closing bracket is missing, or the text is cut off)"
+    if not error.msg.startswith(("Expecting", "Extra data")):
+        found = ""  # inside a string, any character is fine
+    if found in {"}", "]"} and before.endswith(","):
+        return len(before) - 1, "trailing comma"
+    if found and text.startswith(("//", "/*", "#"), position):
+        return position, "comments are not allowed"
+    if found and found in "'\u2018\u2019\u201c\u201d\u201e":
+        return position, f'use straight double quotes (") instead of {found}'
+    if found and not found.isprintable():
+        return position, f"invisible character U+{ord(found):04X}"
+    if found == "<" and not before:
+        return position, "this looks like HTML or XML"
+    if text.startswith(("{{", "${"), position) or (found == "{" and before.endswith("{")):
+        return position, "unfilled template placeholder"
+    return position, next((cause for start, cause in _CAUSES if error.msg.startswith(start)), error.msg)
+
+
+def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    members = dict(pairs)
+    if len(members) < len(pairs):
+        raise ValueError("duplicate key")
+    return members
+
+
+def _finite_number(text: str) -> float:
+    if not math.isfinite(number := float(text)):
+        raise ValueError("not a finite number")
+    return number
+
+
+_DECODER: Final = json.JSONDecoder(
+    object_pairs_hook=_unique_keys, parse_float=_finite_number, parse_constant=_finite_number
+)
+
+
+def _is_too_deep(value: Any) -> bool:
+    level = [value] if isinstance(value, dict | list) else []
+    for _ in range(MAX_DEPTH):
+        members = (member for parent in level for member in (parent.values() if isinstance(parent, dict) else parent))
+        level = [member for member in members if isinstance(member, (dict, list))]
+        if not level:
+            return False
+    return True
+
+
+def _check_tokens(text: str, first_line: int) -> None:
+    """Raise FileError for the first fault that Python's parser reports without a position, or doesn't report."""
+    open_keys: list[set[str]] = []
+    for token in _TOKEN.finditer(text):
+        if cause := _token_fault(token, open_keys):
+            raise _invalid_json(text, token.start(), first_line, cause) from None
+
+
+def _token_fault(token: re.Match[str], open_keys: list[set[str]]) -> str:
+    """Return what is wrong with a token, if anything. `open_keys` tracks the keys of each open object or list."""
+    if token[0] in {"{", "["}:
+        open_keys.append(set())
+        return f"nested too deeply (more than {MAX_DEPTH} levels)" if len(open_keys) > MAX_DEPTH else ""
+    if token[0] in {"}", "]"}:
+        open_keys.pop()
+        return ""
+    try:
+        value, _ = _DECODER.raw_decode(token[0])
+    except ValueError:
+        return f"{token[0]} is not a JSON number" if token[0].endswith(("NaN", "Infinity")) else "number out of range"
+    if token["string"] and _SURROGATE.search(value):
+        return "incomplete \\u escape (half of a surrogate pair)"
+    if token["key"]:
+        if value in open_keys[-1]:
+            return f"duplicate key {json.dumps(value[:80], ensure_ascii=False)}"
+        open_keys[-1].add(value)
+    return ""

@@ -12,7 +12,7 @@ from pydantic import ValidationError
 
 from brokers.alerts.document import RuleDocument, document_of, plain
 from brokers.alerts.models import Rule
-from brokers.text_encoding import encoding_of
+from brokers.text_encoding import FileError, decode_text, describe_position
 
 # Some ten thousand rules.
 LARGEST: Final = 4_000_000
@@ -40,7 +40,21 @@ class _Loader(yaml.SafeLoader):
         if self.check_event(yaml.AliasEvent):
             event: Any = self.peek_event()  # type: ignore[no-untyped-call]
             raise yaml.MarkedYAMLError(problem="aliases (*name) are not read", problem_mark=event.start_mark)
-        return super().compose_node(parent, index)
+        node = super().compose_node(parent, index)
+        if isinstance(node, yaml.MappingNode):
+            _reject_duplicate_keys(node)
+        return node
+
+
+def _reject_duplicate_keys(node: yaml.MappingNode) -> None:
+    """PyYAML keeps the last value, so a missing dash would silently merge two rules."""
+    seen = set()
+    for key, _ in node.value:
+        if isinstance(key, yaml.ScalarNode):
+            name = key.value.strip().lower()
+            if name in seen:
+                raise yaml.MarkedYAMLError(problem=f'duplicate key "{key.value:.80}"', problem_mark=key.start_mark)
+            seen.add(name)
 
 
 def read_rules(data: bytes) -> list[RuleDocument]:
@@ -48,19 +62,21 @@ def read_rules(data: bytes) -> list[RuleDocument]:
     if len(data) > LARGEST:
         raise RulesFileError([f"The file is larger than {LARGEST // 1_000_000} MB."])
     try:
-        text = _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), data.decode(encoding_of(data[:4])))
+        text = _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), decode_text(data))
         node = _Loader(text).get_single_node()
-    except UnicodeError:
-        raise RulesFileError(["This is not UTF-8. Save the file as UTF-8 and try again."]) from None
+    except FileError as error:
+        raise RulesFileError([str(error)]) from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f"Line {mark.line + 1}: " if mark else ""
         if "alias" in f"{error.context} {error.problem}":
             sentence = 'aliases (*name) are not read. Put quotes round text that begins with *, as in "*.dlq".'
             raise RulesFileError([f"{where}{sentence}"]) from None
-        raise RulesFileError([f"{where}This is no YAML: {error.problem or error.context}."]) from None
-    except yaml.YAMLError as error:
-        raise RulesFileError([f"This is no YAML: {error}."]) from None
+        place = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
+        raise RulesFileError([f"Invalid YAML{place}: {error.problem or error.context}."]) from None
+    except yaml.reader.ReaderError as error:
+        place = describe_position(text, error.position)
+        raise RulesFileError([f"Invalid YAML at {place}: control character U+{error.character:04X}."]) from None
     except RecursionError:
         raise RulesFileError(["The file is nested too deeply."]) from None
     if node is None:

@@ -67,7 +67,9 @@ def test_a_file_reads_the_same_however_it_was_saved(saved: bytes) -> None:
         ("- name: x\n  measure: ready\n  above: 1\n  clear: 2", "clear must not be higher"),
         ("- name: 2024-13-45\n  measure: ready\n  above: 1", "Line 1: A value can't be read: month must be in 1..12"),
         ("- &a name: x\n- *a", "aliases (*name) are not read"),
-        ("- name: [", "Line 1: This is no YAML"),
+        ("- name: [", "Invalid YAML at line 1, column 10"),
+        ("- name: a\n  name: b", 'Invalid YAML at line 2, column 3: duplicate key "name".'),
+        ("- name: a\x07", "Invalid YAML at line 1, column 10: control character U+0007."),
         (
             "- name: x\n  object: *.dlq",
             "Line 2: aliases (*name) are not read. Put quotes round text that begins with *",

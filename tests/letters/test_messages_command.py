@@ -130,10 +130,10 @@ def test_lines_are_read_in_any_encoding_of_unicode(encoding: str, end: str) -> N
 @all_cases(
     ("data", "told"),
     [
-        ('{}\n{"body": "ö"}'.encode("latin-1"), "Line 2: This is not UTF-8."),
-        (b'{}\n{\n  "body": 1\n}', "Line 2: This is a list, or a message that goes over several lines."),
-        (b"{}\n\nbody", "Line 3: This is no JSON"),
-        (b"[" * 100_000, "Line 1: "),
+        ('{}\n{"body": "ö"}'.encode("latin-1"), "Invalid text at line 2, column 11: byte 0xF6 is not UTF-8."),
+        (b'{}\n{\n  "body": 1\n}', "Line 2: This is a list, or a message that spans several lines."),
+        (b"{}\n\nbody", "Invalid JSON at line 3, column 1"),
+        (b"[" * 100_000, "Invalid JSON at line 1, column 201: nested too deeply"),
     ],
 )
 def test_an_error_names_the_line(data: bytes, told: str) -> None:
