@@ -26,6 +26,12 @@ MAY_BE_DOUBLE = (
     "Perhaps a double: a letter like it was taken before, and Warren stopped before the broker confirmed that it had "
     "left the queue."
 )
+RESTORED = "Possibly already sent: a restored backup doesn't show what happened to this message afterward."
+
+
+def waiting() -> QuerySet[InboxLetter]:
+    """Return the archived messages whose content Warren still holds, including those that are being sent."""
+    return InboxLetter.objects.filter(place__in=[Place.HERE, Place.LEAVING])
 
 
 def store(

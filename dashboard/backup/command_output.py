@@ -10,6 +10,7 @@ from types import FrameType
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
+from dashboard.backup.archived_messages import KeptMessages
 from dashboard.backup.contents import BackupError
 from dashboard.supervisor.start_checks import CannotStartError
 
@@ -40,6 +41,14 @@ def row_counts(counts: Mapping[str, int]) -> str:
     width = max((len(name) for name in counts), default=0)
     lines = [f"  {name:<{width}} {count:>12,}" for name, count in sorted(counts.items()) if count]
     return "\n".join([*lines, f"  {'all rows':<{width}} {sum(counts.values()):>12,}"])
+
+
+def describe_kept(kept: KeptMessages) -> str:
+    """Report the archived messages that survived `--replace`."""
+    text = f"Kept {kept.count:,} archived message{'s' * (kept.count != 1)} that only the replaced database had."
+    if kept.brokers:
+        text += f" These brokers were kept for them, paused and without history or grants: {', '.join(kept.brokers)}."
+    return text
 
 
 def _end(_number: int, _frame: FrameType | None) -> None:

@@ -27,6 +27,7 @@ from brokers.registry.credentials import fernet
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import act, by_command
 from dashboard.backup import contents, rows
+from dashboard.backup.archived_messages import ArchiveMerge, KeptMessages, count_waiting
 from dashboard.backup.backup_writer import in_data_folder
 from dashboard.backup.contents import BackupError
 from dashboard.backup.databases import (
@@ -52,11 +53,24 @@ _PAUSED = (
 
 @dataclass(frozen=True, slots=True)
 class RestoreOutcome:
-    """What came back: rows by table, jobs that are paused now, and whose credentials no key of this place opens."""
+    """What came back: rows by table, jobs that are paused now, and whose credentials no key of this place opens.
+
+    `possibly_sent` counts the restored archived messages that may have been sent since the backup was taken.
+    """
 
     counts: dict[str, int]
     paused: int
     locked: list[str]
+    kept: KeptMessages
+    possibly_sent: int
+
+
+@dataclass(frozen=True, slots=True)
+class MoveOutcome:
+    """The rows that were copied, by table, and the archived messages that only the target database had."""
+
+    counts: dict[str, int]
+    kept: KeptMessages
 
 
 def restore_stream(stream: BinaryIO, *, replace: bool) -> RestoreOutcome:
@@ -70,21 +84,27 @@ def restore_stream(stream: BinaryIO, *, replace: bool) -> RestoreOutcome:
 def restore_file(path: Path, *, replace: bool) -> RestoreOutcome:
     """Put what a backup holds into the database that Warren runs on.
 
-    `replace`: also where something is stored there, which is deleted. Raises BackupError, having changed nothing.
+    `replace`: also if something is stored there, which is deleted except for archived messages. Raises BackupError,
+    having changed nothing.
     """
     taken_ms = contents.check(path).taken_ms
     with _stopped(), _brought_up_to_date(path):
         _make_ready(connections[DEFAULT_DB_ALIAS], replace=replace)
         with transaction.atomic():
-            counts = _put(_ALIAS, DEFAULT_DB_ALIAS)
+            counts, archive = _put(_ALIAS, DEFAULT_DB_ALIAS)
+            possibly_sent = archive.mark_possibly_sent()
+            kept = archive.bring_back()
             under_way = Job.objects.filter(state__in=[JobState.QUEUED, JobState.RUNNING])
             paused = under_way.update(
                 state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, sentence=_PAUSED
             )
             _give_up_old_notifications()
     with act(by_command(), "backup.restore", needs=None, intent={"taken_ms": taken_ms, "replace": replace}) as done:
-        done.sentence = f"Restored {sum(counts.values())} rows."
-    return RestoreOutcome(counts, paused, _locked())
+        done.sentence = (
+            f"Restored {sum(counts.values())} rows. Archived messages: {kept.count} kept, {possibly_sent} marked as "
+            "possibly already sent."
+        )
+    return RestoreOutcome(counts, paused, _locked(), kept, possibly_sent)
 
 
 def _give_up_old_notifications() -> None:
@@ -95,8 +115,8 @@ def _give_up_old_notifications() -> None:
     old.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
 
 
-def move_to(url: str, *, replace: bool) -> dict[str, int]:
-    """Copy everything to the PostgreSQL database that `url` names; return how many rows, by table.
+def move_to(url: str, *, replace: bool) -> MoveOutcome:
+    """Copy everything to the PostgreSQL database that `url` names.
 
     Raises BackupError, having changed nothing there but to make the tables.
     """
@@ -118,7 +138,8 @@ def move_to(url: str, *, replace: bool) -> dict[str, int]:
         with act(by_command(), "backup.move", needs=None, intent={"to": database_name(target)}) as done:
             done.sentence = "Copying began."
         with transaction.atomic(using=_ALIAS):
-            return _put(DEFAULT_DB_ALIAS, _ALIAS)
+            counts, archive = _put(DEFAULT_DB_ALIAS, _ALIAS)
+            return MoveOutcome(counts, archive.bring_back())
 
 
 @contextmanager
@@ -134,14 +155,19 @@ def _stopped() -> Iterator[None]:
         os.close(lock)
 
 
-def _put(source: str, target: str) -> dict[str, int]:
-    """Replace all rows of one database by those of another, in the transaction that the caller began."""
+def _put(source: str, target: str) -> tuple[dict[str, int], ArchiveMerge]:
+    """Replace all rows of one database by those of another, in the transaction that the caller began.
+
+    The caller brings back the archived messages that only the target had, in the same transaction.
+    """
     models = rows.own(apps.get_models())
+    archive = ArchiveMerge(source, target)
+    archive.set_aside()
     rows.clear(models, connections[target])
     # Who came since this was asked last waits for the tables; who came before would go on with what it has read.
     require_sole_user(connections[target])
     with frozen(connections[source]):
-        return rows.copy(models, source, target)
+        return rows.copy(models, source, target), archive
 
 
 def _make_ready(target: BaseDatabaseWrapper, *, replace: bool) -> None:
@@ -151,9 +177,13 @@ def _make_ready(target: BaseDatabaseWrapper, *, replace: bool) -> None:
     if unknown_migrations(target):
         raise BackupError(f"A newer version of Warren made the tables in {name}. Update Warren here first.")
     if rows.has_rows(target) and not replace:
+        archived = count_waiting(target)
+        exception = (
+            f" Archived messages ({archived:,} now) are kept if only this database has them." if archived else ""
+        )
         raise BackupError(
-            f"Warren has stored something in {name} already. `--replace` deletes all of that, people and brokers too, "
-            "and puts the other rows in its place."
+            f"Warren has stored something in {name} already. `--replace` deletes all of that, users and brokers too, "
+            f"and puts the other rows in its place.{exception}"
         )
     if missing_migrations(target.alias):
         call_command("migrate", database=target.alias, interactive=False, verbosity=0)

@@ -13,6 +13,7 @@ import pytest
 from brokers.alerts.models import Alert, Notification
 from brokers.jobs.models import Job, JobState
 from brokers.leases import now_ms
+from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
 from dashboard.backup import rows
@@ -34,7 +35,7 @@ def without_new_entries(found: Rows, before: Rows) -> Rows:
 
 def without_jobs(found: Rows) -> Rows:
     """Leave out the tables of which restoring changes something: see below."""
-    changed = {"jobs_job", "alerts_notification", "alerts_alert"}
+    changed = {"jobs_job", "alerts_notification", "alerts_alert", InboxLetter._meta.db_table}
     return {table: there for table, there in found.items() if table not in changed}
 
 
@@ -69,7 +70,7 @@ def test_it_is_restored_into_sqlite_through_a_pipe(filled: str, empty: str) -> N
 def test_postgresql_and_back(filled: str, empty: str, tmp_path: Path, postgres: Postgres) -> None:
     url = postgres.create_database()
     with on(filled) as here:
-        counts = move_to(url, replace=False)
+        counts = move_to(url, replace=False).counts
         before = stored(here)
     assert counts == {table: len(found) for table, found in before.items()}
     with on(url) as there:

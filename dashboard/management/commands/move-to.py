@@ -7,7 +7,7 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_output import command_errors, row_counts
+from dashboard.backup.command_output import command_errors, describe_kept, row_counts
 from dashboard.backup.restore import move_to
 from dashboard.management.base import WarrenCommand
 
@@ -19,14 +19,16 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("url", help="as in postgres://user:password@host/name")
-        parser.add_argument("--replace", action="store_true", help="delete what Warren has stored there")
+        parser.add_argument("--replace", action="store_true", help="delete what Warren has stored there, except archived messages")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Copy it, and say how many rows of each table went across and what to set."""
         with command_errors("Nothing was moved"):
-            counts = move_to(options["url"], replace=options["replace"])
+            moved = move_to(options["url"], replace=options["replace"])
+        self.stdout.write(f"Copied:\n{row_counts(moved.counts)}")
+        if moved.kept.count:
+            self.stdout.write(describe_kept(moved.kept))
         self.stdout.write(
-            f"Copied:\n{row_counts(counts)}\n"
             "Set WARREN_DATABASE_URL to that address and start Warren with the same keys: the same WARREN_DATA_DIR, or "
             "WARREN_SECRET_KEYS. Don't start it on the old database again: it would poll and replay a second time."
         )

@@ -8,7 +8,7 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_output import command_errors, row_counts
+from dashboard.backup.command_output import command_errors, describe_kept, row_counts
 from dashboard.backup.restore import restore_file, restore_stream
 from dashboard.management.base import WarrenCommand
 
@@ -23,7 +23,7 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("file", help="a backup; - is standard input")
-        parser.add_argument("--replace", action="store_true", help="delete what is stored now")
+        parser.add_argument("--replace", action="store_true", help="delete what is stored now, except archived messages")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Restore it, and say how many rows came back and what is left to do."""
@@ -33,6 +33,13 @@ class Command(WarrenCommand):
             else:
                 done = restore_file(Path(options["file"]), replace=options["replace"])
         self.stdout.write(f"Restored:\n{row_counts(done.counts)}")
+        if done.kept.count:
+            self.stdout.write(describe_kept(done.kept))
+        if done.possibly_sent:
+            self.stdout.write(
+                f"Marked {done.possibly_sent:,} archived message{'s' * (done.possibly_sent != 1)} as possibly already "
+                "sent since the backup. A replay lists such messages as in doubt and sends them only if you decide so."
+            )
         if done.paused:
             jobs = "1 job was" if done.paused == 1 else f"{done.paused} jobs were"
             self.stdout.write(f"{jobs} running when the backup was taken. Such jobs stay paused until you resume them.")
