@@ -12,7 +12,7 @@ from brokers.rabbitmq.permissions.model import Access, Definitions, Exchange, Vh
 from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.details import ExchangeDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.text_encoding import encoding_of
+from brokers.text_encoding import FileError, read_json
 
 LARGEST: Final = 200_000_000
 
@@ -68,24 +68,16 @@ def no_administrator(broker: Broker, user: str) -> ForbiddenError:
     return ForbiddenError(sentence, remedy, missing_tag="administrator")
 
 
-def in_utf8(data: bytes) -> bytes:
-    """Return a file in UTF-8, whatever it was saved in. Raises UnicodeError."""
-    return data.decode(encoding_of(data[:4])).encode()
-
-
 def of_file(data: bytes, rabbitmq: str, erlang: str) -> Access:
     """Return who may do what once a broker of these versions has imported a file. Raises DefinitionsError."""
     if len(data) > LARGEST:
         raise DefinitionsError(f"The file is larger than {LARGEST // 1_000_000} MB.")
     try:
-        text = in_utf8(data)
-        definitions = msgspec.json.decode(text, type=Definitions)
-    except UnicodeError as error:
-        raise DefinitionsError("This is not UTF-8. Save the file as UTF-8 and try again.") from error
-    except msgspec.DecodeError as error:
-        raise DefinitionsError(f"This is no definitions file: {error}.") from error
-    except RecursionError as error:
-        raise DefinitionsError("This is no definitions file: it is nested too deeply.") from error
+        definitions = msgspec.convert(read_json(data), type=Definitions)
+    except FileError as error:
+        raise DefinitionsError(str(error)) from error
+    except msgspec.ValidationError as error:
+        raise DefinitionsError(f"Invalid definitions file: {error}.") from error
     if not definitions.vhosts and {row.vhost for row in definitions.permissions} == {"/"}:
         # Every broker has this vhost, and takes such a file.
         definitions = msgspec.structs.replace(definitions, vhosts=(Vhost("/"),))

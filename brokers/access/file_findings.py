@@ -10,6 +10,7 @@ import msgspec
 
 from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, FindingSeverity, listed
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow, Queue, TopicRow, User, Vhost
+from brokers.text_encoding import read_json
 
 _TAGS: Final = frozenset({"administrator", "monitoring", "policymaker", "management", "impersonator", "protected"})
 # `^merchant1.*`: a name that ends with a digit, and then anything.
@@ -31,9 +32,9 @@ class _File(msgspec.Struct, frozen=True):
     queues: tuple[Queue, ...] = ()
 
 
-def file_findings(text: bytes) -> list[AccessFinding]:
-    """Return what is wrong, worst first. `text` is a definitions file that can be read, in UTF-8."""
-    file = msgspec.json.decode(text, type=_File)
+def file_findings(data: bytes) -> list[AccessFinding]:
+    """Return what is wrong, worst first. `data` is a valid definitions file."""
+    file = msgspec.convert(read_json(data), type=_File)
     findings = [*_missing(file), *_users(file.users), *_topics(file.topic_permissions), *_numbers(file)]
     order = list(FindingSeverity)
     return sorted(findings, key=lambda finding: (-order.index(finding.severity), finding.code, finding.user))

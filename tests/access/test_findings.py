@@ -185,7 +185,7 @@ def test_an_unknown_broker_is_no_denial(capsys: pytest.CaptureFixture[str]) -> N
 
 @pytest.mark.parametrize(
     ("text", "says"),
-    [("", "is empty"), ("{\n  'users': []\n}", "(line 2)"), ("{}", "The file has no vhosts")],
+    [("", "is empty"), ("{\n  'users': []\n}", "line 2, column 3"), ("{}", "The file has no vhosts")],
 )
 def test_a_file_that_can_t_be_used_is_named_with_the_line(tmp_path: Path, text: str, says: str) -> None:
     path = tmp_path / "definitions.json"

@@ -26,7 +26,7 @@ def asked(lines: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tupl
     """Return the answers, what was said beside them, and the exit status."""
     file = tmp_path / "definitions.json"
     file.write_text(json.dumps(DEFINITIONS))
-    monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(lines)))
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BufferedReader(io.BytesIO(lines))))
     out, said, status = io.StringIO(), io.StringIO(), 0
     try:
         call_command("access", "ask", f"--definitions={file}", "--rabbitmq=4.3.6", stdout=out, stderr=said)
@@ -57,7 +57,7 @@ def test_a_line_that_is_no_question_is_named_and_the_others_are_answered(
     lines = json.dumps(QUESTION, ensure_ascii=False).encode("latin-1") + b"\n" + json.dumps(QUESTION).encode()
     answers, said, status = asked(lines, tmp_path, monkeypatch)
     assert (len(answers), status) == (1, 3)
-    assert "Line 1 is not a JSON object" in said
+    assert "Invalid JSON at line 1" in said
 
 
 def test_it_says_where_another_routing_key_may_be_allowed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

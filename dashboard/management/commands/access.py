@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import io
 import json
 import re
 import sys
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, cast
 
 import msgspec
 from django.core.management.base import CommandError, CommandParser
@@ -24,7 +24,7 @@ from brokers.rabbitmq.permissions.decision import Answer
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity
 from brokers.rabbitmq.permissions.model import Access
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, OPERATIONS, QuestionError, question_of
-from brokers.text_encoding import encoding_of
+from brokers.text_encoding import FileError, parse_json, read_json, split_lines
 from dashboard.accounts.audit import ActRefusedError, by_command
 from dashboard.acting.access import apply, plan_edits
 from dashboard.api.access_shapes import plan_item
@@ -42,7 +42,7 @@ _EXIT = {True: 0, False: 1, None: 2}
 _NO_ANSWER = 3
 # What argparse exits with.
 _MISUSED = 2
-_BYTE = re.compile(r"\(byte ([0-9]+)\)")
+_LONGEST_QUESTION = 1_000_000
 _VERSION = re.compile(r"[0-9]+(\.[0-9]+)*([-+~].*)?", re.ASCII)
 
 
@@ -127,7 +127,7 @@ class Command(WarrenCommand):
         elif options["verb"] == "findings":
             findings = self._open_findings(access, options["broker"])
             if options["definitions"]:
-                findings += file_findings(definitions.in_utf8(Path(options["definitions"]).read_bytes()))
+                findings += file_findings(Path(options["definitions"]).read_bytes())
             self._print_findings(findings, options["fail_on"], as_json=options["json"])
         else:
             fields = {"user": options["user"], "vhost": options["vhost"], "operation": options["operation"]}
@@ -162,19 +162,19 @@ class Command(WarrenCommand):
 
     def _ask(self, access: Access) -> None:
         wrong = 0
-        for number, line in enumerate(_lines(sys.stdin.buffer), 1):
-            if not line.strip():
-                continue
-            try:
-                fields = msgspec.json.decode(line.removeprefix(b"\xef\xbb\xbf"), type=dict[str, Any])
-                self._print(fields, self._answer(access, fields))
-            except QuestionError as error:
-                wrong += 1
-                self.stderr.write(f"Line {number}: {error}")
-            except (msgspec.DecodeError, UnicodeDecodeError) as error:
-                wrong += 1
-                why = "it is not in UTF-8" if isinstance(error, UnicodeDecodeError) else error
-                self.stderr.write(f"Line {number} is not a JSON object: {why}.")
+        try:
+            for number, line in split_lines(cast("io.BufferedReader", sys.stdin.buffer), _LONGEST_QUESTION):
+                try:
+                    fields = msgspec.convert(parse_json(line, first_line=number), type=dict[str, Any])
+                    self._print(fields, self._answer(access, fields))
+                except (QuestionError, msgspec.ValidationError) as error:
+                    wrong += 1
+                    self.stderr.write(f"Line {number}: {error}")
+                except FileError as error:
+                    wrong += 1
+                    self.stderr.write(str(error))
+        except FileError as error:
+            raise CommandError(str(error)) from error
         if wrong:
             raise SystemExit(_NO_ANSWER)
 
@@ -207,17 +207,6 @@ class Command(WarrenCommand):
             raise SystemExit(1)
 
 
-def _lines(stream: BinaryIO) -> Iterator[bytes]:
-    """Yield lines as they come, in UTF-8; what was saved in UTF-16 is read whole."""
-    first = stream.readline()
-    encoding = encoding_of(first[:4])
-    if encoding.startswith("utf-8"):
-        yield first
-        yield from stream
-    else:
-        yield from (first + stream.read()).decode(encoding, "replace").encode().splitlines()
-
-
 def _access(options: dict[str, Any]) -> Access:
     if options["broker"]:
         try:
@@ -230,20 +219,7 @@ def _access(options: dict[str, Any]) -> Access:
     except OSError as error:
         raise CommandError(f"{options['definitions']} can't be read: {error.strerror}.") from error
     except definitions.DefinitionsError as error:
-        text = data.decode(encoding_of(data[:4]), "replace")
-        if not text.strip():
-            raise CommandError(f"{options['definitions']} is empty.") from error
-        raise CommandError(f"{options['definitions']}: {_with_line(str(error), text.encode())}") from error
-
-
-def _with_line(sentence: str, text: bytes) -> str:
-    """Say where a file is malformed as editors do, by the line."""
-
-    def line(place: re.Match[str]) -> str:
-        number = text.count(b"\n", 0, int(place[1])) + 1
-        return f"(line {number})"
-
-    return _BYTE.sub(line, sentence)
+        raise CommandError(f"{options['definitions']}: {error}") from error
 
 
 def _version(text: str) -> str:
@@ -264,13 +240,8 @@ def _arguments(pairs: list[str]) -> dict[str, Any]:
 
 def _edits(path: str) -> tuple[Edit, ...]:
     try:
-        data = Path(path).read_bytes()
-        return edits_of(json.loads(data.decode(encoding_of(data[:4]))))
+        return edits_of(read_json(Path(path).read_bytes()))
     except OSError as error:
         raise CommandError(f"{path} can't be read: {error.strerror}.") from error
-    except UnicodeError as error:
-        raise CommandError(f"{path} is not UTF-8. Save it as UTF-8 and try again.") from error
-    except (ValueError, RecursionError) as error:
-        raise CommandError(f"{path} is not JSON: {error}.") from error
-    except EditError as error:
+    except (FileError, EditError) as error:
         raise CommandError(f"{path}: {error}") from error
