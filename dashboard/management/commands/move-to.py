@@ -19,7 +19,9 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("url", help="as in postgres://user:password@host/name")
-        parser.add_argument("--replace", action="store_true", help="delete what Warren has stored there, except archived messages")
+        parser.add_argument(
+            "--replace", action="store_true", help="delete what Warren has stored there, except archived messages"
+        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Copy it, and say how many rows of each table went across and what to set."""

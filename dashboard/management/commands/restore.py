@@ -23,7 +23,9 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("file", help="a backup; - is standard input")
-        parser.add_argument("--replace", action="store_true", help="delete what is stored now, except archived messages")
+        parser.add_argument(
+            "--replace", action="store_true", help="delete what is stored now, except archived messages"
+        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Restore it, and say how many rows came back and what is left to do."""
