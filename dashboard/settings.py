@@ -109,6 +109,7 @@ INSTALLED_APPS = [
     "dashboard",
     "dashboard.accounts",
     "dashboard.annotations",
+    "dashboard.confirmations",
 ]
 
 MIDDLEWARE = [

@@ -1,0 +1,20 @@
+"""Previews that wait for a confirmation."""
+
+from __future__ import annotations
+
+from django.conf import settings
+from django.db import models
+
+
+class Confirmation(models.Model):
+    """What one preview showed. Confirming deletes the row, so a confirmation works once."""
+
+    token_digest = models.CharField(max_length=64, unique=True)
+    # Null on the command line.
+    user = models.ForeignKey(settings.AUTH_USER_MODEL, on_delete=models.CASCADE, null=True, related_name="+")
+    request_digest = models.CharField(max_length=64)
+    allowance = models.JSONField()
+    expires_at = models.DateTimeField(db_index=True)
+
+    def __str__(self) -> str:
+        return f"Confirmation {self.pk}"

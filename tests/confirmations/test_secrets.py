@@ -1,0 +1,38 @@
+"""Passwords in URIs are masked, and come back only for the host that they were stored with."""
+
+import pytest
+
+from brokers.rabbitmq.secrets import MaskedSecretError, hide_secrets, restore_secrets
+from tests.support.cases import all_cases
+
+
+@all_cases(
+    ("uri", "shown"),
+    [
+        ("amqp://u:p%40ss@host/shop", "amqp://u:********@host/shop"),
+        ("amqp://:token@host", "amqp://:********@host"),
+        ("amqp://u:p@s/s@host", "amqp://u:********@host"),
+        (
+            "amqps://host:5671/v?heartbeat=5&password=KEY&verify=no",
+            "amqps://host:5671/v?heartbeat=5&password=********&verify=no",
+        ),
+        ("amqp://a:1@x,amqp://b:2@y", "amqp://a:********@x,amqp://b:********@y"),
+        (["amqp://a:1@x", "amqp:///shop"], ["amqp://a:********@x", "amqp:///shop"]),
+        ({"value": {"uri": "amqp://a:1@x", "n": 1}}, {"value": {"uri": "amqp://a:********@x", "n": 1}}),
+    ],
+)
+def test_hide_and_restore(uri, shown):
+    assert hide_secrets(uri) == shown
+    assert restore_secrets(shown, uri) == uri
+
+
+def test_password_survives_an_edit_of_the_vhost_or_the_order():
+    stored = ["amqp://a:1@x/shop", "amqp://a:2@y/shop?password=3"]
+    edited = ["amqp://a:********@y/other?password=********", "amqp://a:********@x/shop", "amqp://new:4@z"]
+    assert restore_secrets(edited, stored) == ["amqp://a:2@y/other?password=3", "amqp://a:1@x/shop", "amqp://new:4@z"]
+
+
+@all_cases("edited", ["amqp://a:********@elsewhere", "amqp://b:********@x", "amqp://a:********@x:5673"])
+def test_password_is_not_sent_to_another_host_or_user(edited):
+    with pytest.raises(MaskedSecretError):
+        restore_secrets(edited, "amqp://a:1@x")
