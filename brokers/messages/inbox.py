@@ -205,7 +205,8 @@ class _Take:
         taken.facts = look.recount(connection, self._queue, self._info).facts
         ready = taken.facts.ready
         count = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
-        reader = Reader(connection, self._queue.encode(), count, look.window_of(taken.plan, self._info))
+        window = look.window_of(taken.plan, self._info)
+        reader = Reader(connection, self._queue.encode(), count, window, parks=taken.facts.strands_on_cancel)
         while not reader.exhausted:
             came = reader.read()
             if came is None:

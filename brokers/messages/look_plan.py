@@ -4,8 +4,8 @@ AMQP can't list messages: whoever looks takes them and gives them back. A quorum
 and drops or dead-letters a message over its delivery limit. What holds for each version was measured on 3.10.8, 4.0.5
 and 4.3.6; for others the worse of their neighbours is assumed. `brokers.messages.look_words` has the sentences.
 
-Letters are read by consumers that are then cancelled, not by basic.get: a quorum queue mixes up the order of more than
-32 letters that came that way.
+Letters are read by consumers, not by basic.get: a quorum queue mixes up the order of more than 32 letters that came
+that way.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ ONE_BY_ONE_AT_MOST: Final = 500
 # The delivery limit of a quorum queue from 4.0 on, where none is set.
 DEFAULT_LIMIT: Final = 20
 _MEASURED: Final = frozenset({(3, 10), (4, 0), (4, 3)})
-_STOPPED: Final = frozenset({"down", "crashed", "stopped", "terminated", "minority", "recovering"})
+STOPPED_STATES: Final = frozenset({"down", "crashed", "stopped", "terminated", "minority", "recovering"})
 
 
 class Method(StrEnum):
@@ -130,6 +130,16 @@ class QueueFacts:
     may_write_policies: bool = False
     may_raise_limit: bool = False
 
+    @property
+    def strands_on_cancel(self) -> bool:
+        """Whether messages held by a cancelled consumer stay unacknowledged when that consumer's node dies."""
+        return self.queue_type == "quorum" and not self.single_active_consumer
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the queue is down or still starting."""
+        return self.state in STOPPED_STATES
+
 
 @dataclass(frozen=True, slots=True)
 class Changes:
@@ -205,7 +215,7 @@ def _counts(version: str, queue_type: str, limit: int | None) -> bool:
 def _refusal(facts: QueueFacts) -> Refusal | None:
     if facts.queue_type not in ("classic", "quorum", "stream"):
         return Refusal.QUEUE_TYPE
-    if facts.state in _STOPPED:
+    if facts.is_stopped:
         return Refusal.NOT_RUNNING
     if facts.exclusive_queue:
         return Refusal.EXCLUSIVE_QUEUE
@@ -230,7 +240,8 @@ def _quorum(facts: QueueFacts, letters: int, notes: tuple[Note, ...]) -> WayToLo
         notes = (Note.UNTESTED_VERSION, *notes)
     nack_counts = release != (4, 3)
     # Before 4.3 a nack puts letters at the tail of a queue without a limit, and on 3.x it mixes up many letters.
-    close = release < (4, 0) or (release < (4, 3) and limit is None)
+    # On 4.0 both ways count as a return, and closing needs no basic.cancel first: see `QueueFacts.strands_on_cancel`.
+    close = release <= (4, 0) or (release < (4, 3) and limit is None)
     give_back = GiveBack.CLOSE if close else GiveBack.NACK
     changes = Changes(redelivered=True, delivery_count=1 if nack_counts else 0)
     if facts.delayed_retry in ("all", "returned") and not close:

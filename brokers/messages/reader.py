@@ -3,6 +3,9 @@
 RabbitMQ sends a consumer as many messages as its prefetch allows, and one more for each acknowledgement. So that no
 message is touched that nobody asked for, the last acknowledgements wait until everything wanted has come. Messages that
 stay unacknowledged take up the prefetch; where they take half of it, a new channel goes on.
+
+A quorum queue does not take back what a cancelled consumer holds when that consumer's node dies. So a consumer that
+should receive no more is *parked*: it stays subscribed with its prefetch used up until its messages are settled.
 """
 
 from __future__ import annotations
@@ -24,12 +27,17 @@ _COMES_WITHIN_S = 3.0
 # A quorum queue keeps the order of returned messages that came by basic.get only up to 32 on a channel [measured on
 # 4.0 and 4.3].
 _ON_A_CHANNEL = 30
+# A parked consumer is cancelled for a moment to acknowledge. To keep these moments rare, acknowledgements are batched.
+_PARKED_BATCH, _PARKED_BATCH_S = 50, 0.5
 
 
 @dataclass(slots=True)
 class ConsumerChannel:
-    """A channel with one consumer. `tag` is None once that was let go. `due` are acknowledgements that wait until all
-    `wanted` messages have come; `highest` is the last tag that was acknowledged."""
+    """A channel with one consumer. `tag` is None once it receives no more; `parked` is its tag while it is parked.
+
+    `due` are acknowledgements that wait until all `wanted` messages have come; `highest` is the last tag that was
+    acknowledged.
+    """
 
     channel: Channel
     window: int
@@ -40,6 +48,13 @@ class ConsumerChannel:
     highest: int = 0
     due: list[int] = field(default_factory=list)
     held: set[int] = field(default_factory=set)
+    parked: bytes | None = None
+    parked_at: float = 0.0
+
+    @property
+    def unacknowledged(self) -> int:
+        """How many messages the broker has delivered and still counts against the prefetch."""
+        return self.came + len(self.channel.deliveries) - self.acknowledged
 
 
 class Reader:
@@ -47,6 +62,7 @@ class Reader:
     with, or on `hold` and returned in order by `give_back`. `exhausted` is set once no more will come.
 
     `window` is how many messages a channel may hold. `may_go_on` is called before each further channel opens.
+    `parks`: see `QueueFacts.strands_on_cancel`.
     """
 
     def __init__(
@@ -56,6 +72,8 @@ class Reader:
         max_count: int,
         window: int = WINDOW,
         may_go_on: Callable[[], None] | None = None,
+        *,
+        parks: bool = False,
     ) -> None:
         self.connection = connection
         self.queue = queue
@@ -64,6 +82,7 @@ class Reader:
         self.exhausted = max_count <= 0
         self._consumers: list[ConsumerChannel] = []
         self._may_go_on = may_go_on
+        self._parks = parks
         self._asking: Channel | None = None
         self._heard_at = time.monotonic()
         if max_count > 0:
@@ -102,13 +121,17 @@ class Reader:
     def done(self, consumer: ConsumerChannel, tags: list[int]) -> None:
         """Have the broker forget messages, by their tags."""
         consumer.due.extend(tags)
-        self._acknowledge(consumer)
+        if consumer.parked is None:
+            self._acknowledge(consumer)
+        elif (
+            len(consumer.due) >= min(_PARKED_BATCH, consumer.unacknowledged - len(consumer.held))
+            or time.monotonic() - consumer.parked_at > _PARKED_BATCH_S
+        ):
+            self._repark(consumer)
 
     def hold(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
         """Keep messages unacknowledged until `give_back`."""
         consumer.held.update(tags)
-        if len(consumer.held) * 2 >= consumer.window:
-            self._stop(consumer)
 
     @property
     def holding(self) -> int:
@@ -118,7 +141,7 @@ class Reader:
     @property
     def owes(self) -> bool:
         """Tell whether acknowledgements wait until the last messages have been read."""
-        return any(consumer.due for consumer in self._consumers)
+        return any(consumer.due and consumer.tag is not None for consumer in self._consumers)
 
     def widen(self, window: int) -> None:
         """Hold so many messages on a channel from the next one on."""
@@ -156,6 +179,8 @@ class Reader:
         for consumer in self._consumers:
             self._stop(consumer)
         for consumer in self._consumers:
+            if consumer.due or not by_closing:
+                self._unpark(consumer)
             last = max([*consumer.held, *(letter.tag for letter in consumer.channel.deliveries)], default=0)
             if last and not by_closing:
                 # All that is unacknowledged on this channel: one frame, and the order is kept.
@@ -183,13 +208,14 @@ class Reader:
             else:
                 self.exhausted = True
             return
-        if consumer.channel.cancelled:
+        is_full = consumer.unacknowledged >= consumer.window
+        if consumer.channel.cancelled or (is_full and len(consumer.held) * 2 >= consumer.window):
             self._stop(consumer)
             return
         if time.monotonic() - self._heard_at < _SILENCE_S:
             return
         self._heard_at = time.monotonic()
-        if consumer.came - consumer.acknowledged >= consumer.window:
+        if is_full:
             # Nothing more can come here: the caller has not decided on what it has.
             self._stop(consumer)
         elif not self._ready() and not consumer.channel.deliveries:
@@ -224,13 +250,33 @@ class Reader:
                 return
 
     def _stop(self, consumer: ConsumerChannel) -> None:
-        """Let the channel's consumer go; what it still brought until then is read before the next channel opens."""
+        """End a consumer's deliveries; what it received until then is read before the next channel opens."""
         if consumer.tag is None:
             return
-        tag, consumer.tag = consumer.tag, None
-        if not consumer.channel.cancelled:
+        consumer.parked, consumer.tag = consumer.tag, None
+        if not self._parks:
+            self._unpark(consumer)
+        elif consumer.due or consumer.unacknowledged < consumer.window:
+            self._repark(consumer)
+
+    def _unpark(self, consumer: ConsumerChannel) -> None:
+        """Cancel a consumer, so that settling its messages brings no new ones, and send its acknowledgements."""
+        tag, consumer.parked = consumer.parked, None
+        if tag is not None and not consumer.channel.cancelled:
             consumer.channel.cancel(tag)
         self._acknowledge(consumer)
+
+    def _repark(self, consumer: ConsumerChannel) -> None:
+        """Send a consumer's acknowledgements and leave it subscribed without credit, if it still holds messages.
+
+        A quorum queue treats a subscription with the same tag as the same consumer, and counts what it holds against
+        the new prefetch [measured on 3.10, 4.0 and 4.3].
+        """
+        tag, channel = consumer.parked, consumer.channel
+        channel.prefetch(1)
+        self._unpark(consumer)
+        if tag is not None and consumer.unacknowledged and not channel.cancelled:
+            consumer.parked, consumer.parked_at = channel.consume(self.queue, tag=tag), time.monotonic()
 
     def _acknowledge(self, consumer: ConsumerChannel) -> None:
         due = consumer.due
@@ -277,7 +323,3 @@ class Picker(Reader):
         consumer.came += 1
         self.left -= 1
         return consumer, [letter]
-
-    def hold(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
-        """Keep messages unacknowledged until `give_back`."""
-        consumer.held.update(tags)

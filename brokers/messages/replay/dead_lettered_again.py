@@ -50,7 +50,7 @@ def count(connection: Connection, source: QueueSource, token: str, kept: int, se
         return 0
     if ready > (_MOST_OF_QUORUM if source.info.facts.queue_type == "quorum" else _MOST):
         return None
-    reader = Reader(connection, queue, ready, source.window)
+    reader = Reader(connection, queue, ready, source.window, parks=source.info.facts.strands_on_cancel)
     died_again, end, in_time = 0, time.monotonic() + _READ_WITHIN_S, True
     while not reader.exhausted:
         if in_time and time.monotonic() > end:

@@ -60,7 +60,8 @@ class QueueSource:
 
         `may_go_on` is called before each further channel opens, and raises where the queue may begin anew there.
         """
-        self._reader = Reader(connection, self.queue.encode(), max_count, self.window, may_go_on)
+        parks = self.info.facts.strands_on_cancel
+        self._reader = Reader(connection, self.queue.encode(), max_count, self.window, may_go_on, parks=parks)
 
     @property
     def reader(self) -> Reader:

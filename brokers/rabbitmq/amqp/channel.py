@@ -141,10 +141,10 @@ class Channel:
         """Bound what the broker sends without an acknowledgement; 0: unbounded."""
         self.call(f.BASIC_QOS, struct.pack(">IHB", 0, count, 0), f.BASIC_QOS_OK)
 
-    def consume(self, queue: bytes, arguments: Table = (), *, auto_ack: bool = False) -> bytes:
-        """Let the broker send; return the consumer's tag."""
+    def consume(self, queue: bytes, arguments: Table = (), *, auto_ack: bool = False, tag: bytes = b"") -> bytes:
+        """Let the broker send; return the consumer's tag. The broker chooses one unless `tag` is given."""
         bits = bytes((auto_ack << 1,))
-        request = b"\x00\x00" + f.short(queue) + f.short(b"") + bits + f.long(encode_table(arguments))
+        request = b"\x00\x00" + f.short(queue) + f.short(tag) + bits + f.long(encode_table(arguments))
         _, reply = self.call(f.BASIC_CONSUME, request, f.BASIC_CONSUME_OK)
         return reply[1 : 1 + reply[0]]
 
