@@ -23,6 +23,7 @@ WINDOW = 1000
 # A queue that sends nothing for so long is asked whether it has anything left; seconds.
 _SILENCE_S = 0.5
 _COMES_WITHIN_S = 3.0
+_DROPPED_WITHIN_S = 1.0
 
 # A quorum queue keeps the order of returned messages that came by basic.get only up to 32 on a channel [measured on
 # 4.0 and 4.3].
@@ -186,10 +187,18 @@ class Reader:
                 # All that is unacknowledged on this channel: one frame, and the order is kept.
                 consumer.channel.give_back(last, multiple=True)
             # Once that is answered they are on their way, so that those of the next channel come behind them.
-            consumer.channel.close()
+            self._close(consumer, waits=bool(last) and by_closing and consumer is not self._consumers[-1])
             consumer.held.clear()
             consumer.channel.deliveries.clear()
         self.exhausted = True
+
+    def _close(self, consumer: ConsumerChannel, *, waits: bool) -> None:
+        """Close a channel. `waits`: until the queue has dropped its consumer, which can happen after the close-ok."""
+        before = self._count()[1] if waits else 0
+        consumer.channel.close()
+        end = time.monotonic() + _DROPPED_WITHIN_S
+        while before and self._count()[1] >= before and time.monotonic() < end:
+            self.connection.pump(0.005)
 
     def _open(self) -> None:
         if self._consumers and self._may_go_on is not None:
@@ -218,21 +227,21 @@ class Reader:
         if is_full:
             # Nothing more can come here: the caller has not decided on what it has.
             self._stop(consumer)
-        elif not self._ready() and not consumer.channel.deliveries:
+        elif not self._count()[0] and not consumer.channel.deliveries:
             # Some expired, or others took them.
             self.left = 0
             self._stop(consumer)
 
-    def _ready(self) -> int:
-        """Count what is ready in the queue, on a channel of its own: a refusal closes it, and would return messages."""
+    def _count(self) -> tuple[int, int]:
+        """Count ready messages and consumers, on a separate channel: a refusal closes it and would return messages."""
         if self._asking is None:
             self._asking = self.connection.channel()
         try:
-            return self._asking.count(self.queue)[0]
+            return self._asking.count(self.queue)
         except ForbiddenError:
             # 4.2.6 and 4.3.0 want the right to configure the queue for this question.
             self._asking = None
-            return 0
+            return 0, 0
 
     def _let_come(self) -> None:
         """Let the next message come where one is read at a time, since each acknowledgement has sent one on its way.
@@ -244,7 +253,7 @@ class Reader:
             return
         end = time.monotonic() + _COMES_WITHIN_S
         while consumer.came == consumer.acknowledged and not consumer.channel.deliveries and time.monotonic() < end:
-            none_left = not self._ready()
+            none_left = not self._count()[0]
             self.connection.pump(_SILENCE_S if none_left else 0.02)
             if none_left:
                 return

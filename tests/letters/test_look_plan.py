@@ -49,7 +49,8 @@ def test_a_stream_is_read_by_offset() -> None:
         ("3.10.8", None, GiveBack.CLOSE),
         ("3.10.8", 5, GiveBack.CLOSE),
         ("4.0.5", None, GiveBack.CLOSE),
-        ("4.0.5", 20, GiveBack.NACK),
+        ("4.0.5", 20, GiveBack.CLOSE),
+        ("4.1.0", 20, GiveBack.NACK),
         ("4.3.6", None, GiveBack.NACK),
     ],
 )
