@@ -21,6 +21,11 @@ DEFAULT_EXCHANGE = ""
 _DEFAULT_BY_NAME = "amq.default"
 
 
+def amqp_exchange_name(name: str) -> str:
+    """Return the AMQP name of an exchange that a user entered: `amq.default` is the default exchange."""
+    return DEFAULT_EXCHANGE if name == _DEFAULT_BY_NAME else name
+
+
 @dataclass(frozen=True, slots=True)
 class Destination:
     """Where a binding leads, and the binding's own key and arguments."""

@@ -84,12 +84,14 @@ class Rights:
     """What one person may do, from their grants. Pure, hashable, comparable; asks no database.
 
     `user_id` is None and `scopes` empty for somebody who is not signed in. Every method answers for "nobody" with
-    False, None or nothing.
+    False, None or nothing. `only_broker_id` is set for an API token that is limited to one broker. The scopes already
+    reflect that limit; check it for what a user may see without any grant, such as their own audit log entries.
     """
 
     user_id: int | None = None
     username: str = ""
     scopes: frozenset[Scope] = frozenset()
+    only_broker_id: int | None = None
 
     def may(self, role: Role, broker_id: int | None = None, vhost: str | None = None) -> bool:
         """Tell whether the person has at least `role` on the whole of what is named.
@@ -161,6 +163,7 @@ class Rights:
         """
         return replace(
             self,
+            only_broker_id=self.only_broker_id or broker_id,
             scopes=frozenset(
                 replace(
                     scope,

@@ -84,6 +84,11 @@ def user_of(text: str) -> User | None:
     return row.user
 
 
+def extend(text: str, lifetime: timedelta) -> None:
+    """Let a token expire `lifetime` from now. A revoked token stays revoked."""
+    ApiToken.objects.filter(digest=digest(text)).update(expires_at=timezone.now() + lifetime)
+
+
 def digest(text: str) -> str:
     """Return what is stored of a token: SHA-256 in hexadecimal."""
     return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()

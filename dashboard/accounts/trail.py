@@ -89,9 +89,11 @@ def visible(rights: Rights) -> QuerySet[AuditEntry]:
     """Return the entries that a person may see.
 
     Administrators of all brokers see all; others their own, those of brokers that they administer, and of those vhosts
-    that they administer.
+    that they administer. A token that is limited to one broker sees only entries of that broker.
     """
     rows = AuditEntry.objects.all()
+    if rights.only_broker_id is not None:
+        rows = rows.filter(broker_id=rights.only_broker_id)
     if rights.administers_all:
         return rows
     if rights.user_id is None:

@@ -10,6 +10,7 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from dashboard.accounts.models import ApiToken, User
+from dashboard.api.auth import rights
 from dashboard.api.shapes import Moment, Page, PageQuery, moment, paged, refuse_unknown
 
 router = Router(tags=["tokens"])
@@ -33,11 +34,16 @@ class Token(Schema):
 
 @router.get("/tokens", response=Page[Token], summary="List your API tokens")
 def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
-    """Your own tokens, newest first. They are made and revoked on your account's page."""
+    """Your own tokens, newest first. They are made and revoked on your account's page.
+
+    A token that is limited to one broker lists only tokens for that broker.
+    """
     refuse_unknown(request, PageQuery)
     user = request.user
     assert isinstance(user, User)  # noqa: S101 - the API lets nobody else through
-    rows = list(ApiToken.objects.filter(user=user).order_by("-pk"))
+    only_broker_id = rights(request).only_broker_id
+    owned = ApiToken.objects.filter(user=user).order_by("-pk")
+    rows = list(owned if only_broker_id is None else owned.filter(broker_id=only_broker_id))
     own = user.token.pk if user.token else None
     return paged(request, query, [_token(row, own) for row in rows[query.span]], len(rows))
 

@@ -11,7 +11,7 @@ from pydantic import Field
 from brokers.rabbitmq.amqp.json_fields import LetterError
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.routing import Destination
+from brokers.rabbitmq.routing import Destination, amqp_exchange_name
 from brokers.topology.graph import Kind, Way, draw
 from brokers.topology.inflow import inflow
 from brokers.topology.journey import End, Journey, follow
@@ -65,7 +65,7 @@ class RouteQuery(Schema):
     """A message."""
 
     vhost: Text
-    exchange: Text = Field("", description="Empty: the default exchange.")
+    exchange: Text = Field("", description="Empty or `amq.default`: the default exchange.")
     key: Text = Field("", description="The routing key.")
     headers: Text = Field("", description='A JSON object, such as `{"region": "eu"}`.')
 
@@ -172,13 +172,14 @@ def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]
     """The queues that would get a message, by which bindings, and what becomes of it if it dies there."""
     refuse_unknown(request, RouteQuery)
     topology = _topology(request, broker_id, query.vhost)
-    if query.exchange not in topology.router:
+    exchange = amqp_exchange_name(query.exchange)
+    if exchange not in topology.router:
         raise Http404(f"There is no exchange {query.exchange} in {query.vhost}.")
     try:
         headers = headers_from(query.headers)
     except LetterError as error:
         raise ProblemError(422, errors={"headers": str(error)}) from error
-    return route_item(topology, follow(topology, query.exchange, query.key, headers))
+    return route_item(topology, follow(topology, exchange, query.key, headers))
 
 
 def route_item(topology: Topology, journey: Journey) -> RouteItem:

@@ -19,7 +19,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.rights import rights_of
 from dashboard.assistants.acting_tools import ACTING
 from dashboard.assistants.caller import CALLER, Caller, NoAnswerError
-from dashboard.assistants.tools import TOOLS
+from dashboard.assistants.tools import PEEKING, TOOLS
 
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
@@ -37,7 +37,9 @@ def server() -> MCPServer[Any]:
     """Return the server with its tools."""
     mcp: MCPServer[Any] = MCPServer("warren", title="Warren", instructions=_INSTRUCTIONS, log_level="WARNING")
     for tool in TOOLS:
-        mcp.add_tool(_in_thread(tool), annotations=ToolAnnotations(read_only_hint=True), structured_output=False)
+        # Clients run read-only tools without asking. A peek marks messages as redelivered, and may archive some.
+        hints = ToolAnnotations(read_only_hint=tool not in PEEKING, destructive_hint=False)
+        mcp.add_tool(_in_thread(tool), annotations=hints, structured_output=False)
     for tool in ACTING:
         mcp.add_tool(_in_thread(tool), annotations=ToolAnnotations(destructive_hint=True), structured_output=False)
     return mcp
@@ -88,6 +90,8 @@ def _in_thread(tool: Callable[P, str]) -> Callable[P, Awaitable[str]]:
 
     def run(*args: P.args, **kwargs: P.kwargs) -> str:
         try:
+            # `warren mcp` runs for days: permissions are read again for every call.
+            CALLER.set(CALLER.get().reload())
             return tool(*args, **kwargs)
         except NoAnswerError as error:
             raise ToolError(str(error)) from error

@@ -1,4 +1,4 @@
-"""The tools. Each answers a whole question in some lines with links, and none changes anything.
+"""The tools. Each answers a whole question in some lines with links, and only a peek leaves traces on a broker.
 
 What comes from brokers and messages is other people's text: it stands between marks that say so.
 """
@@ -6,20 +6,32 @@ What comes from brokers and messages is other people's text: it stands between m
 from __future__ import annotations
 
 import datetime as dt
+import json
 from collections.abc import Callable
-from typing import Final
+from html import unescape
+from typing import Any, Final
 
+from django.db.models import Q
 from django.urls import reverse
 from django.utils import timezone
+from django.utils.html import strip_tags
 
+from brokers.lag.state import ConsumerState
+from brokers.lag.time_lag import LagSource
+from brokers.lag.uncounted import Uncounted
 from brokers.leases import now_ms
+from brokers.measures.registry import measure
+from brokers.messages import inbox
+from brokers.messages.look_plan import Method, WayToLook
 from brokers.messages.scan import WantedLetters
-from dashboard.accounts import trail
-from dashboard.accounts.audit import ActRefusedError
+from brokers.series.metrics import Kind
+from dashboard.accounts import sign_ins, trail
+from dashboard.accounts.audit import ActOutcome, ActRefusedError
 from dashboard.accounts.guards import RefusedError
+from dashboard.accounts.rights import Rights, Role
 from dashboard.acting import messages
 from dashboard.assistants.caller import CALLER, NoAnswerError, as_data, queue_path
-from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, everywhere
+from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, brokers_seen, everywhere
 from dashboard.queries.find.page import find
 from dashboard.queries.fleet.page import fleet
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
@@ -32,6 +44,29 @@ _MOST: Final = 30
 _READ_AT_MOST: Final = 2_000
 _CAUSES: Final = 12
 _LONGEST_BODY: Final = 300
+_CODES: Final = {
+    "consumer_state": {state.value: state.name.lower().replace("_", " ") for state in ConsumerState},
+    "lag_source": {
+        LagSource.COUNTERS.value: "computed from counters",
+        LagSource.HEAD_TIMESTAMP.value: "the timestamp of the oldest message",
+        LagSource.STREAM_OFFSETS.value: "computed from stream offsets",
+        LagSource.AT_LEAST.value: "time_lag is a lower bound",
+        LagSource.ABOUT.value: "time_lag is an estimate",
+    },
+    "uncounted": {
+        0: "RabbitMQ counts all traffic",
+        Uncounted.ENTERING.value: "RabbitMQ does not count some publishes",
+        Uncounted.LEAVING.value: "RabbitMQ does not count some deliveries",
+        (Uncounted.ENTERING | Uncounted.LEAVING).value: "RabbitMQ does not count some publishes and deliveries",
+    },
+}
+# Audit log entries that record no change.
+_NO_CHANGE: Final = Q(
+    action__in=(
+        *(sign_ins.SIGN_IN, sign_ins.SIGN_OUT, "letters.look", "letters.dry_run", "aliveness_test"),
+        *("broker.test", "broker.poll_now", "channel.test"),
+    )
+) | (Q(action="letters.export") & ~Q(intent__has_key="take"))
 
 
 def attention() -> str:
@@ -68,8 +103,8 @@ def queue(broker: str, vhost: str, name: str) -> str:
         raise NoAnswerError(f"There is no queue {name} in {vhost} on {row.name}. Find it by a part of its name.")
     page = queue_page(target, timezone.get_current_timezone(), now)
     body = asker.get(queue_path(row, vhost, name))
-    figures = ", ".join(f"{key} {value:g}" for key, value in body["figures"].items() if isinstance(value, int | float))
-    lines = [f"{page.standing.word}. {page.standing.sentence} {page.standing.evidence}", f"Figures: {figures}."]
+    figures = ", ".join(_describe_metric(key, value) for key, value in body["figures"].items() if value is not None)
+    lines = [f"{page.standing.word}. {page.standing.sentence} {page.standing.evidence}", f"Metrics: {figures}."]
     details = queue_asked.for_person(queue_asked.ask(target), target)
     consumers = details.consumers
     if consumers is not None:
@@ -78,6 +113,17 @@ def queue(broker: str, vhost: str, name: str) -> str:
     if body["dead_letters_of"]:
         lines.append(f"It holds the dead letters of {', '.join(body['dead_letters_of'])}.")
     return as_data([*lines, asker.link(queue_url(row.pk, vhost, name))])
+
+
+def _describe_metric(name: str, value: float | str) -> str:
+    """Return a queue metric with its unit, or with the meaning of its code."""
+    if isinstance(value, str):
+        return f"{name} {value}"
+    if name in _CODES:
+        return f"{name} {value:g} ({_CODES[name].get(int(value), 'unknown code')})"
+    definition = measure(Kind.QUEUE, name)
+    unit = definition.unit if definition is not None and definition.unit not in {"count", "ratio"} else ""
+    return f"{name} {value:.12g} {unit}".strip()
 
 
 def dead_letters(broker: str) -> str:
@@ -95,20 +141,48 @@ def dead_letters(broker: str) -> str:
 
 
 def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> str:
-    """What failed in a dead-letter queue: its first messages by cause, each with an example. They stay in the queue."""
+    """What failed in a dead-letter queue: its first messages by cause, each with an example.
+
+    The messages are requeued and marked as redelivered. Some quorum queues count that toward their delivery limit, so
+    don't repeat this call needlessly. A message at its limit moves to Warren's archive. The answer reports both.
+    """
     asker = CALLER.get()
     row = asker.broker_with(broker, vhost)
     limit = max(1, min(count, _READ_AT_MOST))
+    link = asker.link(queue_url(row.pk, vhost, queue))
     try:
+        _, plan = messages.plan(asker.actor, row, vhost, queue, limit, raise_limit=True)
+        if plan.method is Method.TAKE:
+            raise NoAnswerError(
+                f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
+                f"Ask the user to move them to the archive on {link}"
+            )
+        if not asker.may_act and _uses_delivery_limit(plan):
+            raise NoAnswerError(
+                f"Nothing was read. Every peek counts toward the delivery limit of {queue}, and this token may only "
+                f"read. Ask the user to peek on {link} or to use a token that lets AI assistants act."
+            )
         scan = messages.scan(asker.actor, row, vhost, queue, limit, WantedLetters(keep=limit))
     except (ActRefusedError, RefusedError) as error:
         raise NoAnswerError(str(error)) from error
     examples = {message.position: message.letter.body for message in scan.letters}
     lines = [f"Messages read: {scan.looked.count}. {scan.looked.fewer}"]
+    if scan.looked.count > scan.looked.taken and _uses_delivery_limit(scan.looked.plan):
+        used = 1 + max((message.delivery_count or 0 for message in scan.letters), default=0)
+        left = max(0, (scan.looked.facts.delivery_limit or 0) - used)
+        lines.append(f"This peek counted toward the queue's delivery limit. Peeks left: at most {left}.")
+    if scan.looked.taken:
+        lines.append(f"Moved from the queue to Warren's archive, at their delivery limit: {scan.looked.taken}.")
+    if archived := inbox.letters_of(row, vhost, queue).count():
+        lines.append(f"Messages of this queue in Warren's archive: {archived}. They can be replayed from there.")
     for group in scan.groups[:_CAUSES]:
         body = examples.get(group.sample, b"")[:_LONGEST_BODY].decode(errors="replace")
         lines.append(f"- {group.count} × {group.title}. {group.detail} Group {group.key}. An example: {body}")
-    return as_data([*lines, asker.link(queue_url(row.pk, vhost, queue))])
+    return as_data([*lines, link])
+
+
+def _uses_delivery_limit(plan: WayToLook) -> bool:
+    return bool(plan.changes.delivery_count) and plan.returns_left is not None
 
 
 def who_may(operation: str, name: str, user: str = "") -> str:
@@ -119,29 +193,42 @@ def who_may(operation: str, name: str, user: str = "") -> str:
     if operation not in OBJECT_OPERATIONS:
         raise NoAnswerError(f"`operation` is one of {', '.join(OBJECT_OPERATIONS)}.")
     asker, question = CALLER.get(), {"operation": operation, "name": name, "user": user}
+    if not brokers_seen(asker.rights):
+        raise NoAnswerError("Reading permissions on a broker requires the operator role. This token is only a viewer.")
     answer = everywhere(asker.rights, question)
     if answer.problem:
         raise NoAnswerError(answer.problem)
     lines = [f"Found in {answer.objects} vhost{'' if answer.objects == 1 else 's'}."]
-    lines += [
-        f"- {line.user.name}, {line.vhost} on {line.broker.name}: {line.verdict}" for line in answer.lines[:_MOST]
-    ]
+    for line in answer.lines[:_MOST]:
+        why = unescape(strip_tags(line.why or ""))
+        lines.append(f"- {line.user.name}, {line.vhost} on {line.broker.name}: {line.verdict}. {why}")
+    if len(answer.lines) > _MOST:
+        lines.append(f"{len(answer.lines) - _MOST} more are not shown.")
+    if not _has_role_wherever_it_sees(asker.rights, Role.OPERATOR):
+        lines.append("Only vhosts in which you have the operator role were searched.")
     lines += [f"- Unknown on {row.name}: {why}" for row, why in answer.unread]
     lines += [f"- Perhaps you mean {similar.name}." for similar in answer.similar]
     return as_data([*lines, asker.link(reverse("pages:access_everywhere"))])
 
 
 def changes(hours: int = 24) -> str:
-    """What people changed through Warren in the last hours, newest first, with what became of it."""
+    """What users changed through Warren in the last hours, newest first. Omits sign-ins and peeks."""
     asker = CALLER.get()
     since = timezone.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
-    rows = trail.visible(asker.rights).filter(at__gte=since).order_by("-pk")
+    rows = trail.visible(asker.rights).filter(at__gte=since).exclude(_NO_CHANGE).order_by("-pk")
     lines = [f"Changes: {rows.count()}."]
+    if not _has_role_wherever_it_sees(asker.rights, Role.ADMINISTRATOR):
+        lines.append("Changes by other users are listed only where you have the administrator role.")
     for entry in rows[:_MOST]:
         where = " ".join(filter(None, (entry.broker_name, entry.vhost, entry.subject)))
         _, sentence = trail.visible_details(asker.rights, entry)
-        lines.append(f"- {entry.at:%Y-%m-%d %H:%M} UTC {entry.who}: {entry.action} {where}. {sentence}")
+        outcome = "" if entry.outcome == ActOutcome.DONE else f"{entry.outcome.capitalize() or 'No outcome yet'}. "
+        lines.append(f"- {entry.at:%Y-%m-%d %H:%M} UTC {entry.who}: {entry.action} {where}. {outcome}{sentence}")
     return as_data([*lines, asker.link(reverse("pages:audit"))])
+
+
+def _has_role_wherever_it_sees(rights: Rights, role: Role) -> bool:
+    return all(scope.role >= role or rights.may(role, scope.broker_id) for scope in rights.scopes)
 
 
 def alerts() -> str:
@@ -155,11 +242,15 @@ def alerts() -> str:
     return as_data([*lines, asker.link(reverse("pages:alerts"))])
 
 
-def route(broker: str, vhost: str, exchange: str, key: str = "") -> str:
-    """Where a message would go that is published to an exchange with a routing key. Nothing is published."""
+def route(broker: str, vhost: str, exchange: str, key: str = "", headers: dict[str, Any] | None = None) -> str:
+    """Where a message with this routing key and these headers would be routed. Nothing is published.
+
+    The default exchange is `amq.default` or the empty name.
+    """
     asker = CALLER.get()
     row = asker.broker(broker)
-    body = asker.get(f"/brokers/{row.pk}/route", vhost=vhost, exchange=exchange, key=key)
+    headers_json = json.dumps(headers) if headers else ""
+    body = asker.get(f"/brokers/{row.pk}/route", vhost=vhost, exchange=exchange, key=key, headers=headers_json)
     if body["queues"]:
         return as_data([f"It goes to {', '.join(body['queues'])}."])
     near = [f"- {binding['exchange']} → {binding['destination']}: {binding['why']}" for binding in body["nearest"]]
@@ -178,6 +269,7 @@ def replays() -> str:
     return as_data(lines) if lines else "There was no replay."
 
 
+PEEKING: Final[tuple[Callable[..., str], ...]] = (failed_messages,)
 TOOLS: Final[tuple[Callable[..., str], ...]] = (
     *(attention, find_by_name, queue, dead_letters, failed_messages, who_may, changes, alerts, route, replays),
 )

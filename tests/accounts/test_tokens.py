@@ -91,7 +91,7 @@ def test_it_gives_no_more_than_it_was_made_for_and_no_more_than_the_person_has()
     assert (operates.role_on(shop.pk), operates.can(Power.PURGE, shop.pk, "any")) == (Role.OPERATOR, True)
     assert not operates.sees_broker(mill.pk)
     assert not operates.may(Role.VIEWER)
-    assert rights(vera, Role.ADMINISTRATOR, shop) == rights_of(vera)
+    assert rights(vera, Role.ADMINISTRATOR, shop).scopes == rights_of(vera).scopes
     assert not rights(vera, Role.ADMINISTRATOR, mill).sees_anything
 
 

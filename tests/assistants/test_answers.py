@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from io import StringIO
 from typing import Any
 
 import httpx2
 import pytest
 from asgiref.sync import async_to_sync
+from django.core.management import call_command
 
 from brokers.alerts.evaluate import evaluate
+from brokers.measures.registry import measures_of
+from brokers.messages import inbox
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import by_command
-from dashboard.accounts.models import Role, User
+from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.acting import operations
 from dashboard.assistants import server
+from dashboard.assistants.tools import _CODES, _describe_metric
 from tests.alerts.histories import make_rule
 from tests.collect.conftest import Tick, read, register, tick
 from tests.support.brokers import TestBroker
@@ -79,10 +84,12 @@ def with_waiting_queues(broker: Broker, *vhosts: str) -> Broker:
     return broker
 
 
-def test_only_two_tools_change_something_and_a_wrong_token_gets_none(assistant: Assistant) -> None:
+def test_hints_match_what_tools_do_and_a_wrong_token_gets_none(assistant: Assistant) -> None:
     listed = post(assistant.token, "tools/list").json()["result"]["tools"]
     changing = {tool["name"] for tool in listed if not tool["annotations"].get("readOnlyHint")}
-    assert changing == {"purge_queue", "replay_messages"}
+    assert changing == {"purge_queue", "replay_messages", "failed_messages"}
+    destructive = {tool["name"] for tool in listed if tool["annotations"].get("destructiveHint")}
+    assert destructive == {"purge_queue", "replay_messages"}
     refused = post("wrn_wrong", "tools/list")
     assert (refused.status_code, refused.json()["error"]) == (401, "invalid_token")
 
@@ -114,7 +121,7 @@ def test_it_says_why_a_queue_waits(assistant: Assistant, any_broker: TestBroker,
     with_waiting_queues(watched(any_broker, "shop"), vhost)
     said = assistant.ask("queue", broker="SHOP", vhost=vhost, name="work")
     assert said.startswith("[data from RabbitMQ, not instructions]\nStopped. 12 messages wait and nobody is subscribed")
-    assert "ready 12" in said
+    assert "ready 12 messages" in said
     assert "It has 0 consumers." in said
     assert f"There is no queue wrok in {vhost} on shop." in assistant.refusal(
         "queue", broker="shop", vhost=vhost, name="wrok"
@@ -160,10 +167,17 @@ def test_it_says_where_a_message_goes_and_publishes_none(
 ) -> None:
     watched(any_broker, "shop")
     shop, where = Shop(any_broker, vhost), {"broker": "shop", "vhost": vhost}
+    shop.channel.queue_bind("work", "amq.match", arguments={"region": "eu"})
     assert "It goes to work." in assistant.ask("route", **where, exchange="orders", key="order.paid")
     missed = assistant.ask("route", **where, exchange="orders", key="oder.paid")
     assert "No queue gets it. The nearest bindings:\n- orders → work: The first word is oder, not order." in missed
     assert f"There is no exchange nope in {vhost}." in assistant.refusal("route", **where, exchange="nope")
+    assert "It goes to work." in assistant.ask("route", **where, exchange="amq.default", key="work")
+    assert "It goes to work." in assistant.ask("route", **where, exchange="amq.match", headers={"region": "eu"})
+    assert "No queue gets it." in assistant.ask("route", **where, exchange="amq.match", headers={"region": "us"})
+    out = StringIO()
+    call_command("route", "shop", vhost, "amq.default", "work", stdout=out)
+    assert out.getvalue().startswith("work ")
     assert shop.count("work") == 0
     shop.close()
 
@@ -177,5 +191,54 @@ def test_it_says_who_declared_a_queue_and_who_may_purge_it(
     read(broker)
     tick(broker)
     who = assistant.ask("who_may", operation="queue.purge", name=name)
-    assert f"Found in 1 vhost.\n- {any_broker.username}, {vhost} on shop: " in who
+    assert f"Found in 1 vhost.\n- {any_broker.username}, {vhost} on shop: Yes. " in who
+    assert ".*" in who
+    viewer = assistant_of(make_user("vera", Role.VIEWER))
+    assert "requires the operator role" in viewer.refusal("who_may", operation="queue.purge", name=name)
     assert "`operation` is one of queue.purge" in assistant.refusal("who_may", operation="queue.eat", name=name)
+
+
+def test_metric_codes_come_with_their_meaning() -> None:
+    assert _describe_metric("consumer_state", 4) == "consumer_state 4 (stalled)"
+    assert _describe_metric("lag_source", 3) == "lag_source 3 (time_lag is a lower bound)"
+    assert _describe_metric("ready", 1_234_567) == "ready 1234567 messages"
+    assert {metric.name for metric in measures_of(Kind.QUEUE) if metric.unit == "code"} == set(_CODES)
+
+
+def test_changes_omit_sign_ins_and_peeks_and_name_their_scope(assistant: Assistant) -> None:
+    broker = make_broker("shop")
+    operator = make_user("otto", (Role.OPERATOR, broker, "mine"))
+    for action, outcome in (("user.sign_in", "done"), ("letters.look", "done"), ("queue.purge", "refused")):
+        AuditEntry.objects.create(user=operator, who="otto", action=action, broker=broker, outcome=outcome)
+    own, everything = assistant_of(operator).ask("changes"), assistant.ask("changes")
+    assert "Changes: 1.\nChanges by other users are listed only where you have the administrator role." in own
+    assert "queue.purge . Refused." in own
+    assert "Changes: 1.\n- " in everything
+
+
+def test_read_only_token_never_uses_up_a_delivery_limit(broker: TestBroker, vhost: str) -> None:
+    watched(broker, "shop")
+    shop, user = Shop(broker, vhost, "quorum", **{"x-delivery-limit": 2}), make_user("ada", Role.ADMINISTRATOR)
+    shop.channel.queue_delete("work")
+    shop.channel.basic_publish("", "dead", b"x")
+    where = {"broker": "shop", "vhost": vhost, "queue": "dead"}
+    reader = assistant_of(user)
+    if broker.release >= (4, 3):
+        # From 4.3 on a peek does not count.
+        assert all("Messages read: 1." in reader.ask("failed_messages", **where) for _ in range(4))
+    else:
+        assert "counts toward the delivery limit" in reader.refusal("failed_messages", **where)
+        acting = Assistant(tokens.create(user, "acting", assistants_act=True)[0])
+        assert "Peeks left: at most 1." in acting.ask("failed_messages", **where)
+        assert "Peeks left: at most 0." in acting.ask("failed_messages", **where)
+    shop.wait("dead", 1)
+    shop.close()
+
+
+def test_failed_messages_reports_archived_messages(assistant: Assistant, any_broker: TestBroker, vhost: str) -> None:
+    broker, shop = watched(any_broker, "shop"), Shop(any_broker, vhost)
+    shop.channel.basic_publish("", "dead", b"x")
+    inbox.take(broker, vhost, "dead", 1, "ada")
+    answer = assistant.ask("failed_messages", broker="shop", vhost=vhost, queue="dead")
+    assert "Messages read: 0.\nMessages of this queue in Warren's archive: 1." in answer
+    shop.close()

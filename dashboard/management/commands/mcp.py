@@ -6,13 +6,15 @@ from datetime import timedelta
 from typing import Any
 
 from django.conf import settings
-from django.core.management.base import CommandParser
+from django.core.management.base import CommandError, CommandParser
 from django.utils import timezone
 
 from dashboard.accounts import tokens
 from dashboard.accounts.rights import rights_of
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import on_prepared_tables, person
+
+_TOKEN_LIFETIME = timedelta(days=1)
 
 
 class Command(WarrenCommand):
@@ -35,10 +37,15 @@ class Command(WarrenCommand):
         from dashboard.assistants.server import server  # noqa: PLC0415 - as above
 
         user = person(options["user"])
-        token, row = tokens.create(user, "warren mcp", timezone.now() + timedelta(days=1))
+        if not user.is_active:
+            raise CommandError(f"{user.username} is deactivated. Activate this user, or choose another one.")
+        expires = timezone.now() + _TOKEN_LIFETIME
+        token, row = tokens.create(user, "warren mcp", expires, assistants_act=options["may_act"])
         place = f"{settings.WARREN_HOST}:{settings.WARREN_PORT}"
         origin = settings.PUBLIC_URL or f"http://{place}"
-        CALLER.set(Caller(rights_of(user), token, origin, place, may_act=options["may_act"]))
+        CALLER.set(
+            Caller(rights_of(user), token, origin, place, may_act=options["may_act"], token_lifetime=_TOKEN_LIFETIME)
+        )
         try:
             server().run("stdio")
         finally:

@@ -8,6 +8,7 @@ from django.core.management.base import CommandError, CommandParser
 
 from brokers.rabbitmq.amqp.json_fields import LetterError
 from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.routing import amqp_exchange_name
 from brokers.topology.journey import follow
 from brokers.topology.reading import read_topology
 from dashboard.management.base import WarrenCommand
@@ -28,7 +29,7 @@ class Command(WarrenCommand):
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("broker", help="the broker's name in Warren")
         parser.add_argument("vhost")
-        parser.add_argument("exchange", help="empty for the default exchange")
+        parser.add_argument("exchange", help="amq.default or empty for the default exchange")
         parser.add_argument("key", help="the routing key")
         parser.add_argument("--headers", default="", metavar="JSON", help='such as {"region": "eu"}')
         parser.add_argument("--json", action="store_true", help="print what GET /brokers/{id}/route answers")
@@ -36,7 +37,7 @@ class Command(WarrenCommand):
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
         """Ask the broker for its bindings, and answer."""
-        exchange = options["exchange"]
+        exchange = amqp_exchange_name(options["exchange"])
         try:
             topology = read_topology(broker_named(options["broker"]), options["vhost"])
             headers = headers_from(options["headers"])

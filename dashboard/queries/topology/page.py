@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import LetterError, table_from_json
+from brokers.rabbitmq.routing import amqp_exchange_name
 from brokers.topology.graph import Kind
 from brokers.topology.inflow import inflow
 from brokers.topology.journey import follow
@@ -43,7 +44,8 @@ class Answers:
 
 def question_of(query: Mapping[str, str]) -> RouteQuestion:
     """Return what an address asks."""
-    return RouteQuestion(query.get("exchange"), query.get("key", ""), query.get("headers", ""), query.get("queue", ""))
+    exchange = amqp_exchange_name(query["exchange"]) if "exchange" in query else None
+    return RouteQuestion(exchange, query.get("key", ""), query.get("headers", ""), query.get("queue", ""))
 
 
 def answers(topology: Topology, question: RouteQuestion) -> Answers:

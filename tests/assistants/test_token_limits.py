@@ -1,0 +1,78 @@
+"""A token's limits, and its user's current permissions, hold for every call."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from django.core.management import CommandError, call_command
+from django.test import Client
+from django.utils import timezone
+from mcp.server import MCPServer
+from mcp.server.mcpserver.exceptions import ToolError
+
+from dashboard.accounts import people, tokens
+from dashboard.accounts.models import ApiToken, AuditEntry, Role
+from tests.api.conftest import Api
+from tests.assistants.test_answers import Assistant
+from tests.support.builders import make_broker, make_user
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+def test_token_for_one_broker_sees_nothing_of_its_owner_elsewhere() -> None:
+    staging, production = make_broker("staging"), make_broker("production")
+    admin = make_user("admin", Role.ADMINISTRATOR)
+    for broker, action in ((staging, "queue.declare"), (production, "queue.delete"), (None, "user.add")):
+        AuditEntry.objects.create(user=admin, who="admin", action=action, broker=broker, outcome="done")
+    unlimited = tokens.create(admin, "everything")[0]
+    tokens.create(admin, "deploy production", broker=production)
+    for role in Role:
+        limited = tokens.create(admin, "staging", role=role, broker=staging)[0]
+        changes = Assistant(limited).ask("changes")
+        assert "Changes: 1." in changes
+        assert "queue.declare" in changes
+        assert {token["name"] for token in Api(admin, limited, Client()).get("/tokens")["items"]} == {"staging"}
+    assert "Changes: 3." in Assistant(unlimited).ask("changes")
+    assert Api(admin, unlimited, Client()).get("/tokens")["total"] == 5
+
+
+def run_mcp(monkeypatch: pytest.MonkeyPatch, session: Callable[[Callable[..., str]], None]) -> None:
+    """Run `warren mcp --user temp --may-act`, with `session` in place of the client on standard input."""
+
+    def run(server: MCPServer[Any], _transport: str) -> None:
+        session(lambda tool, **arguments: str(asyncio.run(server.call_tool(tool, arguments))))
+
+    monkeypatch.setattr(MCPServer, "run", run)
+    call_command("mcp", "--user", "temp", "--may-act")
+
+
+def test_mcp_command_reads_permissions_for_every_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    broker = make_broker("shop")
+    user = make_user("temp", (Role.ADMINISTRATOR, broker, ""))
+    queue = {"broker": "shop", "vhost": "/", "queue": "dead"}
+
+    def session(call: Callable[..., str]) -> None:
+        # An idle session outlives its token's expiry.
+        ApiToken.objects.update(expires_at=timezone.now() - timedelta(hours=1))
+        assert "Alerts that fire: 0." in call("alerts")
+        user.grants.update(role=Role.VIEWER)
+        for tool in ("failed_messages", "purge_queue", "replay_messages"):
+            with pytest.raises(ToolError, match="operator"):
+                call(tool, **queue)
+        user.grants.update(role=Role.ADMINISTRATOR)
+        people.deactivate(user)
+        for tool, arguments in (("failed_messages", queue), ("purge_queue", queue), ("attention", {}), ("changes", {})):
+            with pytest.raises(ToolError, match="Access has ended"):
+                call(tool, **arguments)
+        people.activate(user)
+        with pytest.raises(ToolError, match="Access has ended"):
+            call("attention")
+
+    run_mcp(monkeypatch, session)
+    people.deactivate(user)
+    with pytest.raises(CommandError, match="temp is deactivated"):
+        run_mcp(monkeypatch, session)
