@@ -50,7 +50,19 @@ def document(api: NinjaAPI) -> dict[str, Any]:
             operation["responses"] = {str(status): answer for status, answer in operation["responses"].items()}
             for status in sorted(statuses):
                 operation["responses"].setdefault(str(status), problem_answer(status))
+    _const_to_enum(schema)
     return schema
+
+
+def _const_to_enum(part: Any) -> None:
+    """Write each `const` as an `enum` of one value. openapi-python-client fails on a `const` in a union."""
+    if isinstance(part, dict):
+        if isinstance(part.get("const"), str) and "type" in part:
+            part["enum"] = [part.pop("const")]
+        part = list(part.values())
+    if isinstance(part, list):
+        for item in part:
+            _const_to_enum(item)
 
 
 def content(kinds: Mapping[str, str]) -> dict[str, Any]:

@@ -83,3 +83,10 @@ def test_rooms_do_not_take_each_others_names(document: dict[str, Any]) -> None:
     schemas = document["components"]["schemas"]
     assert "stalled" in schemas["State"]["enum"]
     assert "ready" in schemas["Sort"]["enum"]
+
+
+def test_it_has_no_const(document: dict[str, Any]) -> None:
+    """openapi-python-client raises on a union with a `const`."""
+    text = json.dumps(document)
+    assert '"const":' not in text
+    assert '"enum": ["never"]' in text
