@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol
 from brokers.messages.look import LookReport
 from brokers.messages.look_plan import Method
 from brokers.messages.look_words import words
+from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http import Answer
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, act
@@ -85,8 +86,23 @@ def _for_trail(action: str, body: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def look(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> LookReport:
-    """Look at messages that go back to their queue. Raises RefusedError, and ActRefusedError where they would not."""
-    facts, plan = messages.plan(actor, broker, vhost, queue, max_count)
+    """Peek at messages. Raises RefusedError, NotFoundError, and ActRefusedError if they could not be requeued."""
+    try:
+        facts, plan = messages.plan(actor, broker, vhost, queue, max_count)
+    except ActRefusedError as error:
+        if isinstance(error.__cause__, NotFoundError):
+            raise error.__cause__ from None
+        raise
+    if plan.method is Method.OFFSET:
+        raise ActRefusedError(
+            f"{queue} is a stream, and RabbitMQ's `get` does not support streams. "
+            f"Read it with GET /api/v1/brokers/{broker.pk}/queues/VHOST/NAME/messages."
+        )
+    if plan.method is Method.TAKE:
+        raise ActRefusedError(
+            f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
+            "Move them to the archive on the queue's page in Warren instead."
+        )
     if plan.method is not Method.RETURN:
         wording = words(plan, facts, queue)
         raise ActRefusedError(f"{wording.title} {wording.detail}")

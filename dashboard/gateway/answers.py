@@ -16,6 +16,9 @@ LIMITS: Final = Limits(read=110.0, total=120.0)
 
 def from_broker(answer: Answer) -> HttpResponse:
     """Return a broker's answer as it came."""
+    if answer.status == HTTPStatus.NOT_ACCEPTABLE:
+        # 3.x returns this for an unknown path, because Warren accepts only JSON.
+        return not_found()
     response = HttpResponse(answer.body, status=answer.status, content_type=answer.content_type or "application/json")
     response.headers["Cache-Control"] = "no-store"
     if answer.location:
@@ -32,6 +35,11 @@ def as_json(value: Any, status: HTTPStatus = HTTPStatus.OK) -> HttpResponse:
         content_type="application/json",
         headers={"Cache-Control": "no-store"},
     )
+
+
+def not_found() -> HttpResponse:
+    """Return RabbitMQ's 404."""
+    return refused(HTTPStatus.NOT_FOUND, "Object Not Found", "Not Found")
 
 
 def refused(status: HTTPStatus, error: str, reason: str) -> HttpResponse:

@@ -55,6 +55,7 @@ _SEEN_BY_ITEM: Final = (
     *("policies", "operator-policies", "vhosts"),
     # It looks like the queues of a vhost `detailed`, and has those of all vhosts.
     "queues/detailed",
+    "users/{user}/queues",
     *("stream/connections", "stream/consumers", "stream/publishers"),
 )
 _SEEN: Final = (
@@ -86,19 +87,31 @@ _SEEN: Final = (
     "stream/consumers/{vhost}",
     "stream/publishers/{vhost}",
     "stream/publishers/{vhost}/{name}",
+    "stream/{vhost}/{name}/tracking",
+    "queues/quorum/{vhost}/{name}/status",
+    "shovels/{vhost}",
+    "federation-links/{vhost}",
+    "federation-links/{vhost}/state/down",
+    "aliveness-test/{vhost}",
+    "health/checks/quorum-queues-without-elected-leaders/vhost/{vhost}",
+    "health/checks/quorum-queues-without-elected-leaders/vhost/{vhost}/pattern/{pattern}",
     # Without a vhost in the address: the broker as a whole.
     "nodes",
     "nodes/{node}",
     "nodes/{node}/memory",
     "nodes/{node}/memory/relative",
+    "nodes/{node}/memory/ets",
+    "nodes/{node}/memory/ets/relative",
+    "nodes/{node}/memory/ets/{filter}",
+    "nodes/{node}/memory/ets/{filter}/relative",
     "auth/attempts/{node}",
+    "auth/attempts/{node}/source",
     "feature-flags",
     "deprecated-features",
     "deprecated-features/used",
     "shovels",
-    "shovels/{vhost}",
     "federation-links",
-    "federation-links/{vhost}",
+    "federation-links/state/down",
     "connections/{name}",
     "connections/{name}/channels",
     "connections/{name}/sessions",
@@ -108,6 +121,7 @@ _SEEN: Final = (
     "health/checks/local-alarms",
     "health/checks/virtual-hosts",
     "health/checks/node-is-quorum-critical",
+    "health/checks/node-is-mirror-sync-critical",
     "health/checks/certificate-expiration/{within}/{unit}",
     "health/checks/port-listener/{port}",
     "health/checks/protocol-listener/{protocol}",
@@ -115,13 +129,16 @@ _SEEN: Final = (
     "health/checks/ready-to-serve-clients",
     "health/checks/below-node-connection-limit",
     "health/checks/metadata-store/initialized",
+    "health/checks/metadata-store/initialized/with-data",
     "health/checks/quorum-queues-without-elected-leaders/all-vhosts",
+    "health/checks/quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}",
     "health/checks/reached-target-cluster-size",
     "healthchecks/node",
     "healthchecks/node/{node}",
 )
 # Passwords stand in URIs of parameters, their hashes in definitions and users.
 _TELLS_SECRETS: Final = (
+    "all-configuration",
     "definitions",
     "definitions/{vhost}",
     "users",
@@ -140,6 +157,7 @@ _TELLS_SECRETS: Final = (
     "parameters/{component}",
     "parameters/{component}/{vhost}",
     "parameters/{component}/{vhost}/{name}",
+    "shovels/vhost/{vhost}/{name}",
     "global-parameters",
     "global-parameters/{name}",
     "vhost-limits",
@@ -150,8 +168,10 @@ _CHANGES: Final = (
     # Where the messages go back to their queue, this is a look and takes the power to look.
     Route("POST queues/{vhost}/{name}/get", Needs.PURGE, "messages.get"),
     Route("POST exchanges/{vhost}/{name}/publish", Needs.REPLAY, "messages.publish"),
-    # The broker declares a queue for it, and sends a message through that.
-    Route("GET aliveness-test/{vhost}", Needs.REPLAY, "aliveness_test"),
+    # Synchronizes mirrors on 3.x. RabbitMQ requires the administrator tag for it.
+    Route("POST queues/{vhost}/{name}/actions", Needs.ADMINISTER, "queue.action"),
+    Route("DELETE stream/connections/{vhost}/{name}", Needs.CLOSE, "connection.close"),
+    Route("POST all-configuration", Needs.ADMINISTER, "definitions.import"),
     Route("POST definitions", Needs.ADMINISTER, "definitions.import"),
     Route("POST definitions/{vhost}", Needs.ADMINISTER, "definitions.import"),
     # Of all vhosts: on the broker.
@@ -166,9 +186,13 @@ _CHANGES: Final = (
     # A shovel's URI may lead into any vhost of the broker.
     Route("PUT parameters/{component}/{vhost}/{name}", Needs.ADMINISTER, "parameter.set"),
     Route("DELETE parameters/{component}/{vhost}/{name}", Needs.ADMINISTER, "parameter.clear"),
+    Route("DELETE shovels/vhost/{vhost}/{name}", Needs.ADMINISTER, "shovel.delete"),
     Route("PUT global-parameters/{name}", Needs.ADMINISTER, "global_parameter.set"),
     Route("DELETE global-parameters/{name}", Needs.ADMINISTER, "global_parameter.clear"),
 )
+# Before 4.1 the broker's own aliveness test declares a queue and publishes to it. Users without the replay permission
+# get the read-only check instead.
+PUBLISHING_ALIVENESS_TEST: Final = Route("GET aliveness-test/{vhost}", Needs.REPLAY, "aliveness_test")
 _RIGHTS: Final = {
     Right.MANAGE: Needs.MANAGE,
     Right.MANAGE_BROKER: Needs.ADMINISTER,

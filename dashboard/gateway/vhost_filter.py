@@ -1,4 +1,4 @@
-"""What of a broker's answer somebody gets who sees only some of its vhosts. Pure."""
+"""Filters, sorts and pages a broker's response, and hides what a user may not see in it."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import re2
+
+from dashboard.gateway.direct_connections import hide_node
 
 # What an overview tells beside figures of the whole broker.
 _OF_THE_BROKER: Final = frozenset(
@@ -31,19 +33,26 @@ _OF_THE_BROKER: Final = frozenset(
 _NODES: Final = frozenset(
     {
         *("node", "leader", "members", "online", "open_files", "readers", "cluster_state"),
-        *("slave_nodes", "synchronised_slave_nodes", "recoverable_slaves"),
+        *("slave_nodes", "synchronised_slave_nodes", "recoverable_slaves", "Node Name"),
     }
 )
 # Applications choose the keys in these: a `node` there is none of RabbitMQ's.
 _OF_APPLICATIONS: Final = frozenset(
     {"arguments", "definition", "effective_policy_definition", "client_properties", "properties"}
 )
+# In the status of a shovel or federation link, these name hosts and vhosts of the other end.
+_REMOTE_END: Final = frozenset({"uri", "src_uri", "dest_uri", "reason", "error", "definition", "local_connection"})
+_PAGING: Final = frozenset({"page", "page_size", "pagination", "name", "use_regex"})
 _VHOST_COLUMNS: Final = {"vhosts": "name", "consumers": "queue.vhost", "publishers": "queue.vhost"}
 _USUAL_A_PAGE, _MOST_A_PAGE = 100, 500
 # The lists that an overview counts.
 COUNTED: Final = ("channels", "connections", "consumers", "exchanges", "queues")
 
 Item = dict[str, Any]
+
+
+class BadPageError(ValueError):
+    """The paging parameters are invalid. The message is RabbitMQ's."""
 
 
 def overview(broker_overview: Mapping[str, Any], vhosts: list[Item], counts: Mapping[str, int]) -> Item:
@@ -71,7 +80,8 @@ def _sum(figures: list[Item]) -> Item:
 
 def items(listed: list[Item], kind: str, sees: Callable[[str], bool]) -> list[Item]:
     """Return the items of a list whose vhosts a person sees, without names of nodes."""
-    return [without_nodes(item) for item in listed if isinstance(vhost := _vhost(item, kind), str) and sees(vhost)]
+    column = vhost_column(kind)
+    return [without_nodes(item) for item in listed if isinstance(vhost := _value(item, column), str) and sees(vhost)]
 
 
 def vhost_column(kind: str) -> str:
@@ -79,8 +89,8 @@ def vhost_column(kind: str) -> str:
     return _VHOST_COLUMNS.get(kind, "vhost")
 
 
-def _vhost(item: Any, kind: str) -> Any:
-    for name in vhost_column(kind).split("."):
+def _value(item: Any, column: str) -> Any:
+    for name in column.split("."):
         item = item.get(name) if isinstance(item, dict) else None
     return item
 
@@ -97,7 +107,42 @@ def without_nodes(answer: Any) -> Any:
 def _field_without_nodes(name: str, value: Any) -> Any:
     if name in _OF_APPLICATIONS:
         return value
+    if name in {"name", "connection_name"} and isinstance(value, str):
+        return hide_node(value)
     return type(value)() if name in _NODES else without_nodes(value)
+
+
+def without_remote_ends(links: list[Item]) -> list[Item]:
+    """Return shovels or federation links with empty URIs, failure reasons and node names."""
+    return [
+        {name: type(value)() if name in _REMOTE_END else value for name, value in link.items()}
+        for link in without_nodes(links)
+    ]
+
+
+def unpaged(query: Mapping[str, str], column: str) -> dict[str, str]:
+    """Return the query for the whole list, with `column` and the columns that sorting and paging need."""
+    whole = {name: value for name, value in query.items() if name not in _PAGING}
+    if "columns" in whole:
+        whole["columns"] = ",".join(filter(None, (whole["columns"], "name", column, whole.get("sort"))))
+    return whole
+
+
+def sort(listed: list[Item], query: Mapping[str, str]) -> list[Item]:
+    """Sort a list that was merged from sorted lists of different vhosts."""
+
+    def key(item: Item) -> tuple[Any, ...]:
+        value = _value(item, query["sort"]) if "sort" in query else None
+        # As in Erlang, numbers come before everything else.
+        order = (0, value, "") if isinstance(value, int | float) else (1, 0, str(value or ""))
+        return (*order, str(item.get("vhost")))
+
+    return sorted(listed, key=key, reverse=query.get("sort_reverse") == "true")
+
+
+def requested_part(listed: list[Item], query: Mapping[str, str]) -> list[Item] | Item:
+    """Return the page and columns of a whole list that a query requests. Raises BadPageError."""
+    return page(listed, query) if "page" in query else columns(listed, query)
 
 
 def columns(listed: list[Item], query: Mapping[str, str]) -> list[Item]:
@@ -109,14 +154,14 @@ def columns(listed: list[Item], query: Mapping[str, str]) -> list[Item]:
 
 
 def page(listed: list[Item], query: Mapping[str, str]) -> Item:
-    """Return a page of a list, filtered by `name`, as RabbitMQ does. Raises ValueError for a page that is not there."""
+    """Return a page of a list, filtered by `name`, as RabbitMQ does. Raises BadPageError."""
     number, size = _number(query, "page", 1), _number(query, "page_size", _USUAL_A_PAGE)
     if not 1 <= size <= _MOST_A_PAGE:
-        raise ValueError("page_size must be greater than 0 and less than or equal to 500")
+        raise BadPageError("page_size must be greater than 0 and less than or equal to 500")
     matching = _matching(listed, query.get("name", ""), as_regex=query.get("use_regex") == "true")
     pages = math.ceil(len(matching) / size)
     if not 1 <= number <= max(1, pages):
-        raise ValueError("page_out_of_range")
+        raise BadPageError("page_out_of_range")
     on_page = matching[(number - 1) * size : number * size]
     return {
         "filtered_count": len(matching),
@@ -137,7 +182,7 @@ def _matching(listed: list[Item], name: str, *, as_regex: bool) -> list[Item]:
     try:
         pattern = re2.compile(name, options)
     except re2.error:
-        raise ValueError("name must be a regular expression without lookarounds or backreferences") from None
+        raise BadPageError("name must be a regular expression without lookarounds or backreferences") from None
     return [item for item in listed if pattern.search(str(item.get("name", "")))]
 
 
@@ -145,4 +190,4 @@ def _number(query: Mapping[str, str], name: str, usual: int) -> int:
     try:
         return int(query.get(name, usual))
     except ValueError:
-        raise ValueError(f"{name} must be a number") from None
+        raise BadPageError(f"{name} must be a number") from None

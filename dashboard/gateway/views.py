@@ -4,38 +4,35 @@ from __future__ import annotations
 
 import binascii
 from base64 import b64decode
-from collections.abc import Mapping
 from http import HTTPStatus
-from typing import Any
 
-import msgspec
 from django.contrib.auth.decorators import login_not_required
 from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.csrf import csrf_exempt
 
+from brokers.rabbitmq.capabilities import release_of
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
-from brokers.rabbitmq.http import Answer
-from brokers.rabbitmq.management import UNNAMEABLE, Management, api_url
-from brokers.registry.connections import acting_client, http_clients
+from brokers.rabbitmq.management import UNNAMEABLE
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
-from dashboard.accounts.audit import Actor, ActRefusedError, Via, by_request
+from dashboard.accounts.audit import ActRefusedError, Via, by_request
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
-from dashboard.accounts.rights import rights_for
-from dashboard.acting import gateway as acting
+from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting.failures import explain
 from dashboard.api.raw_path import as_sent, decoded
-from dashboard.gateway.answers import LIMITS, as_json, from_broker, refused
+from dashboard.gateway.answers import from_broker, not_found, refused
+from dashboard.gateway.broker_reads import BrokerReads, BrokerResponseError
 from dashboard.gateway.concurrent_calls import BusyError, waiting
-from dashboard.gateway.messages import as_api_json
-from dashboard.gateway.reader import SHARED, Reader
-from dashboard.gateway.routes import Needs, Route, route_of
+from dashboard.gateway.direct_connections import restore_node
+from dashboard.gateway.reader import Reader
+from dashboard.gateway.routes import PUBLISHING_ALIVENESS_TEST, route_of
+from dashboard.gateway.vhost_filter import BadPageError
+from dashboard.gateway.writer import Writer
 
 ROOT = "/rabbitmq/"
-_RETURNS = frozenset({"ack_requeue_true", "reject_requeue_true"})
 # More than RabbitMQ takes unless it is told otherwise (`management.http.max_body_size`).
 LARGEST_BODY = 64 << 20
 
@@ -59,26 +56,19 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
         return answer
     try:
         broker, segments = _target(request, user)
-        match = route_of("GET" if request.method == "HEAD" else request.method or "", segments)
-        if match is None:
-            return refused(
-                HTTPStatus.FORBIDDEN, "not_authorized", "Warren passes no such call on. Make it at the broker itself."
-            )
-        route, names = match
         with waiting(broker.pk):
-            if route.action:
-                return _change(request, broker, route, names, segments)
-            reader = Reader(broker, rights_for(request), "gzip" in request.headers.get("Accept-Encoding", ""))
-            return reader.read(route, names, segments, request.GET.dict())
+            return _respond(request, broker, segments)
+    except BrokerResponseError as error:
+        return from_broker(error.answer)
     except BusyError as error:
         answer = refused(HTTPStatus.SERVICE_UNAVAILABLE, "broker_unavailable", str(error))
         answer.headers["Retry-After"] = "5"
         return answer
     except (Http404, NotFoundError):
-        return refused(HTTPStatus.NOT_FOUND, "Object Not Found", "Not Found")
+        return not_found()
     except RefusedError as error:
         return refused(HTTPStatus.FORBIDDEN, "not_authorized", str(error))
-    except ActRefusedError as error:
+    except (ActRefusedError, BadPageError) as error:
         return refused(HTTPStatus.BAD_REQUEST, "bad_request", str(error))
     except BrokerError as error:
         status = HTTPStatus.GATEWAY_TIMEOUT if isinstance(error, UnreachableError) else HTTPStatus.BAD_GATEWAY
@@ -101,60 +91,41 @@ def _target(request: HttpRequest, user: User) -> tuple[Broker, list[str]]:
     segments = [decoded(part) for part in rest.rstrip("/").split("/")]
     if segments[0] == "exchanges" and segments[2:3] == [""]:
         segments[2] = "amq.default"
+    elif segments[0] == "bindings" and segments[2:4] == ["e", ""]:
+        segments[3] = "amq.default"
     if any(not part or part in UNNAMEABLE for part in segments):
         raise Http404
     return broker, segments
 
 
-def _change(
-    request: HttpRequest, broker: Broker, route: Route, names: Mapping[str, str], segments: list[str]
-) -> HttpResponse:
-    actor: Actor = by_request(request, Via.API, rights_for(request))
-    client = acting_client(broker)
-    vhost = names.get("vhost", "")
-    if route.needs is Needs.CLOSE and "name" in names:
-        watching = http_clients(broker)
-        vhost = Management(watching.endpoint, client=watching.management).connection(names["name"]).vhost or ""
-    if vhost and not actor.rights.sees_vhost(broker.pk, vhost):
-        raise Http404
+def _respond(request: HttpRequest, broker: Broker, segments: list[str]) -> HttpResponse:
+    rights = rights_for(request)
+    reads = BrokerReads(broker, packed="gzip" in request.headers.get("Accept-Encoding", ""))
+    if segments[0] in {"connections", "channels"}:
+        segments = [restore_node(segment, lambda: _node_names(reads)) for segment in segments]
+    match = route_of("GET" if request.method == "HEAD" else request.method or "", segments)
+    if match is None:
+        reason = "Warren does not pass on this request. Send it to the broker directly."
+        return refused(HTTPStatus.FORBIDDEN, "not_authorized", reason)
+    route, names = match
+    is_aliveness_test = route.call == PUBLISHING_ALIVENESS_TEST.call
+    if is_aliveness_test and rights.can(Power.REPLAY, broker.pk, names["vhost"]) and _release(reads) < (4, 1):
+        route = PUBLISHING_ALIVENESS_TEST
+    if not route.action:
+        return Reader(reads, rights).read(route, names, segments, request.GET.dict())
     body = request.read(LARGEST_BODY + 1)
     if len(body) > LARGEST_BODY:
         reason = f"Warren passes on bodies of up to {LARGEST_BODY >> 20} MiB. Import one vhost after the other."
         return refused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "bad_request", reason)
-    fields = _fields(body)
-    if route.action == "messages.get" and str(fields.get("ackmode")) in _RETURNS:
-        looked = acting.look(actor, broker, vhost, names["name"], _number(fields.get("count")) or 1)
-        return as_json(as_api_json(looked, str(fields.get("encoding", "auto")), _number(fields.get("truncate"))))
-    headers = {"X-Reason": request.headers["X-Reason"]} if "X-Reason" in request.headers else None
-
-    def call() -> Answer:
-        return client.request(
-            request.method or "",
-            api_url(client.endpoint, segments, request.GET.dict()),
-            body=body or None,
-            accept="*/*",
-            limits=LIMITS,
-            headers=headers,
-        )
-
-    try:
-        return from_broker(acting.change(actor, broker, route, vhost, names, fields, call))
-    finally:
-        SHARED.changed()
+    return Writer(request, by_request(request, Via.API, rights), broker).write(route, names, segments, body)
 
 
-def _fields(body: bytes) -> dict[str, Any]:
-    """Return the fields of a body. The broker says what is wrong with one that has none."""
-    try:
-        fields = msgspec.json.decode(body)
-    except (ValueError, RecursionError):
-        return {}
-    return fields if isinstance(fields, dict) else {}
+def _node_names(reads: BrokerReads) -> list[str]:
+    return [node["name"] for node in reads.get_json(["nodes"], {"columns": "name"})]
 
 
-def _number(value: object) -> int | None:
-    """Return a whole number, which rabbitmqadmin sends as text."""
-    return int(str(value)[:9]) if str(value).isdecimal() else None
+def _release(reads: BrokerReads) -> tuple[int, ...]:
+    return release_of(str(reads.get_json(["overview"], {"columns": "rabbitmq_version"}).get("rabbitmq_version", "")))
 
 
 def _user_of(request: HttpRequest) -> User | None:

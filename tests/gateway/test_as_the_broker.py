@@ -1,6 +1,7 @@
 """What tools rely on is the same through Warren as at the broker itself."""
 
 import json
+from urllib.parse import quote
 
 import pytest
 import requests
@@ -13,6 +14,7 @@ from tests.gateway.test_rights import Tool
 from tests.support.builders import make_user
 from tests.support.collected import wait_until
 from tests.support.letters import watched
+from tests.support.stream_reader import stalled
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -88,3 +90,60 @@ def test_a_vhost_that_the_watching_user_is_not_in_is_read_as_the_acting_user(bro
     assert tool.call("PUT", f"queues/{vhost}/mails", '{"durable": true}').status_code == 201
     assert tool.call("GET", f"queues/{vhost}/mails").json()["name"] == "mails"
     assert tool.call("GET", "feature-flags").status_code == 200
+
+
+def test_less_common_paths_return_the_brokers_status(broker, root, vhost):
+    broker.api("PUT", f"queues/{vhost}/q", {"durable": True, "arguments": {"x-queue-type": "quorum"}})
+    node = broker.api("GET", "nodes")[0]["name"]
+    peek = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
+    leaders = "health/checks/quorum-queues-without-elected-leaders"
+    for method, path, body in (
+        ("GET", f"bindings/{vhost}/e//q/q", None),
+        ("GET", f"bindings/{vhost}/e//q/q/q", None),
+        ("GET", "deprecated-features", None),
+        ("GET", f"queues/quorum/{vhost}/q/status", None),
+        ("GET", f"shovels/vhost/{vhost}/none", None),
+        ("GET", "federation-links/state/down", None),
+        ("GET", "health/checks/node-is-mirror-sync-critical", None),
+        ("GET", "health/checks/metadata-store/initialized/with-data", None),
+        ("GET", f"{leaders}/vhost/{vhost}", None),
+        ("GET", f"{leaders}/vhost/{vhost}/pattern/q", None),
+        ("GET", f"{leaders}/all-vhosts/pattern/{vhost}", None),
+        ("GET", f"users/{vhost}/queues", None),
+        ("GET", f"auth/attempts/{node}/source", None),
+        ("GET", f"nodes/{node}/memory/ets", None),
+        ("POST", f"queues/{vhost}/q/actions", {"action": "unknown"}),
+        ("POST", f"queues/{vhost}/none/get", peek),
+    ):
+        auth = (broker.username, broker.password)
+        direct = requests.request(method, f"{broker.management}/api/{path}", json=body, auth=auth)
+        answer = root.call(method, path, body and json.dumps(body))
+        # RabbitMQ returns 500 while another test deletes a vhost.
+        assert answer.status_code == direct.status_code or 500 in {answer.status_code, direct.status_code}, path
+    broker.api("PUT", f"queues/{vhost}/s", {"durable": True, "arguments": {"x-queue-type": "stream"}})
+    assert "does not support streams" in root.call("POST", f"queues/{vhost}/s/get", json.dumps(peek)).json()["reason"]
+
+
+def test_aliveness_test_needs_only_a_viewer(broker, vhost):
+    row = watched(broker)
+    viewer = Tool(make_user("vera", (Role.VIEWER, row, f"{vhost}*")), row)
+    assert wait_until(lambda: viewer.call("GET", f"aliveness-test/{vhost}").json() == {"status": "ok"}, 30, "ok")
+    assert viewer.call("GET", f"aliveness-test/{vhost}-none").status_code == 404
+    assert viewer.call("GET", "aliveness-test/other").status_code == 404
+    assert broker.api("GET", f"queues/{vhost}") == []
+    assert not AuditEntry.objects.exists()
+    root = Tool(make_user("root", Role.ADMINISTRATOR), row)
+    assert root.call("GET", f"aliveness-test/{vhost}").json() == {"status": "ok"}
+    # Only the older brokers publish a message for it.
+    assert AuditEntry.objects.count() == (broker.release < (4, 1))
+
+
+@pytest.mark.slow
+def test_stream_connection_can_be_closed(broker, root, vhost):
+    if not broker.nodes or not broker.nodes[0].get("stream"):
+        pytest.skip("This broker has no stream listener.")
+    with stalled(broker, vhost, "events", "readers"):
+        listed = wait_until(lambda: root.call("GET", f"stream/connections/{vhost}").json(), 30, "the connections")
+        path = f"stream/connections/{vhost}/{quote(listed[0]['name'], safe='')}"
+        assert root.call("DELETE", path).status_code == 204
+    assert AuditEntry.objects.get(action="connection.close").vhost == vhost

@@ -50,7 +50,7 @@ def test_each_call_takes_its_right(method, address, needs):
     assert route.needs is needs
 
 
-@pytest.mark.parametrize("address", ["reset", "trace-files", "queues/mine/orders/actions", ""])
+@pytest.mark.parametrize("address", ["reset", "trace-files", "config/effective", ""])
 def test_what_is_not_known_is_not_passed_on(address):
     assert route_of("POST", address.split("/")) is None
     assert route_of("GET", address.split("/")) is None

@@ -50,6 +50,8 @@ class PlayedBroker:
             told = {"rabbitmq_version": "4.3.6", "queue_totals": {"messages": TOTAL}, "node": NODE}
         elif method != "GET" or path in {"cluster-name", "extensions", "version"} or path.startswith("aliveness"):
             told = {"name": "shop"}
+        elif named and path.startswith(("shovels", "federation-links")):
+            told = [{**item(named), "dest_uri": "amqp://host/theirs", "reason": f"{NODE} is down"}]
         else:
             told = item(named) if named else [item("mine"), item("theirs")]
         return Answer(200, json.dumps(told).encode(), "application/json", 0.0, 0, url)

@@ -65,7 +65,9 @@ def test_whoever_sees_another_vhost_learns_nothing_and_changes_nothing(any_broke
         answer = tool.call(method, address, json.dumps({"vhost": vhost}))
         if method == "GET":
             assert vhost not in answer.content.decode() or answer.status_code >= 400, address
-            assert node not in answer.content.decode(), address
+            # Everyone sees the cluster's name, which may be that of a node.
+            shown = re.sub(r'"cluster_name":"[^"]*"', "", answer.content.decode())
+            assert node not in shown or address == "cluster-name", address
             assert needs not in {Needs.SEE, Needs.ADMINISTER} or answer.status_code >= 400, address
         else:
             assert answer.status_code in {403, 404}, f"{method} {address}: {answer.content}"
