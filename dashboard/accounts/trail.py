@@ -12,6 +12,7 @@ from django.utils import timezone
 
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.replay.spec import REPLAY
+from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.audit import ActOutcome
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role
@@ -30,6 +31,7 @@ OUTCOMES = {
     ActOutcome.REFUSED.value: "refused",
     ActOutcome.FAILED.value: "failed",
     ActOutcome.CANCELLED.value: "cancelled",
+    "unknown": "outcome unknown",
     DOUBT: "in doubt",
 }
 _REPLAY = Subquery(Job.objects.filter(audit_id=OuterRef("pk"), kind=REPLAY).values("pk")[:1])
@@ -134,12 +136,13 @@ def page(rights: Rights, filters: Filter) -> Page:
 
 def visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], str]:
     """Return an entry's intent and sentence without what names a place that the reader may not see. Pure."""
-    intent: dict[str, Any] = entry.intent
+    # Earlier releases stored passwords in the query of a URI.
+    intent: dict[str, Any] = hide_secrets(entry.intent)
     if _names_hidden_place(rights, entry):
         return {name: value for name, value in intent.items() if name not in _PLACE} | {"to": HIDDEN_PLACE}, ""
     # What a broker says of a failure names its nodes, which are for those who see the whole broker.
     sees_nodes = all(pk is None or rights.sees_whole(pk) for pk in (entry.broker_id, intent.get("to_broker_id")))
-    return intent, entry.sentence if sees_nodes or entry.outcome != ActOutcome.FAILED else ""
+    return intent, hide_secrets(entry.sentence) if sees_nodes or entry.outcome not in {ActOutcome.FAILED, "unknown"} else ""
 
 
 def _names_hidden_place(rights: Rights, entry: AuditEntry) -> bool:

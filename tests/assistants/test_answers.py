@@ -218,8 +218,8 @@ def test_changes_omit_sign_ins_and_peeks_and_name_their_scope(assistant: Assista
 
 def test_read_only_token_never_uses_up_a_delivery_limit(broker: TestBroker, vhost: str) -> None:
     watched(broker, "shop")
-    shop, user = Shop(broker, vhost, "quorum", **{"x-delivery-limit": 2}), make_user("ada", Role.ADMINISTRATOR)
-    shop.channel.queue_delete("work")
+    broker.api("PUT", f"policies/{vhost}/limit", {"pattern": "", "definition": {"delivery-limit": 2}})
+    shop, user = Shop(broker, vhost, "quorum"), make_user("ada", Role.ADMINISTRATOR)
     shop.channel.basic_publish("", "dead", b"x")
     where = {"broker": "shop", "vhost": vhost, "queue": "dead"}
     reader = assistant_of(user)

@@ -14,7 +14,8 @@ from django.utils import timezone
 from mcp.server import MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
 
-from dashboard.accounts import people, tokens
+from dashboard.accounts import people, tokens, trail
+from dashboard.accounts.audit import by_command
 from dashboard.accounts.models import ApiToken, AuditEntry, Role
 from tests.api.conftest import Api
 from tests.assistants.test_answers import Assistant
@@ -76,3 +77,11 @@ def test_mcp_command_reads_permissions_for_every_call(monkeypatch: pytest.Monkey
     people.deactivate(user)
     with pytest.raises(CommandError, match="temp is deactivated"):
         run_mcp(monkeypatch, session)
+
+
+def test_passwords_in_old_audit_log_entries_are_hidden() -> None:
+    uri = "amqps://host/other?password=KEY"
+    entry = AuditEntry(intent={"body": {"dest-uri": [uri]}}, sentence=f"Connected to {uri}", outcome="done")
+    details = str(trail.visible_details(by_command().rights, entry))
+    assert details.count("amqps://host/other") == 2
+    assert "KEY" not in details
