@@ -6,6 +6,8 @@ Each checks the right and writes the audit trail by `dashboard.accounts.audit.ac
 
 from __future__ import annotations
 
+import time
+
 from django.db import transaction
 
 from brokers.alerts import rule_storage
@@ -13,12 +15,17 @@ from brokers.registry import services
 from brokers.registry.credentials import SECRETS, SealedError, Secrets
 from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput, input_of
+from brokers.series.read import history_starts_ms
+from dashboard import formats
 from dashboard.accounts.audit import Actor, act
-from dashboard.accounts.guards import Place
+from dashboard.accounts.guards import Place, require
 from dashboard.accounts.rights import Role
 from dashboard.acting import broker_form as form
 from dashboard.acting import connection
+from dashboard.acting.archive import count_archived
 from dashboard.acting.connection import FirstAnswer, StepReport, steps_of
+from dashboard.confirmations.contract import Consent, authorize
+from dashboard.confirmations.preview import Destructive, Preview, describe_messages
 
 
 def stored(broker: Broker) -> tuple[BrokerInput, str]:
@@ -119,9 +126,49 @@ def resume(actor: Actor, broker: Broker) -> None:
         done.sentence = "Polling is resumed."
 
 
-def remove(actor: Actor, broker: Broker) -> None:
-    """Remove a broker with its history; takes an administrator of all brokers. Raises RefusedError."""
+def preview_removal(actor: Actor, broker: Broker) -> Preview:
+    """Count what `remove` would delete. Raises RefusedError."""
+    require(actor.rights, Role.ADMINISTRATOR)
+    deleted = ["the stored credentials"]
+    if began_ms := history_starts_ms(broker.pk):
+        snapshots, events = formats.count(broker.snapshots.count()), formats.count(broker.events.count())
+        history = formats.duration(time.time() - began_ms / 1000)
+        deleted.append(f"{history} of history ({snapshots} snapshots, {events} events)")
+    notes = [f"This deletes {' and '.join(deleted)}."]
+    if grants := broker.grants.count():
+        notes[0] += f" It also removes {grants:,} grant{'s' * (grants != 1)} on the broker."
+    losses = count_archived(broker)
+    if losses:
+        notes.insert(0, "To keep the archived messages, replay them or put them back first.")
+    notes.append("To stop polling for a while, pause the broker instead.")
+    return Preview(
+        Destructive.REMOVE_BROKER,
+        (broker,),
+        {},
+        f"Remove {broker.name}",
+        losses,
+        typed=broker.name,
+        notes=tuple(notes),
+        undo="You cannot undo this. Nothing changes in RabbitMQ, and the audit log is kept.",
+    )
+
+
+def remove(actor: Actor, broker: Broker, consent: Consent) -> None:
+    """Remove a broker with its history and its archived messages. Requires an administrator of all brokers.
+
+    Raises RefusedError, ConfirmationRequiredError and MoreThanConfirmedError.
+    """
     intent = {"address": broker.management_url}
     with act(actor, "broker.remove", needs=Role.ADMINISTRATOR, subject=broker.name, intent=intent) as done:
-        services.remove(broker.pk)
+        allowance = authorize(actor, preview_removal(actor, broker), consent)
+        done.note(**allowance.for_audit())
+        with transaction.atomic():
+            # The lock keeps a job from archiving further messages between the count and the deletion.
+            Broker.objects.select_for_update().filter(pk=broker.pk).first()
+            losses = count_archived(broker)
+            allowance.check(losses)
+            services.remove(broker.pk)
+        archived = sum(loss.messages or 0 for loss in losses)
         done.sentence = "Removed with its history, its credentials and the grants on it."
+        if archived:
+            done.sentence += f" Deleted {describe_messages(archived)} from the archive."

@@ -122,14 +122,6 @@ def put_back(actor: Actor, broker: Broker, vhost: str, queue: str, letters: Quer
     return back
 
 
-def discard(actor: Actor, broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLetter]) -> int:
-    """Delete letters of the inbox for good; return how many. Takes the power to purge."""
-    with _act(actor, "discard", Power.PURGE, broker, vhost, queue) as done:
-        gone = inbox.discard(inbox.letters_of(broker, vhost, queue) & letters)
-        done.sentence = f"{_letters(gone)} of the inbox deleted."
-    return gone
-
-
 def describe_group(actor: Actor, broker: Broker, group: FailureGroup, note: str, *, silenced: bool) -> None:
     """Store a note on a failure group, and whether it is silenced. Takes the power to look."""
     with _act(actor, "describe_group", Power.LOOK, broker, group.vhost, group.queue, group=group.title) as done:

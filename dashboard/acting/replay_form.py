@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import hashlib
 import math
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields
 
 from django.http import QueryDict
 
@@ -45,14 +44,8 @@ class EnteredReplay:
     text: str = ""
     inbox: str = ""
     often: str = ""
-    typed: str = ""
     groups: tuple[str, ...] = ()
     digests: tuple[str, ...] = ()
-
-    @property
-    def mark(self) -> str:
-        """A text that differs for other fields: tells whether a dry run was of these."""
-        return hashlib.blake2b(repr(replace(self, typed="")).encode(), digest_size=16).hexdigest()
 
     @property
     def narrows(self) -> bool:

@@ -12,7 +12,7 @@ import msgspec
 from django.db import transaction
 
 from brokers.jobs import services as jobs
-from brokers.jobs.models import Job, JobState
+from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.errors import ReplayError
 from brokers.messages.groups import titles
 from brokers.messages.inbox import letters_of
@@ -20,15 +20,18 @@ from brokers.messages.look import LookRefusedError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay.doubt_decisions import decide
 from brokers.messages.replay.dry_run import EXAMINED_AT_MOST, SEARCHED_AT_MOST, DryRun, dry_run, examine
-from brokers.messages.replay.inbox_source import letter_of
-from brokers.messages.replay.replay_job import start, target_words
+from brokers.messages.replay.inbox_source import doubt_of, letter_of
+from brokers.messages.replay.replay_job import source_of, start, target_words
 from brokers.messages.replay.spec import spec_of
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Act, Actor, ActRefusedError, act
 from dashboard.accounts.guards import Place, require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import failures
+from dashboard.acting.replay_confirmation import confirm_replay, could_overflow, preview_arrived
 from dashboard.acting.replay_request import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest, check_names
+from dashboard.confirmations.contract import UNCHECKED, Consent, authorize
+from dashboard.confirmations.preview import Preview
 from dashboard.queries.replays.dry_run import DryRunSummary
 
 Verb = Literal["pause", "resume", "cancel"]
@@ -46,15 +49,19 @@ def try_out(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
         failures.as_refusal(actor.rights, request.to_broker or broker),
         _act_on_queue(actor, "letters.dry_run", broker, request, _to(broker, request)) as done,
     ):
-        ready = check_names(actor.rights, broker, request)
-        try:
-            if request.inbox:
-                report = _try_inbox(broker, request)
-            else:
-                report = dry_run(broker, request.spec, request.to_broker, actor.who)
-        except (LookRefusedError, QueueBusyError, ReplayError) as error:
-            raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+        report = _dry_run(actor, broker, request, check_names(actor.rights, broker, request))
         done.sentence = f"{report.examined} letters were read, and none was sent." if report.examined else report.why
+    return report
+
+
+def _dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready: int | None) -> DryRun:
+    try:
+        if request.inbox:
+            report = _try_inbox(broker, request)
+        else:
+            report = dry_run(broker, request.spec, request.to_broker, actor.who)
+    except (LookRefusedError, QueueBusyError, ReplayError) as error:
+        raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
     # The management API counts messages with a delay.
     return report if ready is None else replace(report, total=max(ready, report.examined))
 
@@ -62,16 +69,23 @@ def try_out(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
 def _try_inbox(broker: Broker, request: ReplayRequest) -> DryRun:
     rows = letters_of(broker, request.vhost, request.queue)
     most = EXAMINED_AT_MOST if request.select.all else SEARCHED_AT_MOST
-    letters = (letter_of(row) for row in rows[:most].iterator())
+    letters = ((letter_of(row), doubt_of(row.note)) for row in rows[:most].iterator())
     return examine(letters, request.spec, broker, (request.to_broker or broker, request.target_vhost), rows.count())
 
 
-def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: DryRunSummary | None = None) -> Job:
+def replay(
+    actor: Actor,
+    broker: Broker,
+    request: ReplayRequest,
+    forecast: DryRunSummary | None = None,
+    consent: Consent = UNCHECKED,
+) -> Job:
     """Start a replay as a job; its entry in the audit trail is closed when it ends.
 
     Takes the power to replay on the vhost of the source and on that of the target. Raises RefusedError, ActRefusedError
     with a sentence (NotThereError where a name is wrong), and BusyError where the queue is being replayed already.
-    `forecast` is kept with it: what a dry run said before.
+    `forecast` is kept with it: what a dry run said before. The job stops at the count that `consent` covers; a deletion
+    always needs one, and raises ConfirmationRequiredError otherwise.
     """
     request = _checked(actor, broker, request)
     intent = {
@@ -82,8 +96,16 @@ def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: DryRu
         "chosen": not request.select.all,
         "also_replayed_often": request.often or None,
     }
-    with _act_on_queue(actor, "letters.replay", broker, request, intent) as done:
-        check_names(actor.rights, broker, request)
+    with (
+        failures.as_refusal(actor.rights, request.to_broker or broker),
+        _act_on_queue(actor, "letters.replay", broker, request, intent) as done,
+    ):
+        ready = check_names(actor.rights, broker, request)
+        confirmed = confirm_replay(actor, broker, request, consent)
+        request = confirmed.request
+        done.note(first=request.first)
+        if not confirmed.may_overflow:
+            _refuse_overflow(actor, broker, request, ready)
         with transaction.atomic():
             job = start(broker, request.spec, actor.who, request.to_broker)
             if forecast is not None:
@@ -94,7 +116,29 @@ def replay(actor: Actor, broker: Broker, request: ReplayRequest, forecast: DryRu
     return job
 
 
-def settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, again: bool) -> Job:
+def _refuse_overflow(actor: Actor, broker: Broker, request: ReplayRequest, ready: int | None) -> None:
+    """Raise ActRefusedError if a target queue would drop messages to make room. Raises BrokerError."""
+    if Job.objects.filter(source=source_of(broker.pk, request.vhost, request.queue), state__in=LIVE).exists():
+        return  # `start` refuses, and names that job
+    if could_overflow(broker, request, ready) and (warnings := _dry_run(actor, broker, request, ready).full):
+        raise ActRefusedError(
+            f"{' '.join(warnings)} Nothing was sent. To replay anyway, start with a dry run and confirm it."
+        )
+
+
+def preview_settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None) -> Preview:
+    """Count what `settle` would delete without `again`. Raises RefusedError and ActRefusedError."""
+    if job.broker is None or job.is_live:
+        raise ActRefusedError(
+            "Messages in doubt can be settled once the replay has ended, while Warren has its broker."
+        )
+    require_power(actor.rights, Power.REPLAY, job.broker, str(job.params["vhost"]))
+    return preview_arrived(job, job.broker, lines)
+
+
+def settle(
+    actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, again: bool, consent: Consent = UNCHECKED
+) -> Job:
     """Decide on letters of a replay that are in doubt; None: on all of them. Returns the job that does it.
 
     `again`: they are sent once more. Else they count as arrived, and are deleted from their queue. Raises RefusedError,
@@ -103,6 +147,8 @@ def settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, a
     action = "letters.send_again" if again else "letters.count_as_arrived"
     intent = {"letters": "all in doubt" if lines is None else len(lines)}
     with _act_on_job(actor, action, job, intent, sends=again) as done:
+        if not again:
+            done.note(**authorize(actor, preview_settle(actor, job, lines), consent).for_audit())
         try:
             with transaction.atomic():
                 settling_job = decide(job, lines, actor.who, again=again)

@@ -8,6 +8,7 @@ from typing import Any
 from django.db import IntegrityError
 from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
+from pydantic import Field
 
 from brokers import leases
 from brokers.registry.models import Broker
@@ -18,8 +19,11 @@ from dashboard.acting import broker_form as form
 from dashboard.acting import brokers as acting
 from dashboard.api.auth import actor, rights
 from dashboard.api.broker_shapes import BrokerChange, BrokerFull, BrokerItem, BrokerNew, Tested, full, item, steps
+from dashboard.api.confirmation import Confirmable, PreviewOut
+from dashboard.api.message_shapes import Previewed
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import Page, PageQuery, paged, refuse_unknown
+from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.queries.figures.facts import facts_of
 
 router = Router(tags=["brokers"])
@@ -80,20 +84,37 @@ def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> Bro
     return _full(request, broker)
 
 
-@router.delete("/brokers/{id:broker_id}", response={204: None}, summary="Remove a broker")
-def remove_broker(request: HttpRequest, broker_id: int, name: str = "") -> Status[None]:
+class RemovalQuery(Confirmable):
+    """Parameters for removing a broker."""
+
+    name: str = Field("", description="The broker's name. A dry run doesn't need it.")
+
+
+@router.delete("/brokers/{id:broker_id}", response={204: None, 200: Previewed}, summary="Remove a broker")
+def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuery]) -> Status[None] | Status[Previewed]:
     """Remove a broker with its history, its credentials and the grants on it; on the broker itself nothing changes.
 
     Takes an administrator of all brokers, and the broker's name as `name`, so that no wrong number removes one.
+    Its archived messages are deleted too. If it has any, the response is 409 unless `expected_messages` or
+    `confirmation` covers them.
     """
-    refuse_unknown(request, "name")
-    person = rights(request)
+    refuse_unknown(request, RemovalQuery)
+    person, user = rights(request), actor(request)
     broker = broker_or_404(person, broker_id)
     require(person, Role.ADMINISTRATOR)
-    if name.strip() != broker.name.strip():
-        sentence = "This is not its name." if name else f"Send the broker's name: ?name={broker.name}"
+    if query.dry_run:
+        return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.of(user, acting.preview_removal(user, broker))))
+    if query.name.strip() != broker.name.strip():
+        sentence = "This is not its name." if query.name else f"Send the broker's name: ?name={broker.name}"
         raise ProblemError(422, f"{sentence} Nothing was removed.", {"name": sentence})
-    acting.remove(actor(request), broker)
+    try:
+        acting.remove(user, broker, query.consent(required=True))
+    except ConfirmationRequiredError as error:
+        count = error.preview.known_messages
+        hint = (
+            f" The broker has archived messages: to delete them too, send expected_messages={count}." if count else ""
+        )
+        raise ProblemError(409, f"{error}{hint}") from error
     return Status(HTTPStatus.NO_CONTENT, None)
 
 

@@ -14,6 +14,7 @@ from brokers.messages.look_words import words
 from brokers.messages.models import InboxLetter
 from brokers.messages.queue_lock import LeftGuard
 from brokers.rabbitmq.amqp.letter import to_json
+from dashboard.api.confirmation import Confirmable, PreviewOut
 from dashboard.api.shapes import Moment, PageQuery, SentId, StrictSchema, Text, moment
 
 MOST_LOOKED_AT = 1000
@@ -162,6 +163,22 @@ class Chosen(StrictSchema):
     vhost: Text
     queue: Text
     ids: list[SentId] | None = Field(description="Null: all that were taken from this queue.", max_length=10_000)
+
+
+class Discard(Chosen, Confirmable):
+    """Archived messages to delete."""
+
+
+class PurgeQuery(Confirmable):
+    """Parameters of a purge."""
+
+    confirm: str = Field("", description="The queue's name. A dry run doesn't need it.")
+
+
+class Previewed(Schema):
+    """The response to a dry run. Nothing was changed."""
+
+    preview: PreviewOut
 
 
 class PutBack(Schema):

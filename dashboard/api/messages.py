@@ -23,9 +23,11 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.guards import broker_or_404, check_vhost, require_power
 from dashboard.accounts.rights import Power
+from dashboard.acting import archive
 from dashboard.acting import messages as acting
 from dashboard.api import message_shapes as shapes
 from dashboard.api.auth import actor, rights
+from dashboard.api.confirmation import PreviewOut
 from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decoded
@@ -161,17 +163,20 @@ def get_inbox_letter(request: HttpRequest, broker_id: int, letter_id: int) -> Ht
 def put_back(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
     """Publish letters of the inbox to their queue again, behind those that are in it. Takes the power to replay."""
     refuse_unknown(request)
-    broker, letters = _chosen_letters(request, broker_id, body)
-    back = acting.put_back(actor(request), broker, body.vhost, body.queue, letters)
+    broker, selection = _selection(request, broker_id, body)
+    back = acting.put_back(actor(request), broker, body.vhost, body.queue, selection.rows(broker))
     return shapes.PutBack(put_back=back)
 
 
-@router.post(f"{_INBOX}/discard", response=shapes.Deleted, summary="Delete letters")
-def discard_letters(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.Deleted:
-    """Delete letters of the inbox for good. Takes the power to purge."""
+@router.post(f"{_INBOX}/discard", response=shapes.Deleted | shapes.Previewed, summary="Delete letters")
+def discard_letters(request: HttpRequest, broker_id: int, body: shapes.Discard) -> shapes.Deleted | shapes.Previewed:
+    """Delete archived messages permanently. Requires the permission to purge."""
     refuse_unknown(request)
-    broker, letters = _chosen_letters(request, broker_id, body)
-    return shapes.Deleted(deleted=acting.discard(actor(request), broker, body.vhost, body.queue, letters))
+    broker, selection = _selection(request, broker_id, body)
+    user = actor(request)
+    if body.dry_run:
+        return shapes.Previewed(preview=PreviewOut.of(user, archive.preview_delete(user, broker, selection)))
+    return shapes.Deleted(deleted=archive.delete(user, broker, selection, body.consent()))
 
 
 def _place(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
@@ -182,12 +187,11 @@ def _place(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple
     return broker, place, decoded(name)
 
 
-def _chosen_letters(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> tuple[Broker, Any]:
+def _selection(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> tuple[Broker, archive.ArchiveSelection]:
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     check_vhost(person, broker, body.vhost)
-    letters = InboxLetter.objects.all()
-    return broker, letters if body.ids is None else letters.filter(pk__in=body.ids)
+    return broker, archive.ArchiveSelection(body.vhost, body.queue, ids=None if body.ids is None else tuple(body.ids))
 
 
 def _publish(

@@ -8,6 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.jobs.models import JobState
+from dashboard.api.confirmation import Confirmable
 from dashboard.api.moments import FORMATS
 from dashboard.api.shapes import Id, Moment, Number, PageQuery, SentId, StrictSchema, Text, moment
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, Letter
@@ -75,7 +76,7 @@ class Filters(StrictSchema):
     )
 
 
-class NewReplay(StrictSchema):
+class NewReplay(Confirmable):
     """A replay to start. Without a target, each letter goes to the exchange and key that it was first published with.
 
     Every queue that is bound there gets it again: `to_own_queue` sends it only to the queue in which it died.
@@ -100,9 +101,12 @@ class NewReplay(StrictSchema):
     often: bool = Field(False, strict=True, description="Also letters that were replayed 3 times or more.")
     filters: Filters | None = Field(None, description="Only some of the letters; null: all.")
     dry_run: bool = Field(False, strict=True, description="Send nothing, and answer what would go where.")
+    expected_messages: Positive | None = Field(
+        None, description="The most messages that the replay may move. The others stay in the queue."
+    )
 
 
-class Decision(StrictSchema):
+class Decision(Confirmable):
     """What is to become of letters in doubt."""
 
     again: bool = Field(
@@ -155,6 +159,10 @@ class DryRunAnswer(Schema):
     full: list[str] = Field(description="A sentence for each queue that would drop messages to take the letters.")
     duplicates: list[DuplicatesShown] = Field(
         description="Queues that would get letters a second time, since these died in another queue."
+    )
+    confirmation: str = Field(
+        description="Send this token as `confirmation` to move no more messages than this dry run counted. It also "
+        "accepts the warnings in `full`."
     )
 
 

@@ -18,9 +18,12 @@ from brokers.messages.replay.spec import ChosenLetters
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.rights import Rights
 from dashboard.acting import replays as acting
+from dashboard.acting.replay_confirmation import preview_replay
 from dashboard.acting.replay_request import ReplayRequest, UnusableNameError
 from dashboard.api import moments
 from dashboard.api.auth import actor, rights
+from dashboard.api.confirmation import PreviewOut
+from dashboard.api.message_shapes import Previewed
 from dashboard.api.openapi import content, problem_answer
 from dashboard.api.problems import ProblemError
 from dashboard.api.replay_shapes import (
@@ -38,6 +41,7 @@ from dashboard.api.replay_shapes import (
 from dashboard.api.series_rows import BrokenOffError, csv_bytes, harmless
 from dashboard.api.shapes import Page, paged, refuse_unknown
 from dashboard.api.streaming import going_on, stream
+from dashboard.confirmations.contract import issue_token
 from dashboard.queries.replays import ledger, visible_replays
 
 router = Router(tags=["replays"])
@@ -69,6 +73,8 @@ def start_replay(
 
     Takes the power to replay on the vhost of the letters and on that of the target. At most one replay works on a queue
     at a time: 409 names the other one. With `dry_run` nothing is sent, and the answer (200) says what would go where.
+    A replay into a queue that would drop messages to make room gets 409, unless `confirmation` is from a dry run that
+    warned of it.
     """
     refuse_unknown(request)
     person = rights(request)
@@ -81,8 +87,9 @@ def start_replay(
     try:
         if body.dry_run:
             dry_run = acting.try_out(actor(request), broker, spec)
-            return Status(HTTPStatus.OK, DryRunAnswer.model_validate(asdict(dry_run)))
-        job = acting.replay(actor(request), broker, spec)
+            token = issue_token(actor(request), preview_replay(broker, spec, dry_run))
+            return Status(HTTPStatus.OK, DryRunAnswer.model_validate({**asdict(dry_run), "confirmation": token}))
+        job = acting.replay(actor(request), broker, spec, consent=body.consent())
     except UnusableNameError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
@@ -147,14 +154,24 @@ def cancel_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     return _steer(request, replay_id, "cancel")
 
 
-@router.post("/replays/{id:replay_id}/settle", response={201: ReplayItem}, summary="Decide on letters in doubt")
-def settle_replay(request: HttpRequest, response: HttpResponse, replay_id: int, body: Decision) -> Status[ReplayItem]:
+@router.post(
+    "/replays/{id:replay_id}/settle", response={201: ReplayItem, 200: Previewed}, summary="Decide on letters in doubt"
+)
+def settle_replay(
+    request: HttpRequest, response: HttpResponse, replay_id: int, body: Decision
+) -> Status[ReplayItem] | Status[Previewed]:
     """Send letters in doubt once more, or count them as arrived. The answer is the replay that does it."""
     refuse_unknown(request)
     replay = _replay_or_404(request, replay_id)
     lines = None if body.lines is None else [ledger.place_of(line) for line in body.lines]
+    if body.again and (body.dry_run or body.confirmation or body.expected_messages is not None):
+        sentence = "Sending again deletes nothing. Leave out `dry_run`, `confirmation` and `expected_messages`."
+        raise ProblemError(422, errors={"again": sentence})
+    if body.dry_run:
+        preview = acting.preview_settle(actor(request), replay.job, lines)
+        return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.of(actor(request), preview)))
     try:
-        job = acting.settle(actor(request), replay.job, lines, again=body.again)
+        job = acting.settle(actor(request), replay.job, lines, again=body.again, consent=body.consent())
     except JobError as error:
         raise ProblemError(409, error.sentence) from error
     response.headers["Location"] = f"/api/v1/replays/{job.pk}"

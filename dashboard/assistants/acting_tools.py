@@ -26,8 +26,11 @@ from dashboard.accounts.guards import RefusedError, require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import operations, replays
 from dashboard.acting.failures import explain
+from dashboard.acting.replay_confirmation import preview_replay
 from dashboard.acting.replay_request import ReplayRequest
 from dashboard.assistants.caller import CALLER, Caller, NoAnswerError, as_data
+from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, issue_token
+from dashboard.confirmations.preview import describe_messages
 
 # A code is good for so long, and up to twice that.
 _GOOD_S: Final = 600
@@ -72,7 +75,6 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
     asker, row = _acting(broker, vhost)
     chosen = ChosenLetters(groups=(group,)) if group else ChosenLetters()
     request = ReplayRequest(vhost, queue, to_own_queue=True, select=chosen)
-    what = ("replay", row.pk, vhost, queue, group)
     with _refusals(asker, row):
         if not confirm:
             trial = replays.try_out(asker.actor, row, request)
@@ -82,11 +84,13 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
                 f"- {part.count} would go to {', '.join(part.queues) or 'no queue, and stay'}" for part in trial.go
             ]
             lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
-            lines.append(f"Ask your person. To send them, repeat the call with confirm={_code(asker, *what)}.")
+            preview = preview_replay(row, request, trial)
+            lines.append(f"At most {describe_messages(preview.losses[0].messages)} will be sent.")
+            lines.append(
+                f"Ask your user. To send them, repeat the call with confirm={issue_token(asker.actor, preview)}."
+            )
             return as_data(lines)
-        if not _agreed(asker, confirm, *what):
-            raise NoAnswerError(_WRONG_CODE)
-        job = replays.replay(asker.actor, row, request)
+        job = replays.replay(asker.actor, row, request, consent=Consent(confirm))
     return as_data([f"Replay {job.pk} has begun.", asker.link(reverse("pages:replay", args=[job.pk]))])
 
 
@@ -107,6 +111,8 @@ def _refusals(asker: Caller, broker: Broker) -> Iterator[None]:
     """Turn what keeps an act from being done into an answer that the assistant reads."""
     try:
         yield
+    except ConfirmationRequiredError as error:
+        raise NoAnswerError(f"{error} Call without `confirm` to get a new code.") from error
     except (ActRefusedError, RefusedError) as error:
         raise NoAnswerError(str(error)) from error
     except JobError as error:

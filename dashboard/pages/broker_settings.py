@@ -5,7 +5,6 @@ Adding and removing is for administrators of all brokers, the rest for administr
 
 from __future__ import annotations
 
-import time
 from dataclasses import dataclass
 from typing import Any
 
@@ -24,8 +23,6 @@ from brokers.registry import services
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker
 from brokers.registry.settings import BrokerInput
-from brokers.series.read import history_starts_ms
-from dashboard import formats
 from dashboard.accounts.audit import by_request
 from dashboard.accounts.guards import RefusedError, broker_for, broker_or_404, require
 from dashboard.accounts.rights import Role, rights_for
@@ -33,6 +30,9 @@ from dashboard.acting import broker_form as form
 from dashboard.acting import brokers as acting
 from dashboard.acting.connection import FirstAnswer, StepReport, result_of
 from dashboard.cells import Cell
+from dashboard.confirmations.allowance import MoreThanConfirmedError
+from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.responses import go_to
 from dashboard.queries.collector.page import STATES
 
@@ -164,27 +164,21 @@ def broker_pause(request: HttpRequest, broker_id: int) -> HttpResponse:
 @never_cache
 @_any_method
 def broker_remove(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Remove a broker with its history, once its name is typed."""
-    rights = rights_for(request)
-    broker = broker_or_404(rights, broker_id)
-    require(rights, Role.ADMINISTRATOR)
-    problem = ""
-    if request.method == "POST":
-        if request.POST.get("name", "").strip() == broker.name.strip():
-            acting.remove(by_request(request), broker)
-            messages.success(request, f"{broker.name} was removed from Warren. Nothing changed on the broker.")
-            return redirect("pages:brokers")
-        problem = "The name does not match. Nothing was removed."
-    began_ms = history_starts_ms(broker.pk)
-    context = {
-        "broker": broker,
-        "problem": problem,
-        "history": formats.duration(time.time() - began_ms / 1000) if began_ms else "",
-        "snapshots": formats.count(broker.snapshots.count()),
-        "events": formats.count(broker.events.count()),
-        "grants": formats.count(broker.grants.count()),
-    }
-    return render(request, "pages/broker_settings_remove.html", context, status=422 if problem else 200)
+    """Ask for a confirmation, then remove a broker with its history and its archived messages."""
+    broker = broker_or_404(rights_for(request), broker_id)
+    actor, consent, back = by_request(request), consent_of(request), reverse("pages:brokers")
+    if not consent.token:
+        return confirmation_page(request, acting.preview_removal(actor, broker), back)
+    try:
+        acting.remove(actor, broker, consent)
+    except ConfirmationRequiredError as error:
+        return confirmation_page(request, error, back)
+    except MoreThanConfirmedError as error:
+        return confirmation_page(
+            request, ConfirmationRequiredError(acting.preview_removal(actor, broker), str(error)), back
+        )
+    messages.success(request, f"{broker.name} was removed from Warren. Nothing changed on the broker.")
+    return redirect(back)
 
 
 def _form(

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import datetime as dt
+from dataclasses import replace
 from http import HTTPStatus
 from urllib.parse import urlencode
 
 from django.contrib import messages
-from django.db.models import Count, Max
+from django.db.models import Count, Max, Q
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
@@ -16,15 +17,18 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import leases
-from brokers.messages import inbox
 from brokers.messages.groups import titles
+from brokers.messages.inbox_storage import RESTORED
 from brokers.messages.models import InboxLetter, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost, power_refusal, require_power
 from dashboard.accounts.rights import Power, rights_for
+from dashboard.acting import archive
 from dashboard.acting import messages as acting
+from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.ids import number_of
+from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.responses import download
 from dashboard.queries.letters.groups_and_letters import found_in_inbox, letter_of
 from dashboard.queries.letters.inbox import inbox_queues, inbox_url
@@ -63,17 +67,19 @@ def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> Htt
     queue = find_queue(rights, broker.pk, vhost, name, leases.now_ms())
     nouns = LETTERS if queue is None else nouns_of(queue.detail)
     problem = ""
+    group = request.GET.get("group", "")
+    selection = archive.ArchiveSelection(vhost, name, text, group)
     if request.method == "POST":
+        # Messages that were archived after the page was shown stay.
+        listed = replace(selection, last_id=number_of(request.POST.get("last")) or 0)
         try:
-            sentence = _leave(request, broker, vhost, name, text, nouns)
+            if request.POST.get("do") == "back":
+                return _put_back(request, broker, listed, nouns)
+            return _delete(request, broker, listed, nouns)
         except ActRefusedError as error:
             problem = str(error)
-        else:
-            messages.success(request, sentence)
-            return redirect("pages:inbox")
-    group = request.GET.get("group", "")
-    rows = inbox.search(inbox.letters_of(broker, vhost, name), text, group=group)
-    totals = rows.aggregate(count=Count("pk"), last=Max("pk"))
+    rows = selection.rows(broker)
+    totals = rows.aggregate(count=Count("pk"), last=Max("pk"), restored=Count("pk", filter=Q(note__contains=RESTORED)))
     count = totals["count"]
     new_replay = reverse("pages:new_replay", args=[broker.pk])
     chosen = {"vhost": vhost, "queue": name}
@@ -92,6 +98,7 @@ def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> Htt
         "text": text,
         "count": count,
         "last": totals["last"],
+        "restored": totals["restored"],
         "found": found_in_inbox(rows, dt.datetime.now(dt.UTC), text) if count else None,
         "group": group,
         "group_title": titles.title_of(group) or "1 group" if group else "",
@@ -107,23 +114,28 @@ def _letters(request: HttpRequest, broker: Broker, vhost: str, name: str) -> Htt
     return render(request, "letters/inbox_queue.html", context, status=status)
 
 
-def _leave(request: HttpRequest, broker: Broker, vhost: str, queue: str, text: str, nouns: Nouns) -> str:
-    """Put letters back or discard them, as `do` says, and say how many. Raises RefusedError and ActRefusedError.
-
-    Only those that the page counted: up to the id `last`, and `listed` at most, since some may have come back since.
-    """
-    last, listed = number_of(request.POST.get("last")), number_of(request.POST.get("shown"))
-    letters = inbox.search(inbox.letters_of(broker, vhost, queue), text, group=request.GET.get("group", ""))
-    letters = letters.filter(pk__lte=last or 0)
-    if not last or letters.count() > (listed or 0):
+def _put_back(request: HttpRequest, broker: Broker, listed: archive.ArchiveSelection, nouns: Nouns) -> HttpResponse:
+    """Publish the listed messages to their queue. Raises RefusedError and ActRefusedError."""
+    rows = listed.rows(broker)
+    # Messages that were being sent may have come back since.
+    if not listed.last_id or rows.count() > (number_of(request.POST.get("shown")) or 0):
         raise ActRefusedError("The inbox has changed since you opened this page. Look at the letters, then try again.")
-    if request.POST.get("do") == "back":
-        count = acting.put_back(by_request(request), broker, vhost, queue, letters)
-        return f"{nouns.counted(count)} put back into {queue}."
-    if request.POST.get("name") != queue:
-        raise ActRefusedError("Type the queue's name to discard its letters. Nothing was discarded.")
-    count = acting.discard(by_request(request), broker, vhost, queue, letters)
-    return f"{nouns.counted(count)} discarded."
+    count = acting.put_back(by_request(request), broker, listed.vhost, listed.queue, rows)
+    messages.success(request, f"{nouns.counted(count)} put back into {listed.queue}.")
+    return redirect("pages:inbox")
+
+
+def _delete(request: HttpRequest, broker: Broker, listed: archive.ArchiveSelection, nouns: Nouns) -> HttpResponse:
+    """Ask for a confirmation, then delete the listed messages. Raises RefusedError."""
+    actor, consent = by_request(request), consent_of(request)
+    if not consent.token:
+        return confirmation_page(request, archive.preview_delete(actor, broker, listed), request.get_full_path())
+    try:
+        count = archive.delete(actor, broker, listed, consent)
+    except ConfirmationRequiredError as error:
+        return confirmation_page(request, error, request.get_full_path())
+    messages.success(request, f"{nouns.counted(count)} discarded.")
+    return redirect("pages:inbox")
 
 
 urlpatterns: list[URLPattern] = [

@@ -28,8 +28,11 @@ from dashboard.accounts.guards import broker_or_404, check_vhost, require_power
 from dashboard.accounts.rights import Power, Rights, rights_for
 from dashboard.acting import replay_form as form
 from dashboard.acting import replays as acting
+from dashboard.acting.replay_confirmation import preview_replay
 from dashboard.acting.replay_request import ReplayRequest, UnusableNameError
+from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.ids import id_of
+from dashboard.pages.confirmation import confirmation_page, consent_of, prompt_for
 from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url
@@ -41,9 +44,7 @@ from dashboard.queries.replays.replay_list import replay_list
 from dashboard.queries.replays.replay_targets import places, queue_names
 from dashboard.queries.replays.visible_replays import visible_replay
 
-_SALT = "a dry run"
-# A dry run of before may be started for so long; seconds.
-_GOOD_FOR_S = 3600
+_SALT = "dry run summary"
 _SHOWS = ((Show.ALL, "All"), (Show.LIVE, "Under way"), (Show.FAILED, "Failed"))
 
 
@@ -102,7 +103,7 @@ def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
 def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Decide on letters in doubt: `do=again` sends them once more, `do=arrived` deletes them from their queue.
 
-    Those that are ticked (`line`), or with `all` every one. To delete takes the queue's name.
+    Those that are ticked (`line`), or with `all` every one. Deleting needs a confirmation.
     """
     replay = visible_replay(rights_for(request), replay_id)
     if replay is None:
@@ -112,16 +113,19 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
         lines = None if "all" in request.POST else [place_of(line) for line in request.POST.getlist("line")]
     except ValueError as error:
         raise Http404("This ledger entry does not exist.") from error
-    problem = "Select at least one letter." if lines is not None and not lines else ""
-    if not again and request.POST.get("name", "").strip() != replay.spec.queue.strip():
-        problem = "The queue's name does not match. No letter was deleted."
+    if lines is not None and not lines:
+        messages.warning(request, "Select at least one letter.")
+        return redirect("pages:replay", replay_id)
+    actor, consent, back = by_request(request), consent_of(request), reverse("pages:replay", args=[replay_id])
     try:
-        if not problem:
-            return redirect("pages:replay", acting.settle(by_request(request), replay.job, lines, again=again).pk)
+        if not again and not consent.token:
+            return confirmation_page(request, acting.preview_settle(actor, replay.job, lines), back)
+        return redirect("pages:replay", acting.settle(actor, replay.job, lines, again=again, consent=consent).pk)
+    except ConfirmationRequiredError as error:
+        return confirmation_page(request, error, back)
     except (ActRefusedError, JobError) as error:
-        problem = str(error)
-    messages.warning(request, problem)
-    return redirect("pages:replay", replay_id)
+        messages.warning(request, str(error))
+    return redirect(back)
 
 
 @never_cache
@@ -129,7 +133,7 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
 def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Choose letters and target, try it out (`do=try`), and start it (`do=start`).
 
-    What is started is what the last dry run was of; other fields are tried out first.
+    A start covers what the last dry run showed, and no more. Changed fields get a new dry run first.
     """
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
@@ -145,23 +149,22 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     spec, errors = form.ask(entered, _target(rights, entered))
     if errors:
         return _form(request, broker, entered, errors=errors)
-    before = _previous_dry_run(request, entered)
+    actor, reason = by_request(request), ""
     try:
-        if entered.to == "nowhere" and entered.typed.strip() != entered.queue.strip():
-            before = None
-            if do == "start":
-                errors = {"typed": "The queue's name does not match. Nothing was deleted."}
-        if do == "start" and before is not None:
-            return redirect("pages:replay", acting.replay(by_request(request), broker, spec, before).pk)
-        first = spec.first if spec.select.all else None
-        dry_run = summarize(acting.try_out(by_request(request), broker, spec), leases.now_ms(), first=first)
+        if do == "start":
+            try:
+                job = acting.replay(actor, broker, spec, _previous_dry_run(request), consent_of(request))
+                return redirect("pages:replay", job.pk)
+            except ConfirmationRequiredError as error:
+                reason = error.reason or "Check this dry run first."
+        report = acting.try_out(actor, broker, spec)
     except UnusableNameError as error:
         return _form(request, broker, entered, errors={error.field: str(error)})
     except (ActRefusedError, JobError) as error:
         return _form(request, broker, entered, problem=str(error))
-    return _form(
-        request, broker, entered, spec=spec, dry_run=dry_run, errors=errors, changed=do == "start" and not errors
-    )
+    dry_run = summarize(report, leases.now_ms(), first=spec.first if spec.select.all else None)
+    prompt = replace(prompt_for(request, preview_replay(broker, spec, report)), reason=reason)
+    return _form(request, broker, entered, spec=spec, dry_run=dry_run, prompt=prompt)
 
 
 def _other_target(request: HttpRequest, entered: form.EnteredReplay) -> tuple[form.EnteredReplay, str]:
@@ -183,13 +186,12 @@ def _target(rights: Rights, entered: form.EnteredReplay) -> Broker | None:
     return broker_or_404(rights, id_of(entered.to_broker))
 
 
-def _previous_dry_run(request: HttpRequest, entered: form.EnteredReplay) -> DryRunSummary | None:
-    """Return the dry run that the page showed, None where there was none or it was of other fields."""
+def _previous_dry_run(request: HttpRequest) -> DryRunSummary | None:
+    """Return the dry run that the page showed, which the replay's page shows again."""
     try:
-        mark, stored = signing.loads(request.POST.get("tried", ""), salt=_SALT, max_age=_GOOD_FOR_S)
+        return msgspec.convert(signing.loads(request.POST.get("tried", ""), salt=_SALT), DryRunSummary)
     except signing.BadSignature:
         return None
-    return msgspec.convert(stored, DryRunSummary) if mark == entered.mark else None
 
 
 def _form(
@@ -202,7 +204,7 @@ def _form(
     errors: dict[str, str] | None = None,
     **more: Any,
 ) -> HttpResponse:
-    signed = signing.dumps([entered.mark, msgspec.to_builtins(dry_run)], salt=_SALT, compress=True) if dry_run else ""
+    signed = signing.dumps(msgspec.to_builtins(dry_run), salt=_SALT, compress=True) if dry_run else ""
     rights = rights_for(request)
     queue = find_queue(rights, broker.pk, entered.vhost, entered.queue, leases.now_ms())
     nouns = LETTERS if queue is None else nouns_of(queue.detail)

@@ -142,10 +142,10 @@ def test_it_pauses_and_resumes(admin: Client, shop: Broker) -> None:
 
 
 def test_it_removes_a_broker_only_when_its_name_is_typed(admin: Client, shop: Broker) -> None:
-    assert "Type" in admin.get(f"/settings/brokers/{shop.pk}/remove").content.decode()
-    assert admin.post(f"/settings/brokers/{shop.pk}/remove", {"name": "Shop"}).status_code == 422
+    mistyped = Page.open(admin, f"/settings/brokers/{shop.pk}/remove").press("Remove shop", typed="Shop")
+    assert (mistyped.status, "Type shop to confirm." in mistyped.text) == (422, True)
     assert Broker.objects.filter(pk=shop.pk).exists()
-    assert admin.post(f"/settings/brokers/{shop.pk}/remove", {"name": "shop"}).status_code == 302
+    assert mistyped.press("Remove shop", typed="shop").path == "/settings/brokers"
     assert not Broker.objects.filter(pk=shop.pk).exists()
 
 

@@ -41,6 +41,11 @@ def field(answer, name):
     return re.search(rf'name="{name}" value="([^"]*)"', answer.content.decode())[1]
 
 
+def confirming(answer):
+    """Return the fields that start what a dry run showed."""
+    return {"tried": field(answer, "tried"), "confirmation": field(answer, "confirmation"), "do": "start"}
+
+
 def test_it_is_tried_out_and_then_started(watched_broker, vhost, shop, admin):
     shop.die([b"a", b"b"])
     address = f"/brokers/{watched_broker.pk}/replay"
@@ -51,12 +56,11 @@ def test_it_is_tried_out_and_then_started(watched_broker, vhost, shop, admin):
     assert "2 go to queue work" in words(tried)
     assert "Replay 2 letters" in words(tried)
     # Another rate was not tried out: the page says what it would do once more.
-    signed = {"tried": field(tried, "tried"), "do": "start"}
-    changed = admin.post(address, asked | signed | {"canary": "1"})
-    assert "You changed the settings" in words(changed)
+    changed = admin.post(address, asked | confirming(tried) | {"canary": "1"})
+    assert "The request has changed since the preview." in words(changed)
     assert "Send 1 letter, then ask" in words(changed)
     assert not Job.objects.exists()
-    started = admin.post(address, asked | signed)
+    started = admin.post(address, asked | confirming(admin.post(address, asked | {"do": "try"})))
     job = Job.objects.get()
     assert started.url == f"/replays/{job.pk}"
     go_on(job)
@@ -78,7 +82,7 @@ def test_queues_that_would_get_duplicates_are_left_out_with_one_click(watched_br
     once = admin.post(address, asked | {"do": "own_queue"})
     assert "2 go to queue work" in words(once)
     assert "duplicate" not in words(once)
-    signed = {"tried": field(once, "tried"), "do": "start", "to": "own_queue"}
+    signed = confirming(once) | {"to": "own_queue"}
     go_on(Job.objects.get(pk=int(admin.post(address, asked | signed).url.rsplit("/", 1)[-1])))
     assert (shop.count("work"), shop.count("audit")) == (2, 2)
 
@@ -158,9 +162,12 @@ def test_letters_in_doubt_are_sent_again_or_deleted(watched_broker, vhost, shop,
 
     settled(do="again", line="0-0")
     assert (shop.count("work"), shop.count("dead")) == (1, 1)
-    assert admin.post(settle, {"do": "arrived", "line": "0-1", "name": "dad"}).url == page
-    assert "No letter was deleted." in words(admin.get(page))
-    settled(do="arrived", line="0-1", name="dead")
+    arrived = {"do": "arrived", "line": "0-1"}
+    asked = admin.post(settle, arrived)
+    assert "Up to 1 message will be deleted on shop." in words(asked)
+    mistyped = admin.post(settle, arrived | {"confirmation": field(asked, "confirmation"), "typed": "dad"})
+    assert "Type dead to confirm. Nothing was changed." in words(mistyped)
+    settled(**arrived, confirmation=field(mistyped, "confirmation"), typed="dead")
     assert (shop.count("work"), shop.count("dead")) == (1, 0)
     assert "in doubt." not in words(admin.get(page))
 
@@ -172,9 +179,7 @@ def test_letters_of_the_inbox_are_replayed(watched_broker, vhost, shop, admin, w
     asked = {"vhost": vhost, "queue": "dead", "inbox": "1", "first": "1"}
     tried = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | {"do": "try"})
     assert "Replay 1 letter" in words(tried)
-    page = admin.post(
-        f"/brokers/{watched_broker.pk}/replay", asked | {"tried": field(tried, "tried"), "do": "start"}
-    ).url
+    page = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | confirming(tried)).url
     wait_until(lambda: Job.objects.get().state == "done", 60, "it is done")
     assert shop.bodies("work") == [b"a"]
     assert "removed from the inbox after the broker confirms it" in words(admin.get(page))

@@ -19,11 +19,13 @@ from brokers.messages.replay.outgoing import DROPPED_HEADERS, Outgoing, Preparer
 from brokers.messages.replay.queue_source import refusal_of
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import headers_of
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.routing_keys import StepBudget, exact
 from brokers.rabbitmq.structs import Queue
+from brokers.registry.connections import amqp_address
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, read_topology
 
@@ -34,7 +36,7 @@ SEARCHED_AT_MOST = 50_000
 _IN_INBOX = "It was moved to the inbox. Returning it to the queue would have destroyed it: it had reached its limit."
 
 # So many queues with a limit are asked for.
-_ASKED_AT_MOST = 20
+ASKED_AT_MOST = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +105,7 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
     if plan.method is not Method.RETURN:
         why = "Reading its letters would take them out of the queue, so none was read."
         lost = lost_if_rejected(spec.target.queue, read_topology(*where)) if spec.target.kind == "queue" else ""
-        return DryRun(total, 0, why=why, lost_if_rejected=lost)
+        return DryRun(total, 0, why=why, lost_if_rejected=lost, full=_overfull_unread(spec, total, *where))
     if facts.queue_type == "classic" and not spec.select.all:
         # Reading a classic queue changes nothing, however many letters it has.
         max_count = SEARCHED_AT_MOST
@@ -127,11 +129,16 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
     return replace(report, examined=report.examined + taken, stay=(*report.stay, Stay(_IN_INBOX, taken)))
 
 
-def examine(letters: Iterable[Delivery], spec: Spec, source: Broker, where: tuple[Broker, str], total: int) -> DryRun:
-    """Say what would become of letters that were read, in the vhost `where` they would go. Raises BrokerError."""
+def examine(
+    letters: Iterable[tuple[Delivery, str]], spec: Spec, source: Broker, where: tuple[Broker, str], total: int
+) -> DryRun:
+    """Say what would become of letters that were read, in the vhost `where` they would go. Raises BrokerError.
+
+    Each comes with the reason why it may have been sent already, or with "".
+    """
     forecast = _Forecast(spec, source, where)
-    for letter in letters:
-        forecast.add(letter)
+    for letter, doubt in letters:
+        forecast.add(letter, doubt)
     return forecast.result(total, *where)
 
 
@@ -153,7 +160,7 @@ class _Forecast:
         self._gone: set[str] = set()
         self._examined = self._chosen = self._size = 0
 
-    def add(self, letter: Delivery) -> None:
+    def add(self, letter: Delivery, doubt: str = "") -> None:
         """Judge a letter."""
         self._examined += 1
         first = self._spec.first
@@ -162,7 +169,7 @@ class _Forecast:
         self._chosen += 1
         self._size += len(letter.body)
         outgoing = self._preparer.prepare(letter, "")
-        why_held = self._departed.judge(letter, digest_of(letter)).note or outgoing.held
+        why_held = self._departed.judge(letter, digest_of(letter)).note or doubt or outgoing.held
         if why_held:
             self._stays[why_held] += 1
         elif not self._preparer.deletes:
@@ -233,7 +240,13 @@ def _with_room(report: DryRun, spec: Spec, topology: Topology, broker: Broker, v
         for name in way.queues
         if name in topology.queues
     ]
-    return replace(report, full=_overfull(broker, vhost, reached, report.size))
+    return replace(report, full=overfull(broker, vhost, reached, report.size))
+
+
+def _overfull_unread(spec: Spec, total: int, broker: Broker, vhost: str) -> tuple[str, ...]:
+    """Check a named target queue's length limit if no message could be read. Raises BrokerError."""
+    queue = read_topology(broker, vhost).queues.get(spec.target.queue) if spec.target.kind == "queue" else None
+    return () if queue is None else overfull(broker, vhost, [(queue, min(total, spec.first or total))], 0)
 
 
 def lost_if_rejected(name: str, topology: Topology) -> str:
@@ -255,7 +268,7 @@ def lost_if_rejected(name: str, topology: Topology) -> str:
     return f"No queue gets key {key or '(empty)'} from {where}, to which {name} sends its dead letters. {remedy}"
 
 
-def _overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float) -> tuple[str, ...]:
+def overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float) -> tuple[str, ...]:
     """Return a sentence for each queue that would drop messages to take so many letters, of `size` bytes each.
 
     Raises BrokerError.
@@ -265,14 +278,21 @@ def _overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], 
         if queue.type != "stream" and (queue.declared or queue.policy or queue.operator_policy):
             more[queue.name] += count
     management, sentences = acting_management(broker), []
-    for name, count in more.most_common(_ASKED_AT_MOST):
+    for name, count in more.most_common(ASKED_AT_MOST):
         try:
             record = management.queue(vhost, name)
         except (ForbiddenError, NotFoundError):
             continue
         limits = limits_of(record)
-        # A queue that is seconds old tells no figures yet.
-        current = {"max-length": record.messages or 0, "max-length-bytes": record.message_bytes or 0}
+        if not limits:
+            continue
+        # The statistics are seconds old, and a new queue has none yet.
+        with connect(amqp_address(broker, vhost), "Warren: dry run") as connection:
+            ready, _ = look.count(connection, name)
+        counted = record.messages or 0
+        length = counted if ready is None else ready + (record.messages_unacknowledged or 0)
+        mean_size = (record.message_bytes or 0) / counted if counted else size
+        current = {"max-length": length, "max-length-bytes": round(length * mean_size)}
         sentence = refusal(name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)})
         sentences += [sentence] if sentence else []
     return tuple(sentences)

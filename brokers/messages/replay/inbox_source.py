@@ -19,7 +19,7 @@ _PLACES = {
     LetterOutcome.SENT_BEFORE: Place.REPLAYED,
 }
 # With one of these in its note a letter may be at its target already.
-_DOUBTS = (inbox_storage.MAY_BE_DOUBLE, MAY_BE_SENT)
+_DOUBTS = (inbox_storage.MAY_BE_DOUBLE, MAY_BE_SENT, inbox_storage.RESTORED)
 IN_DOUBT = "A replay was cut off after it may have been sent."
 
 
@@ -98,7 +98,12 @@ class InboxSource:
         """Nothing has to be returned."""
 
     def _doubt(self, row: InboxLetter) -> str:
-        return "" if self._settles or not any(doubt in row.note for doubt in _DOUBTS) else row.note
+        return "" if self._settles else doubt_of(row.note)
+
+
+def doubt_of(note: str) -> str:
+    """Return an archived message's note if it says that the message may have been sent already, else ""."""
+    return note if any(doubt in note for doubt in _DOUBTS) else ""
 
 
 def letter_of(row: InboxLetter) -> Delivery:

@@ -16,8 +16,10 @@ from brokers.jobs.models import Job, JobState
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.accounts.audit import ActRefusedError, by_command
+from dashboard.acting.replay_confirmation import preview_replay
 from dashboard.acting.replay_request import ReplayRequest
 from dashboard.acting.replays import replay, try_out
+from dashboard.confirmations.contract import Consent, issue_token
 from dashboard.data_folder import COMMAND
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import broker_named, on_prepared_tables
@@ -64,6 +66,12 @@ class Command(WarrenCommand):
         parser.add_argument("--rate", type=float, metavar="R", help="at most R letters a second")
         parser.add_argument("--often", action="store_true", help="also letters that were replayed 3 times or more")
         parser.add_argument("--dry-run", action="store_true", help="send nothing; print what would go where, as JSON")
+        parser.add_argument(
+            "--confirmation",
+            default="",
+            metavar="TOKEN",
+            help="the token from a dry run: move no more messages than it counted, even into a full queue",
+        )
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -86,7 +94,7 @@ class Command(WarrenCommand):
             self._try_out(broker, request)
             return
         try:
-            job = replay(by_command(), broker, request)
+            job = replay(by_command(), broker, request, consent=Consent(options["confirmation"], unchecked=True))
         except (ActRefusedError, jobs.BusyError) as error:
             raise CommandError(str(error)) from error
         try:
@@ -103,7 +111,8 @@ class Command(WarrenCommand):
             report = try_out(by_command(), broker, request)
         except ActRefusedError as error:
             raise CommandError(str(error)) from error
-        self.stdout.write(msgspec.json.encode(report).decode())
+        token = issue_token(by_command(), preview_replay(broker, request, report))
+        self.stdout.write(msgspec.json.encode({**msgspec.to_builtins(report), "confirmation": token}).decode())
         if report.why:
             self.say(report.why)
         for stay in report.stay:

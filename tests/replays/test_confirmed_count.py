@@ -1,0 +1,110 @@
+"""A replay or deletion covers what its dry run showed: the count, a full target, restored messages."""
+
+import json
+import re
+
+import pytest
+
+from brokers.jobs.models import Job
+from brokers.messages import inbox
+from brokers.messages.inbox_storage import RESTORED
+from brokers.messages.models import InboxLetter
+from brokers.messages.replay.queue_source import QueueSource
+from dashboard.accounts.models import Role
+from tests.api.conftest import api_of
+from tests.support.builders import make_user
+from tests.support.letters import go_on
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+@pytest.fixture
+def admin():
+    return make_user("root", Role.ADMINISTRATOR)
+
+
+@pytest.fixture
+def post(admin, watched_broker, vhost):
+    api = api_of(admin)
+
+    def call(**fields):
+        answer = api.call(
+            "POST", "/replays", {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead"} | fields
+        )
+        return answer.status_code, json.loads(answer.content)
+
+    return call
+
+
+def test_replay_into_a_full_queue_needs_a_confirmed_dry_run(any_broker, vhost, shop, post):
+    shop.die([b"a", b"b", b"c"])
+    shop.channel.queue_declare("small", durable=True, arguments={"x-max-length": 4})
+    shop.channel.queue_bind("small", "orders", "#")
+    clean = post(dry_run=True)[1]
+    assert clean["full"] == []
+    for _ in range(2):
+        shop.channel.basic_publish("", "small", b"old")
+
+    for fields in ({}, {"to_queue": "small"}, {"confirmation": clean["confirmation"]}, {"expected_messages": 3}):
+        status, problem = post(**fields)
+        assert (status, "small holds at most 4" in problem.get("detail", "")) == (409, True), fields
+    assert not Job.objects.exists()
+
+    assert post(to_own_queue=True, expected_messages=1)[0] == 201
+    assert go_on(Job.objects.get()).counts["sent"] == 1
+    shop.channel.basic_publish("", "small", b"old")
+    warned = post(dry_run=True)[1]
+    assert warned["full"]
+    assert post(confirmation=warned["confirmation"])[0] == 201
+
+
+def test_restored_messages_are_in_doubt_until_a_user_decides(watched_broker, vhost, shop, admin, post):
+    shop.die([b"restored", b"new"])
+    first, _ = inbox.take(watched_broker, vhost, "dead", 2, "root").ids
+    InboxLetter.objects.filter(pk=first).update(note=RESTORED)
+    page = Page.open(signed_in(admin), f"/brokers/{watched_broker.pk}/inbox", vhost=vhost, name="dead")
+    assert "1 restored message may have been sent already." in page.text
+    assert post(inbox=True, dry_run=True)[1]["stay"] == [{"reason": RESTORED, "count": 1}]
+
+    post(inbox=True)
+    job = go_on(Job.objects.get())
+    assert (job.counts["in_doubt"], shop.bodies("work")) == (1, [b"new"])
+
+    api, settle = api_of(admin), f"/replays/{job.pk}/settle"
+    assert json.loads(api.call("POST", settle, {"again": False, "dry_run": True}).content)["preview"]["messages"] == 1
+    assert api.status(settle, "POST", {"again": False, "expected_messages": 0}) == 409
+    assert api.status(settle, "POST", {"again": True, "dry_run": True}) == 422
+    assert api.status(settle, "POST", {"again": True}) == 201
+    go_on(Job.objects.latest("pk"))
+    assert shop.bodies("work") == [b"restored"]
+
+
+@pytest.mark.slow
+def test_group_deletion_stops_at_the_confirmed_count_after_a_lost_connection(
+    watched_broker, vhost, shop, admin, monkeypatch
+):
+    def publish(prefix, count):
+        for number in range(count):
+            shop.channel.basic_publish("", "dead", f"{prefix} {number}".encode())
+
+    publish("bad old", 100)
+    form = {"vhost": vhost, "queue": "dead", "to": "nowhere", "text": "bad", "do": "try"}
+    page = Page(signed_in(admin).post(f"/brokers/{watched_broker.pk}/replay", form))
+    publish("bad new", 3000)
+    page.press(re.search(r"Delete 100 \w+", page.text)[0], typed="dead")
+    forget, calls = QueueSource.forget, []
+
+    def forget_then_lose_connection(source, messages):
+        forget(source, messages)
+        if messages and not calls:
+            calls.append(len(messages))
+            source.reader.connection.close()
+
+    monkeypatch.setattr(QueueSource, "forget", forget_then_lose_connection)
+    job = go_on(Job.objects.get())
+
+    assert 0 < calls[0] < 100
+    assert (job.state, job.counts["deleted"]) == ("done", 100)
+    shop.wait("dead", 3000 + job.counts["in_doubt"])
+    assert sum(body.startswith(b"bad new") for body in shop.bodies("dead")) == 3000
