@@ -43,10 +43,12 @@ def test_it_lists_queues_and_finds_letters_by_text(here: Broker, vhost: str, sho
 def test_letters_are_discarded_only_with_the_name_typed(here: Broker, vhost: str, shop: Shop) -> None:
     client = kept(here, vhost)
     url, some = address(here, vhost), address(here, vhost, text="CardRefused")
-    wrong = client.post(url, fields(client, url, do="discard", name="other"))
-    assert (wrong.status_code, inbox.letters_of(here, vhost, "dead").count()) == (422, 9)
-    only = client.post(some, fields(client, some, do="discard", name="dead"), follow=True)
-    assert "3 letters discarded." in only.content.decode()
+    wrong = Page(client.get(url)).press("Discard 9…").press(DELETE, typed="other")
+    assert (wrong.status, inbox.letters_of(here, vhost, "dead").count()) == (422, 9)
+    assert (
+        "3 letters discarded."
+        in client.post(some, confirmed(Page(client.get(some)).press("Discard 3…")), follow=True).content.decode()
+    )
     assert inbox.letters_of(here, vhost, "dead").count() == 6
     assert AuditEntry.objects.filter(action="letters.discard", outcome="done").exists()
 
@@ -65,14 +67,15 @@ def test_only_letters_that_the_page_counted_leave(here: Broker, vhost: str, shop
     shop.die([b"new", b"newer"])
     inbox.take(here, vhost, "dead", 2, "b")
     InboxLetter.objects.filter(pk=opened["last"]).update(place=Place.LEAVING)
-    seen = fields(client, url, do="discard", name="dead")
+    stale = confirmed(Page(client.get(url)).press("Discard 10…"))
+    back = fields(client, url, do="back")
     # One that was being sent comes back.
     InboxLetter.objects.filter(pk=opened["last"]).update(place=Place.HERE)
-    for stale in (seen, {"do": "discard", "name": "dead"}):
-        refused = client.post(url, stale)
+    for sent, error in ((stale, "only 10 were confirmed"), (back, "The inbox has changed since you opened this page.")):
+        refused = client.post(url, sent)
         assert (refused.status_code, inbox.letters_of(here, vhost, "dead").count()) == (422, 11)
-        assert "The inbox has changed since you opened this page." in refused.content.decode()
-    answer = client.post(url, opened | {"do": "discard", "name": "dead"}, follow=True)
+        assert error in refused.content.decode()
+    answer = client.post(url, confirmed(Page(client.post(url, opened | {"do": "discard"}))), follow=True)
     assert "9 letters discarded." in answer.content.decode()
     assert [bytes(one.body) for one in inbox.letters_of(here, vhost, "dead")] == [b"new", b"newer"]
 
