@@ -11,6 +11,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from tests.support import misbehaving
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.pages import Page
 
 # Acts commit their intent before they begin: these tests need real transactions.
 pytestmark = pytest.mark.django_db(transaction=True)

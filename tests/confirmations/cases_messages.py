@@ -14,10 +14,12 @@ from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import LIVE, Job
 from brokers.messages import inbox, inbox_storage
+from brokers.messages.replay import queue_pass
 from dashboard.accounts.rights import rights_of
 from dashboard.assistants.acting_tools import replay_messages
 from dashboard.assistants.caller import CALLER, Caller, NoAnswerError
 from dashboard.confirmations.preview import Destructive
+from dashboard.management.commands.replay import Command
 from tests.confirmations.race import QUEUE, Case, Scene
 from tests.support.collected import wait_until
 from tests.support.letters import go_on
@@ -42,6 +44,7 @@ def press(page: Page, button: str, typed: str) -> Callable[[], object]:
 
 
 def declare_work(scene: Scene) -> None:
+    scene.fixture("monkeypatch").setattr(queue_pass, "IDLE_WITHIN_S", 0)
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": QUEUE}
     scene.rabbit.api("PUT", f"queues/{scene.vhost}/work", {"durable": True, "arguments": arguments})
 
@@ -81,7 +84,7 @@ def replay_api(scene: Scene) -> Previewed:
 
 
 def replay_command(scene: Scene) -> Previewed:
-    scene.fixture("worker")
+    scene.fixture("monkeypatch").setattr(Command, "_wait", lambda _command, job: go_on(job))
     command, output = ("replay", "shop", scene.vhost, QUEUE, "--to-own-queue"), io.StringIO()
     call_command(*command, "--dry-run", stdout=output)
     report = json.loads(output.getvalue())

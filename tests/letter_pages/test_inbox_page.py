@@ -14,6 +14,9 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.letter_pages.test_queue_page import client_of
 from tests.support.builders import make_user
 from tests.support.letters import Shop
+from tests.support.pages import Page
+
+DELETE = "Delete archived messages"
 
 
 def address(broker: Broker, vhost: str, **more: str) -> str:
@@ -38,6 +41,10 @@ def test_it_lists_queues_and_finds_letters_by_text(here: Broker, vhost: str, sho
     assert "Replay 3…" in page
     assert "ProviderTimeout" not in page
     assert "No letter contains this text" in client.get(address(here, vhost, text="nowhere")).content.decode()
+
+
+def confirmed(question: Page) -> dict[str, str]:
+    return question.fields(DELETE) | {"typed": "dead"}
 
 
 def test_letters_are_discarded_only_with_the_name_typed(here: Broker, vhost: str, shop: Shop) -> None:
