@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from brokers.messages.identity import digest
-from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import headers_of
@@ -18,15 +17,10 @@ from brokers.rabbitmq.amqp.wire import wait
 from brokers.rabbitmq.deaths import deaths
 from brokers.rabbitmq.errors import BrokerError
 from tests.support.brokers import TestBroker
+from tests.support.looking import address_of
 
 PERSISTENT = b"\x10\x00\x02"
 WORK, DEAD = b"work", b"dead"
-
-
-def address_of(broker: TestBroker, vhost: str) -> Address:
-    """Return where a test's broker speaks AMQP."""
-    port = int(broker.amqp.rsplit("/", 1)[0].rsplit(":", 1)[1])
-    return Address("127.0.0.1", port, None, broker.username, broker.password, vhost)
 
 
 def patient(broker: TestBroker, vhost: str, seconds: float = 60) -> Connection:

@@ -40,6 +40,8 @@ class ProbeRound(models.Model):
     failed = models.CharField(max_length=12, blank=True, default="")
     sentence = models.TextField(blank=True, default="")
     remedy = models.TextField(blank=True, default="")
+    # The step failed because of Warren's settings or permissions. That is not an outage.
+    not_set_up = models.BooleanField(default=False, db_default=False)
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "at_ms"], name="probe_round_at")]

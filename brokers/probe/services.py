@@ -38,7 +38,8 @@ def probe(broker: Broker, request: Probe) -> list[ProbeRound]:
     try:
         addresses, down = listeners(broker, request.vhost, tls=request.tls)
     except BrokerError as error:
-        rows = [_row(broker, at_ms, request, "", _unreached(error.sentence, error.remedy))]
+        result = replace(_unreached(error.sentence, error.remedy), not_set_up=flow.is_setup_error(error))
+        rows = [_row(broker, at_ms, request, "", result)]
     else:
         remedy = "Start the node, or check its network. Its log says why it stopped."
         rows = [
@@ -108,4 +109,5 @@ def _row(broker: Broker, at_ms: int, request: Probe, address: str, result: flow.
         failed=result.failed or "",
         sentence=result.sentence,
         remedy=result.remedy,
+        not_set_up=result.not_set_up,
     )

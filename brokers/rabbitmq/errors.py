@@ -8,6 +8,8 @@ import shlex
 from collections.abc import Iterable
 from enum import StrEnum
 
+GRANT_LEVEL = "Grant the permission on the broker. The broker's settings page in Warren has the commands."
+
 
 class ErrorKind(StrEnum):
     """Short, stable names of failures; stored and counted, so they never change their meaning."""
@@ -91,6 +93,14 @@ class ForbiddenError(AnswerError):
         self.missing_tag = missing_tag
 
 
+class PermissionRefusedError(ForbiddenError):
+    """The user lacks a configure, write or read permission. `reason` names it and the vhost, but no host."""
+
+    def __init__(self, username: str, needs: str, resource: str, vhost: str, where: str, *, status: int) -> None:
+        self.reason = f"access to {resource} in vhost {quoted(vhost)}: {clipped(username, 80)} needs {needs}."
+        super().__init__(f"{where} refused {self.reason}", GRANT_LEVEL, missing_tag="", status=status)
+
+
 class NotFoundError(AnswerError):
     """The API is there, the object is not."""
 
@@ -114,11 +124,11 @@ class NoPermissionRowError(AnswerError):
     RabbitMQ 3.10 and 4.0 answer 401, 4.3 answers 404 [measured].
     """
 
-    def __init__(self, vhost: str, username: str, where: str, *, status: int | None = None) -> None:
+    def __init__(self, vhost: str, username: str, where: str, *, status: int | None = None, remedy: str = "") -> None:
         super().__init__(
             ErrorKind.NO_PERMISSION_ROW,
             f"{username or 'The user'} has no permission row in the vhost {quoted(vhost)} of {where}.",
-            f"Run {grant_command(vhost, username)}",
+            remedy or f"Run {grant_command(vhost, username)}",
             status=status,
         )
         self.vhost = vhost

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from brokers.rabbitmq.errors import BrokerError, NotFoundError, RejectedError
+from brokers.rabbitmq.errors import BrokerError, NotFoundError, PermissionRefusedError, RejectedError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.rights import Rights
@@ -17,6 +17,8 @@ def explain(rights: Rights, broker: Broker, error: BrokerError) -> str:
         return f"{error.sentence} {error.remedy}"
     if isinstance(error, RejectedError):
         return f"{broker.name} refused this: {error.reason.rstrip('.')}. {error.remedy}"
+    if isinstance(error, PermissionRefusedError):
+        return f"{broker.name} refused {error.reason} Ask the broker's administrator to grant it."
     if isinstance(error, NotFoundError):
         return f"{broker.name} does not have that. It may have been deleted meanwhile."
     return (

@@ -25,8 +25,13 @@ def probe(actor: Actor, broker: Broker, options: Probe) -> list[ProbeRound]:
     with act(actor, "probe.run", needs=Role.OPERATOR, broker=broker, vhost=options.vhost, intent=intent) as done:
         _check(broker, options)
         rounds = services.probe(broker, options)
-        failed = [attempt for attempt in rounds if attempt.failed]
-        done.sentence = f"It ended at the step {failed[0].failed}." if failed else "The message went all the way."
+        failed = [attempt for attempt in rounds if attempt.failed and not attempt.not_set_up]
+        if failed:
+            done.sentence = f"It ended at the step {failed[0].failed}."
+        elif any(attempt.not_set_up for attempt in rounds):
+            done.sentence = "Probe not set up."
+        else:
+            done.sentence = "The message went all the way."
     return rounds
 
 

@@ -39,6 +39,7 @@ class Round(Schema):
     took_ms: float
     steps: list[ProbeStep]
     failed: str | None
+    not_set_up: bool = Field(description="The step failed because of Warren's settings or permissions: no outage.")
     sentence: str
     remedy: str
 
@@ -90,6 +91,7 @@ def _round(row: ProbeRound) -> Round:
         took_ms=round(row.took_ms, 3),
         steps=[ProbeStep(step=step, began_ms=began, took_ms=took) for step, began, took in row.steps],
         failed=row.failed or None,
+        not_set_up=row.not_set_up,
         sentence=row.sentence,
         remedy=row.remedy,
     )

@@ -1,10 +1,10 @@
 """Our AMQP client against real brokers: messages go through byte for byte, and refusals come as sentences."""
 
 import time
+from dataclasses import replace
 
 import pytest
 
-from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.errors import TooLargeError
 from brokers.rabbitmq.amqp.fields import Field
@@ -12,12 +12,7 @@ from brokers.rabbitmq.amqp.frames import header_frame_size
 from brokers.rabbitmq.amqp.properties import NONE, Properties, encode
 from brokers.rabbitmq.amqp.wire import wait
 from brokers.rabbitmq.errors import NotFoundError, UnauthorisedError
-from tests.support.brokers import TestBroker
-
-
-def address_of(broker: TestBroker, vhost: str, password: str | None = None) -> Address:
-    port = int(broker.amqp.rsplit("/", 1)[0].rsplit(":", 1)[1])
-    return Address("127.0.0.1", port, None, broker.username, password or broker.password, vhost)
+from tests.support.looking import address_of
 
 
 def settle(connection, channel, publishes: int) -> None:
@@ -95,8 +90,8 @@ def test_it_takes_no_more_than_the_prefetch(broker, vhost):
 
 def test_a_refusal_is_a_sentence(broker, vhost):
     with pytest.raises(UnauthorisedError, match="does not let"):
-        connect(address_of(broker, vhost, "wrong"), "test")
-    with pytest.raises(NotFoundError, match="into the vhost nowhere"):
+        connect(replace(address_of(broker, vhost), password="wrong"), "test")
+    with pytest.raises(NotFoundError, match="can't open vhost “nowhere”"):
         connect(address_of(broker, "nowhere"), "test")
     with connect(address_of(broker, vhost), "test") as connection:
         channel = connection.channel()

@@ -90,7 +90,7 @@ def test_reading_goes_on_where_a_safety_queue_can_not_be_removed(
     left = queue_lock.left_on_broker(narrow, vhost, "dlq")
     assert left is not None
     assert "the queue warren.safety.a" in left.sentence
-    assert "ACCESS_REFUSED" in left.reason
+    assert "refused access to queue" in left.reason
     # An administrator gives the user the right.
     broker.api("PUT", f"permissions/{vhost}/{narrow.username}", {"configure": ".*", "write": ".*", "read": ".*"})
     assert queue_lock.end_abandoned() == 0

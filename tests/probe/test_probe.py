@@ -2,7 +2,6 @@
 
 import re
 import socket
-from dataclasses import replace
 from html import unescape
 
 import pytest
@@ -10,12 +9,15 @@ from django.test import Client
 
 from brokers.leases import now_ms
 from brokers.probe import flow, services
+from brokers.probe.last_round import last_figures
 from brokers.probe.models import ProbePlan, ProbeRound
 from brokers.probe.services import Probe
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Node
+from brokers.registry import services as registry
 from brokers.registry.connections import amqp_address, http_clients
 from brokers.registry.details import VhostDetail
+from brokers.registry.settings import BrokerInput
 from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
@@ -53,6 +55,7 @@ def test_a_step_that_fails_is_named_with_what_the_broker_says(any_broker, vhost)
     (one,) = services.probe(row, Probe(f"{vhost}-not-there", "classic"))
     assert (one.failed, [step for step, _, _ in one.steps]) == ("open", ["connect"])
     assert f"{vhost}-not-there" in one.sentence
+    assert not one.not_set_up
 
 
 def test_the_broker_deletes_what_a_killed_round_leaves(any_broker, vhost, monkeypatch):
@@ -105,16 +108,55 @@ def test_a_viewer_reads_and_does_not_probe(any_broker, vhost):
     assert not ProbeRound.objects.exists()
 
 
-def test_a_missing_permission_names_its_step(broker, vhost):
-    name, password = broker.make_watcher(vhost)
-    address = replace(amqp_address(watched(broker), vhost), username=name, password=password)
+def test_a_refused_permission_is_not_an_outage(broker, vhost):
+    name, password = broker.make_watcher()
+    monitoring = {"management_url": broker.management, "username": broker.username, "password": broker.password}
+    row = registry.add(BrokerInput(name="shop", acting_username=name, acting_password=password, **monitoring))
+    cases = [
+        (None, "open", "no permission row"),
+        (("", "", ""), "declare", flow.PREFIX),
+        ((".*", "", ""), "bind", "refused access to queue"),
+        ((".*", ".*", ""), "bind", "refused access to exchange “amq.direct”"),
+    ]
     try:
-        for protocol in flow.PROTOCOLS if broker.release >= (4,) else flow.PROTOCOLS[:1]:
-            refused = flow.run(address, "classic", 60, protocol)
-            assert refused.failed is flow.Step.DECLARE
-            assert flow.PREFIX in refused.sentence
+        for permissions, step, reason in cases:
+            if permissions:
+                body = dict(zip(("configure", "write", "read"), permissions, strict=True))
+                broker.api("PUT", f"permissions/{vhost}/{name}", body)
+            for protocol in protocols(broker):
+                (one,) = services.probe(row, Probe(vhost, "classic" if permissions else "quorum", protocol))
+                assert (one.failed, one.not_set_up) == (step, True), one.sentence
+                assert reason in one.sentence
+                assert f"vhost “{vhost}”" in one.sentence
+                assert last_figures(row.pk, now_ms()) == {}
     finally:
         broker.delete_user(name)
+    client = Client()
+    client.force_login(make_user("root", Role.ADMINISTRATOR))
+    page = words(client.get(f"/brokers/{row.pk}/probe"))
+    assert "Probe not set up" in page
+    assert "fails" not in page
+
+
+def test_quorum_rounds_reuse_names_without_sharing_a_queue(broker, vhost, monkeypatch):
+    address, names, reserve = amqp_address(watched(broker), vhost), [], flow._reserve_name
+    monkeypatch.setattr(flow, "_reserve_name", lambda *args: names.append(reserve(*args)) or names[-1])
+    for protocol in protocols(broker) * 2:
+        assert flow.run(address, "quorum", protocol=protocol).sentence == ""
+    ((queue, lock),) = set(names)
+
+    with broker.connect(vhost) as other_round:
+        channel = other_round.channel()
+        channel.queue_declare(lock, exclusive=True)
+        channel.queue_declare(queue, durable=True)
+        for protocol in protocols(broker):
+            assert flow.run(address, "quorum", protocol=protocol).sentence == ""
+            assert names[-1][0] != queue
+        channel.queue_declare(queue, passive=True)
+        channel.queue_delete(lock)
+    # The other round's queue is a leftover now.
+    assert flow.run(address, "quorum").sentence == ""
+    assert names[-1][0] == queue
 
 
 def test_each_entered_address_is_probed_and_tls_never_falls_back(any_broker, vhost):
@@ -144,6 +186,10 @@ def test_a_person_limited_to_a_vhost_sees_no_host(client):
         text = client.get(path).content.decode()
         assert "This step failed" in text
         assert "secret" not in text
+
+
+def protocols(broker):
+    return flow.PROTOCOLS if broker.release >= (4,) else flow.PROTOCOLS[:1]
 
 
 def words(answer):

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import random
-from urllib.parse import urlsplit
 
 from brokers.rabbitmq.amqp import frames as f
-from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Decimal, Field, Table, encode_table
@@ -14,6 +12,7 @@ from brokers.rabbitmq.amqp.properties import Properties, encode
 from brokers.rabbitmq.routing import Router
 from brokers.rabbitmq.structs import Binding, Exchange
 from tests.support.brokers import TestBroker
+from tests.support.looking import address_of
 
 _BIND, _BIND_OK = 0x00320014, 0x00320015
 _DECLARE, _DECLARE_OK = 0x0028000A, 0x0028000B
@@ -39,8 +38,7 @@ VALUES = [
 def test_it_compares_headers_as_a_real_broker_does(broker: TestBroker, vhost: str) -> None:
     chance = random.Random(1)
     queues = [f"q{number}" for number in range(20)]
-    url = urlsplit(broker.amqp)
-    address = Address(url.hostname or "", url.port or 0, None, broker.username, broker.password, vhost)
+    address = address_of(broker, vhost)
     with connect(address, "Warren: test") as connection:
         channel = connection.channel()
         asked = b"\0\0" + f.short(b"h") + f.short(b"headers") + b"\2" + f.long(b"")

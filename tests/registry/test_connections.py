@@ -62,7 +62,7 @@ def test_it_tells_nodes_on_one_machine_apart_by_port() -> None:
 
 
 def test_an_address_shows_no_password() -> None:
-    shown = repr(Address("::1", 5672, None, "shop", "hidden", "/"))
+    shown = repr(Address("::1", 5672, None, "shop", "hidden", "/", Endpoint("http://[::1]", "shop", "hidden")))
     assert "hidden" not in shown
     assert "[::1]:5672" in shown
 
@@ -107,7 +107,7 @@ def test_it_says_what_to_do_where_nobody_can_sign_in() -> None:
     nobody = make_broker(username="", amqp_urls="amqp://127.0.0.1:9")
     with pytest.raises(BrokerError) as caught:
         connections.amqp_address(nobody, "/")
-    assert "acting user" in caught.value.remedy
+    assert "management user" in caught.value.remedy
 
 
 @pytest.mark.django_db

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass, field, replace
-from urllib.parse import urlsplit
 
 from brokers.messages.look_plan import GiveBack, Guard, Method, QueueFacts, WayToLook, may_return, plan
-from brokers.rabbitmq.amqp.address import Address
+from brokers.rabbitmq.amqp.address import Address, address_at
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import headers_of
 from brokers.rabbitmq.deaths import delivery_count
+from brokers.rabbitmq.endpoint import Endpoint
 from tests.support.brokers import TestBroker
 
 
@@ -27,8 +27,7 @@ class Looked:
 
 def address_of(broker: TestBroker, vhost: str) -> Address:
     """Return the broker's AMQP address with its administrator."""
-    url = urlsplit(broker.amqp)
-    return Address(url.hostname or "", url.port or 5672, None, broker.username, broker.password, vhost)
+    return address_at(Endpoint(broker.management, broker.username, broker.password), broker.amqp, vhost)
 
 
 def text(value: str) -> Field:

@@ -31,6 +31,8 @@ class Address:
     username: str
     password: str
     vhost: str
+    # The management API that must confirm each connection to this listener.
+    endpoint: Endpoint
 
     @property
     def where(self) -> str:
@@ -58,7 +60,7 @@ def locate(endpoint: Endpoint, overview: Callable[[], Overview], vhost: str, nod
         raise UnauthorisedError(
             ErrorKind.UNAUTHORISED,
             f"No user is entered for {endpoint.address}, so nobody can sign in by AMQP.",
-            "Enter an acting user on the broker's settings page.",
+            "Enter a management user on the broker's settings page.",
         )
     urls = list(endpoint.amqp_urls) or _listener_urls(endpoint, overview(), node)
     url = urls[0] if len(urls) == 1 else next((candidate for candidate in urls if _accepts(candidate)), urls[0])
@@ -77,6 +79,7 @@ def address_at(endpoint: Endpoint, url: str, vhost: str) -> Address:
         # RabbitMQ takes an OAuth 2 token in the place of the password.
         password=user.token or user.password,
         vhost=vhost,
+        endpoint=endpoint,
     )
 
 
@@ -119,7 +122,7 @@ def _listener_urls(endpoint: Endpoint, overview: Overview, node: str | None) -> 
         raise AnswerError(
             ErrorKind.NOT_FOUND,
             f"{endpoint.address} does not report where it listens for AMQP.",
-            "Enter its AMQP address on the broker's settings page, like amqp://rabbit.example.org:5672.",
+            "Enter its AMQP URL on the broker's settings page, like amqp://rabbit.example.org:5672.",
         )
     if endpoint.scheme == "https" and urls[0].startswith("amqp:") and not is_loopback(endpoint.host):
         raise AnswerError(

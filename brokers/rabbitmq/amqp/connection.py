@@ -14,18 +14,22 @@ import socket
 import struct
 import time
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
 
+from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel
-from brokers.rabbitmq.amqp.errors import no_vhost, not_signed_in
+from brokers.rabbitmq.amqp.errors import not_signed_in, vhost_refused
 from brokers.rabbitmq.amqp.fields import Field, Table, encode_table
+from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY, open_verified
 from brokers.rabbitmq.amqp.wire import FRAME_MAX, Wire
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
 from brokers.rabbitmq.network_errors import explain
 
 _HEARTBEAT_S = 60
+_EXCLUSIVE = b"\x04"
 _ABILITIES = (
     "publisher_confirms",
     "consumer_cancel_notify",
@@ -36,7 +40,11 @@ _ABILITIES = (
 
 
 def connect(address: Address, name: str, timeout: float = 10.0) -> Connection:
-    """Open a connection and sign in; `name` is what RabbitMQ lists it under. Raises BrokerError with a sentence."""
+    """Open a connection, sign in and verify the broker (see `verification`); RabbitMQ lists it under `name`.
+
+    Raises BrokerError: UnverifiedBrokerError if the address may lead to another broker, and UnreachableError also if
+    the management API is unreachable.
+    """
     connection = reach(address, timeout)
     try:
         connection.open(name)
@@ -74,13 +82,30 @@ class Connection(Wire):
         channel.call(f.CHANNEL_OPEN, b"\x00", f.CHANNEL_OPEN_OK)
         return channel
 
-    def open(self, name: str) -> None:
-        """Shake hands. Raises BrokerError."""
+    def open(self, name: str) -> float:
+        """Sign in and verify the broker. Return the seconds spent on verifying. Raises BrokerError."""
+        return open_verified(self._address, self._socket, partial(self._handshake, name), self, self.timeout)
+
+    def declare_exclusive(self, name: str) -> None:
+        """Declare a classic queue that RabbitMQ deletes when the connection ends. Raises BrokerError."""
+        channel = self.channel()
+        arguments = encode_table(((b"x-queue-type", Field("S", b"classic")),))
+        request = b"\x00\x00" + f.short(name.encode()) + _EXCLUSIVE + f.long(arguments)
+        channel.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
+        channel.close()
+
+    def delete_queue(self, name: str) -> None:
+        """Delete a queue, if it exists. Raises BrokerError."""
+        channel = self.channel()
+        channel.delete(name.encode(), only_empty=False)
+        channel.close()
+
+    def _handshake(self, name: str, nonce: str) -> None:
         self.write(f.PROTOCOL)
         self._expect(f.CONNECTION_START)
         user, password = self._address.username.encode(), self._address.password.encode()
         sign_in = f.short(b"PLAIN") + f.long(b"\x00" + user + b"\x00" + password) + f.short(b"en_US")
-        self.write(f.method(0, f.CONNECTION_START_OK, f.long(encode_table(_client(name))) + sign_in))
+        self.write(f.method(0, f.CONNECTION_START_OK, f.long(encode_table(_client(name, nonce))) + sign_in))
         try:
             limits = self._expect(f.CONNECTION_TUNE)
         except BrokerError as error:
@@ -98,7 +123,7 @@ class Connection(Wire):
         except BrokerError as error:
             if error.status in {530, 403, 404}:
                 vhost, user_name = self._address.vhost, self._address.username
-                raise no_vhost(self.where, vhost, user_name, error.sentence) from error
+                raise vhost_refused(self.where, vhost, user_name, error.sentence) from error
             raise
 
     def close(self) -> None:
@@ -115,13 +140,14 @@ class Connection(Wire):
         return self.call(b"", (number,))[1]
 
 
-def _client(name: str) -> Table:
+def _client(name: str, nonce: str) -> Table:
     def text(value: str) -> Field:
         return Field("S", value.encode())
 
     return (
         (b"product", text("Warren")),
         (b"connection_name", text(name)),
+        (NONCE_PROPERTY.encode(), text(nonce)),
         (b"capabilities", Field("F", tuple((ability.encode(), Field("t", True)) for ability in _ABILITIES))),
     )
 
@@ -130,12 +156,15 @@ def open_socket(address: Address, timeout: float) -> socket.socket:
     """Return a non-blocking socket, with TLS where the address has it. Raises BrokerError."""
     url = f"{'https' if address.tls else 'http'}://{address.where}"
     started = time.monotonic()
+    deadline_sockets.CALL.begin(timeout, 2 * timeout)
     try:
-        sock = socket.create_connection((address.host, address.port), timeout)
+        guarded = deadline_sockets.connect(deadline_sockets.resolve(address.host, address.port, timeout), timeout)
     except OSError as error:
         raise explain(error, url, time.monotonic() - started) from error
+    # A plain socket: an AMQP connection outlives the deadline of the call that opened it.
+    sock = socket.socket(fileno=guarded.detach())
     try:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.settimeout(timeout)
         if address.tls is not None:
             sock = address.tls.wrap_socket(sock, server_hostname=address.host)
     except OSError as error:

@@ -2,16 +2,42 @@
 
 from __future__ import annotations
 
+import re
+
 from brokers.rabbitmq.errors import (
+    GRANT_LEVEL,
     AnswerError,
     BrokerError,
     ErrorKind,
     ForbiddenError,
+    NoPermissionRowError,
     NotFoundError,
+    PermissionRefusedError,
     UnauthorisedError,
     UnreachableError,
+    quoted,
     unwrapped,
 )
+
+# 3.10 doesn't name the permission. AMQP cuts the text at 255 bytes.
+_REFUSED = re.compile(
+    r"(?:(?P<permission>configure|write|read) )?access to (?P<kind>queue|exchange|topic) '(?P<name>.*?)' "
+    r"(?:in exchange '.*?' )?in vhost '(?P<vhost>.*)' refused for user '(?P<user>.*)'",
+    re.DOTALL,
+)
+# The permission that a method needs on a queue and on an exchange, by class and method ID.
+_NEEDED: dict[tuple[int, ...], dict[str, str]] = {
+    (40, 10): {"exchange": "configure"},  # exchange.declare
+    (40, 20): {"exchange": "configure"},  # exchange.delete
+    (50, 10): {"queue": "configure", "exchange": "write"},  # queue.declare, with a dead-letter exchange
+    (50, 20): {"queue": "write", "exchange": "read"},  # queue.bind
+    (50, 30): {"queue": "read"},  # queue.purge
+    (50, 40): {"queue": "configure"},  # queue.delete
+    (60, 20): {"queue": "read"},  # basic.consume
+    (60, 40): {"exchange": "write", "topic": "write"},  # basic.publish
+    (60, 70): {"queue": "read"},  # basic.get
+}
+_ENTER_URL = "Enter this broker's AMQP URL on its settings page, like amqp://rabbit.example.org:5673."
 
 
 class ClosedError(UnreachableError):
@@ -26,13 +52,17 @@ class TooLargeError(AnswerError):
     """A message's headers and properties don't fit into a frame. It was not sent."""
 
 
-def closed(code: int, text: str, where: str, *, connection: bool) -> BrokerError:
-    """Return the error that a channel.close or connection.close stands for."""
+class UnverifiedBrokerError(AnswerError):
+    """The connection may lead to another broker than the management API. No message was touched."""
+
+
+def closed(code: int, text: str, where: str, *, connection: bool, method: tuple[int, ...] = ()) -> BrokerError:
+    """Return the error for a channel.close or connection.close. `method` has the class and method ID that failed."""
     reason = unwrapped(text, 300)
     if code == 403:
-        return ForbiddenError(
+        return permission_refused(text, where, method) or ForbiddenError(
             f"{where} refuses this: {reason}",
-            "Give the acting user the permission in this vhost, or enter another user on the broker's settings.",
+            "Check the management user's permissions in this vhost. The broker's log has more.",
             missing_tag="",
             status=code,
         )
@@ -44,6 +74,40 @@ def closed(code: int, text: str, where: str, *, connection: bool) -> BrokerError
     if code == 405:
         remedy = "Another consumer has the queue for itself. Stop it first."
     return ChannelClosedError(ErrorKind.REFUSED_REQUEST, f"{where}: {reason}", remedy, status=code)
+
+
+def permission_refused(text: str, where: str, method: tuple[int, ...] = ()) -> PermissionRefusedError | None:
+    """Return the error for RabbitMQ's "access to … refused", or None for any other text."""
+    match = _REFUSED.search(text)
+    if match is None:
+        return None
+    permission = match["permission"] or _NEEDED.get(method, {}).get(match["kind"], "required")
+    needs, resource = f"the {permission} permission", f"{match['kind']} {quoted(match['name'])}"
+    return PermissionRefusedError(match["user"], needs, resource, match["vhost"], where, status=403)
+
+
+def unverified(where: str, management: str, username: str, vhost: str, *, needs_marker: bool) -> UnverifiedBrokerError:
+    """Return the error for a connection that the management API doesn't show."""
+    grant = (
+        f" If the URL is correct and NAT or a proxy is in between, grant {username} the configure permission "
+        f"^warren\\. in vhost {quoted(vhost)}."
+    )
+    return UnverifiedBrokerError(
+        ErrorKind.WRONG_CLUSTER,
+        f"AMQP at {where} may be a different broker: the management API at {management} doesn't show Warren's "
+        "connection.",
+        _ENTER_URL + (grant if needs_marker else ""),
+    )
+
+
+def wrong_broker(where: str, management: str, vhost: str) -> UnverifiedBrokerError:
+    """Return the error for a listener that lacks a vhost of the management API."""
+    return UnverifiedBrokerError(
+        ErrorKind.WRONG_CLUSTER,
+        f"AMQP at {where} is a different broker: it has no vhost {quoted(vhost)}, but the management API at "
+        f"{management} has.",
+        _ENTER_URL,
+    )
 
 
 def lost(where: str, why: str = "the connection ended") -> ClosedError:
@@ -94,15 +158,17 @@ def not_signed_in(where: str, username: str, reason: str) -> UnauthorisedError:
     return UnauthorisedError(
         ErrorKind.UNAUTHORISED,
         f"{where} does not let {username or 'this user'} sign in by AMQP: {unwrapped(reason)}",
-        "Check user name and password. A user without a password, and guest from another machine, can't sign in.",
+        "Check the username and password. A user without a password, and guest from another machine, can't sign in. "
+        "If this port belongs to a different broker, enter the AMQP URL on the settings page.",
     )
 
 
-def no_vhost(where: str, vhost: str, username: str, reason: str) -> NotFoundError:
-    """Return the error for a vhost that can't be opened."""
-    return NotFoundError(
-        ErrorKind.NO_PERMISSION_ROW,
-        f"{where} does not let {username} into the vhost {vhost}: {unwrapped(reason)}",
-        "Check that the vhost exists, and give the user a permission row in it.",
-        status=530,
-    )
+def vhost_refused(where: str, vhost: str, username: str, reason: str) -> AnswerError:
+    """Return the error for a vhost that can't be opened: NotFoundError only if it doesn't exist."""
+    if "refused for user" in reason and "limit" not in reason.rpartition("refused for user")[2].partition(":")[2]:
+        return NoPermissionRowError(vhost, username, where, status=530, remedy=GRANT_LEVEL)
+    sentence = f"{username or 'The user'} can't open vhost {quoted(vhost)}: {unwrapped(reason)}"
+    if reason.endswith("not found"):
+        return NotFoundError(ErrorKind.NO_PERMISSION_ROW, sentence, "Check that the vhost exists.", status=530)
+    remedy = "Check the user's permissions, and the connection limits of the user and the vhost."
+    return AnswerError(ErrorKind.REFUSED_REQUEST, sentence, remedy, status=530)

@@ -7,11 +7,13 @@ import struct
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from brokers.rabbitmq.amqp.address import Address
-from brokers.rabbitmq.amqp.connection import open_socket
-from brokers.rabbitmq.amqp.errors import lost, no_amqp, not_signed_in, too_slow
+from brokers.rabbitmq.amqp.connection import connect, open_socket
+from brokers.rabbitmq.amqp.errors import ClosedError, lost, no_amqp, not_signed_in, permission_refused, too_slow
+from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY, open_verified
 from brokers.rabbitmq.amqp10.codec import Described, Symbol, UByte, decode, encode
 from brokers.rabbitmq.errors import AnswerError, BrokerError, ErrorKind, unwrapped
 
@@ -40,10 +42,46 @@ class Session:
         self._deadline = 0.0
         self._sent = self._first_incoming = 0
         self._credited: set[int] = set()
+        self._active = False
         self.blocked = ""
 
-    def open(self, name: str) -> None:
-        """Sign in and open the vhost."""
+    def open(self, name: str) -> float:
+        """Sign in, open the vhost and verify the broker. Return the seconds spent on verifying."""
+        return open_verified(self._address, self._socket, partial(self._handshake, name), self, self._timeout)
+
+    def declare_exclusive(self, name: str) -> None:
+        """Declare a classic queue that RabbitMQ deletes when the connection ends."""
+        with self._session():
+            self.manage("PUT", f"/queues/{name}", {"exclusive": True, "arguments": {"x-queue-type": "classic"}})
+
+    def delete_queue(self, name: str) -> None:
+        """Delete a queue, if it exists."""
+        with self._session():
+            self.manage("DELETE", f"/queues/{name}")
+
+    @contextmanager
+    def _session(self) -> Iterator[None]:
+        """Run the body in a session. Afterwards a session is active only if one was before, even after a refusal."""
+        was_active = self._active
+        if not was_active:
+            self.begin()
+        try:
+            yield
+        except AnswerError:
+            self._end()
+            if was_active:
+                self.begin()
+            raise
+        if not was_active:
+            self._end()
+
+    def _end(self) -> None:
+        self._send(_END, [])
+        # The broker may have ended the session first.
+        if self._active:
+            self._expect(_END)
+
+    def _handshake(self, name: str, nonce: str) -> None:
         address = self._address
         self._greet(_SASL)
         self._expect(_SASL_MECHANISMS)
@@ -51,11 +89,18 @@ class Session:
         if self._expect(_SASL_OUTCOME)[0].field(0) != 0:
             raise not_signed_in(address.where, address.username, "authentication failed")
         self._greet(_AMQP)
-        self._send(_OPEN, [name, f"vhost:{address.vhost}", _FRAME_MAX])
-        self._expect(_OPEN)
+        properties = {Symbol(NONCE_PROPERTY): nonce}
+        self._send(_OPEN, [name, f"vhost:{address.vhost}", _FRAME_MAX, *[None] * 6, properties])
+        try:
+            self._expect(_OPEN)
+        except (AnswerError, ClosedError):
+            # RabbitMQ can hang up without a reason if the vhost is missing or forbidden. AMQP 0-9-1 raises the reason.
+            connect(address, name, self._timeout).close()
+            raise
 
     def begin(self) -> None:
         """Begin the session, and attach the pair of links for `manage`."""
+        self._sent, self._credited, self._active = 0, set(), True
         self._send(_BEGIN, [None, 0, _WINDOW, _WINDOW])
         self._first_incoming = self._number(self._expect(_BEGIN)[0], 1)
         self._attach(_REQUESTS, _MANAGEMENT)
@@ -148,6 +193,7 @@ class Session:
             if performative.code == _FLOW and performative.field(6):
                 self._credited.add(self._number(performative, 4))
             if performative.code in {_DETACH, _END, _CLOSE}:
+                self._active = self._active and performative.code == _DETACH
                 error = performative.field(2 if performative.code == _DETACH else 0)
                 if error or performative.code != code:
                     raise self._refusal((error.field(1) or error.field(0)) if isinstance(error, Described) else None)
@@ -171,10 +217,10 @@ class Session:
         return number
 
     def _refusal(self, reason: object) -> AnswerError:
-        return AnswerError(
+        return permission_refused(str(reason), self._address.where) or AnswerError(
             ErrorKind.REFUSED_REQUEST,
             f"{self._address.where} refuses this: {unwrapped(str(reason or 'it gives no reason'), 300)}",
-            "Check the vhost and the acting user's permissions in it. The broker's log has more.",
+            "Check the vhost and the management user's permissions in it. The broker's log has more.",
         )
 
     def _write(self, data: bytes) -> None:

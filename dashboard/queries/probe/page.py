@@ -57,6 +57,8 @@ class StepRow:
     width: float
     slow: bool = False
     failed: bool = False
+    # The step lacks a permission or a setting.
+    refused: bool = False
     because: str = ""
     remedy: str = ""
 
@@ -73,10 +75,13 @@ class RoundDiagram:
     vhost: str
     took: str
     steps: tuple[StepRow, ...]
+    not_set_up: bool = False
 
     @property
     def verdict(self) -> tuple[str, str]:
         """Tone and words of the badge."""
+        if self.not_set_up:
+            return "warning", "Probe not set up"
         wrong = next((step for step in self.steps if step.failed), None)
         if wrong:
             return "critical", f"{wrong.title} fails"
@@ -110,7 +115,7 @@ def last_rounds(rights: Rights, broker: Broker, now_ms: int) -> list[RoundDiagra
 
 def day(rights: Rights, broker: Broker, now_ms: int) -> Day | None:
     """Return what the last 24 hours were like; None before a round went all the way."""
-    rounds = _day(rights, broker, now_ms)
+    rounds = [row for row in _day(rights, broker, now_ms) if not row.not_set_up]
     totals_ms = sorted(row.took_ms for row in rounds if not row.failed)
     if not totals_ms:
         return None
@@ -188,6 +193,7 @@ def _shown(row: ProbeRound, rounds: Sequence[ProbeRound]) -> RoundDiagram:
         row.vhost,
         milliseconds(row.took_ms) if row.steps else "No connection",
         tuple(steps),
+        row.not_set_up,
     )
 
 
@@ -227,7 +233,8 @@ def _failure(row: ProbeRound, left: float) -> StepRow:
         paths=_PATHS.get(step, _ASKED),
         left=round(left, 1),
         width=round(max(100 - left, 0.5), 1),
-        failed=True,
+        failed=not row.not_set_up,
+        refused=row.not_set_up,
         because=row.sentence,
         remedy=row.remedy,
     )

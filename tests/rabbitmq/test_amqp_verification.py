@@ -1,0 +1,207 @@
+"""Every AMQP connection must prove that it reaches the broker of the management API."""
+
+from __future__ import annotations
+
+import json
+import secrets
+import socket
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, replace
+from ipaddress import ip_address
+from pathlib import Path
+from unittest.mock import Mock
+from urllib.parse import quote
+
+import pytest
+
+from brokers.probe import flow
+from brokers.probe.load import processes
+from brokers.probe.load.settings import Load
+from brokers.rabbitmq import deadline_sockets
+from brokers.rabbitmq.amqp import verification
+from brokers.rabbitmq.amqp.address import Address, address_at
+from brokers.rabbitmq.amqp.connection import connect, reach
+from brokers.rabbitmq.amqp.errors import UnverifiedBrokerError
+from brokers.rabbitmq.amqp10.session import Session
+from brokers.rabbitmq.connect_check import Verdict, check
+from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.errors import NotFoundError, UnreachableError
+from dashboard.demo.local_rabbitmq import LocalRabbitMQ, answers
+from tests.support.brokers import TestBroker
+from tests.support.collected import wait_until
+from tests.support.local_cluster import LocalCluster
+from tests.support.looking import address_of, fill
+from tests.support.misbehaving import answers as responds
+from tests.support.misbehaving import by_path, misbehaving
+from tests.support.port_forward import port_forward
+
+NewUser = Callable[[str, str], str]
+
+
+@pytest.fixture
+def new_user(broker: TestBroker, vhost: str) -> Iterator[NewUser]:
+    """Create users with tags and a configure permission. The password is the name."""
+    names: list[str] = []
+
+    def create(tags: str, configure: str) -> str:
+        names.append(name := f"verify-{secrets.token_hex(5)}")
+        broker.api("PUT", f"users/{name}", {"password": name, "tags": tags})
+        broker.api("PUT", f"permissions/{vhost}/{name}", {"configure": configure, "write": "", "read": ""})
+        return name
+
+    yield create
+    for name in names:
+        broker.delete_user(name)
+
+
+def open_each_protocol(broker: TestBroker, address: Address) -> None:
+    """Open and use a connection of each AMQP version, and check that no marker queue remains."""
+    queues = f"queues/{quote(address.vhost, safe='')}?disable_stats=true"
+    with connect(address, "test") as connection:
+        connection.channel()
+        assert broker.api("GET", queues) == []
+    if broker.release >= (4,):
+        session = Session(address, 10)
+        session.open("test")
+        session.begin()
+        assert broker.api("GET", queues) == []
+        session.close()
+
+
+def test_verification_needs_no_statistics(broker, vhost, new_user, monkeypatch):
+    monkeypatch.setattr(verification._Evidence, "has_nonce", lambda *_: False)
+    monitoring = new_user("monitoring", "")
+    with port_forward(broker.amqp) as nat:
+        for url, user in (
+            (broker.amqp, monitoring),
+            (broker.amqp, new_user("management", "")),
+            (nat.url, new_user("management", r"^warren\.")),
+            (nat.url, new_user("", r"^warren\.safety\.")),
+        ):
+            only_user = Endpoint(broker.management, user, user)
+            two_users = Endpoint(broker.management, monitoring, monitoring, acting_username=user, acting_password=user)
+            for endpoint in (only_user, two_users) if broker.api("GET", f"users/{user}")["tags"] else (two_users,):
+                open_each_protocol(broker, address_at(endpoint, url, vhost))
+
+
+@pytest.mark.slow
+def test_nat_without_configure_permission_waits_for_statistics(broker, vhost, new_user):
+    user = new_user("management", "")
+    with port_forward(broker.amqp) as nat:
+        open_each_protocol(broker, address_at(Endpoint(broker.management, user, user), nat.url, vhost))
+
+
+def test_a_connection_that_the_management_api_does_not_show_is_refused(broker, vhost, monkeypatch):
+    monkeypatch.setattr(verification, "_IMMEDIATE_WAIT_S", 0.05)
+    listed: list[dict[str, str]] = []
+
+    def respond_with_listed(talk, request):
+        responds(listed)(talk, request)
+
+    routes = {
+        "/api/whoami": responds({"name": broker.username, "tags": ["administrator"]}),
+        "/api/vhosts": responds([{"name": f"{vhost}-elsewhere"}]),
+    }
+    with misbehaving(by_path(routes, respond_with_listed)) as other:
+        address = address_at(Endpoint(other.url, broker.username, broker.password), broker.amqp, vhost)
+        for protocol in flow.PROTOCOLS if broker.release >= (4,) else flow.PROTOCOLS[:1]:
+            result = flow.run(address, "classic", protocol=protocol)
+            assert (result.failed, result.not_set_up) == ("open", True)
+            assert "AMQP URL" in result.remedy
+
+        # In another network namespace, an older connection can have the same endpoints.
+        connection = reach(address)
+        listed.append({"name": verification._socket_name(connection._socket, address)})
+        with pytest.raises(UnverifiedBrokerError):
+            connection.open("test")
+        connection.drop()
+
+        # Callers treat NotFoundError as "deleted", so it needs the management API to agree.
+        with pytest.raises(UnverifiedBrokerError, match="is a different broker"):
+            connect(replace(address, vhost=f"{vhost}-elsewhere"), "test")
+        with pytest.raises(NotFoundError):
+            connect(replace(address, vhost=f"{vhost}-nowhere"), "test")
+
+
+def test_amqp_uses_the_address_guard_of_http(monkeypatch):
+    monkeypatch.setattr(deadline_sockets, "_CREDENTIALS", frozenset({ip_address("127.0.0.9")}))
+    monkeypatch.setattr(socket.socket, "connect", mocked := Mock(side_effect=ConnectionRefusedError))
+    for host, attempts in (("127.0.0.9", 0), ("[::ffff:127.0.0.9]", 0), ("127.0.0.8", 2)):
+        address = address_at(Endpoint("http://127.0.0.1", "user", "password"), f"amqp://{host}", "/")
+        with pytest.raises(UnreachableError):
+            connect(address, "test")
+        with pytest.raises(UnreachableError):
+            Session(address, 1)
+        assert mocked.call_count == attempts
+
+
+@pytest.fixture
+def twins(tmp_path: Path) -> Iterator[list[TestBroker]]:
+    """Two brokers with the same cluster name, node name and credentials. The second has statistics disabled."""
+    nodes, started = [LocalRabbitMQ(tmp_path / name) for name in "ab"], []
+    try:
+        for node, extra in zip(nodes, ("", "management_agent.disable_metrics_collector = true\n"), strict=True):
+            local = replace(node.prepare(), node="twin@localhost", password="twin")
+            (node.folder / "broker.json").write_text(json.dumps(asdict(local)))
+            started.append(local := node.prepare())
+            with (node.folder / "rabbitmq.conf").open("a") as configuration:
+                configuration.write(f"cluster_name = twin\n{extra}")
+            node.start(local)
+        wait_until(lambda: all(map(answers, started)), 120, "both brokers to start")
+        yield [TestBroker("", one.amqp, one.management, "", one.username, one.password) for one in started]
+    finally:
+        for node in nodes:
+            node.stop(0.0)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+def test_identical_brokers_are_told_apart_when_a_port_mapping_changes(twins, monkeypatch):
+    for twin in twins:
+        with connect(address_of(twin, "/"), "test") as connection:
+            fill(connection, "orders", [b"1", b"2", b"3"])
+    other, right = twins
+    with port_forward(right.amqp) as mapping:
+        endpoint = Endpoint(right.management, right.username, right.password, amqp_urls=(mapping.url,))
+        address = address_at(endpoint, mapping.url, "/")
+        with connect(address, "test") as connection:
+            assert connection.channel().purge(b"orders") == 3
+
+        # Without statistics and without a marker queue, nothing proves a translated connection.
+        user, password = right.make_watcher("/")
+        began = time.monotonic()
+        with pytest.raises(UnverifiedBrokerError) as refused:
+            connect(address_at(Endpoint(right.management, user, password), mapping.url, "/"), "test", timeout=4)
+        assert "configure permission" in refused.value.remedy
+        assert time.monotonic() - began < 3
+
+        mapping.target = other.amqp
+        monkeypatch.setattr(verification, "_IMMEDIATE_WAIT_S", 0.7)
+        # The right broker has a connection of the same user meanwhile.
+        with right.connect():
+            with pytest.raises(UnverifiedBrokerError), connect(address, "test") as connection:
+                connection.channel().purge(b"orders")
+            with pytest.raises(UnverifiedBrokerError):
+                next(processes.run(endpoint, mapping.url, Load()))
+            step = next(step for step in check(endpoint) if step.name == "AMQP")
+    assert step.verdict is not Verdict.OK
+    assert "different broker" in step.sentence
+    with connect(address_of(other, "/"), "test") as connection:
+        assert connection.channel().count(b"orders") == (3, 0)
+
+
+@pytest.mark.timeout(240)
+def test_another_node_of_the_same_cluster_is_accepted(local_cluster: LocalCluster):
+    cluster = local_cluster.start(2)
+    wait_until(lambda: answers(local_cluster.nodes[1]), 60, "the second node to listen")
+    second = cluster.nodes[1]["amqp"]
+    user, password = cluster.make_watcher("/")
+    open_each_protocol(cluster, address_at(Endpoint(cluster.management, user, password), second, "/"))
+    with port_forward(second) as balancer:
+        address = address_at(address_of(cluster, "/").endpoint, balancer.url, "/")
+        assert [flow.run(address, "quorum").sentence for _ in range(2)] == [""] * 2
+        atoms = int(local_cluster.ctl("eval", "erlang:system_info(atom_count)."))
+        assert [flow.run(address, "quorum").sentence for _ in range(20)] == [""] * 20
+    # The CLI's own node name is an atom too.
+    assert int(local_cluster.ctl("eval", "erlang:system_info(atom_count).")) - atoms < 10

@@ -1,0 +1,48 @@
+"""A TCP port forward on the loopback interface: what Docker's port mapping or a load balancer does to a connection."""
+
+from __future__ import annotations
+
+import select
+import socket
+import socketserver
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from urllib.parse import urlsplit
+
+
+class PortForward(socketserver.ThreadingTCPServer):
+    """Forwards each new connection to the port of `target`, an AMQP URL on this machine that a test may change."""
+
+    daemon_threads = True
+
+    def __init__(self, target: str) -> None:
+        super().__init__(("127.0.0.1", 0), _Relay)
+        self.target = target
+        self.url = f"amqp://127.0.0.1:{self.server_address[1]}"
+
+
+class _Relay(socketserver.BaseRequestHandler):
+    server: PortForward
+
+    def handle(self) -> None:
+        port = urlsplit(self.server.target).port
+        with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)) as upstream:
+            other = {self.request: upstream, upstream: self.request}
+            for end in other:
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while True:
+                for end in select.select(list(other), [], [])[0]:
+                    if not (data := end.recv(65536)):
+                        return
+                    other[end].sendall(data)
+
+
+@contextmanager
+def port_forward(target: str) -> Iterator[PortForward]:
+    with PortForward(target) as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
