@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+from functools import partial
 from typing import TYPE_CHECKING
 
 from django.apps import AppConfig
@@ -12,6 +13,12 @@ from dashboard.ids import IdConverter
 
 if TYPE_CHECKING:
     from brokers.jobs.running_job import RunningJob
+
+_JOB_MODULES = {
+    "operations.many": "dashboard.acting.batch_operations",
+    "operations.undo": "dashboard.acting.undo",
+    "operations.check": "dashboard.acting.outcome_checks",
+}
 
 
 class DashboardConfig(AppConfig):
@@ -32,9 +39,10 @@ class DashboardConfig(AppConfig):
         importlib.import_module("dashboard.notifying.removal")
         # A table beside those of the app's own module of models.
         importlib.import_module("brokers.access.accepted_risks")
-        importlib.import_module("brokers.jobs.kinds").register("operations.many", _run_operations)
+        for kind, module in _JOB_MODULES.items():
+            importlib.import_module("brokers.jobs.kinds").register(kind, partial(_run_job, module))
 
 
-def _run_operations(running: RunningJob) -> None:
-    """Do an operation to many things. Only workers of jobs need the module for it."""
-    importlib.import_module("dashboard.acting.batch_operations").run(running)
+def _run_job(module: str, running: RunningJob) -> None:
+    """Import a job's module only in the worker that runs it."""
+    importlib.import_module(module).run(running)

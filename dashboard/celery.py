@@ -55,6 +55,7 @@ _SCHEDULE = {
     "look at silent brokers": ("brokers.alerts.tasks.look_at_silent", 10.0, 9),
     "heartbeat": ("dashboard.notifying.heartbeat.beat", 60.0, 50),
     "tidy up jobs": ("brokers.jobs.tasks.tidy", 3600.0, 600),
+    "delete expired undo steps": ("dashboard.accounts.undo_log.delete_expired", 3600.0, 600),
     "tidy up alerts": ("brokers.alerts.tasks.tidy", 3600.0, 600),
     "tidy up access": ("brokers.access.tasks.tidy", 3600.0, 600),
     "tidy up after looks": ("brokers.messages.tasks.tidy", 60.0, 50),
@@ -96,6 +97,7 @@ app.conf.update(
 # What a worker needs beside its tasks: the audit trail hears there of jobs that end.
 app.conf.imports = [
     "dashboard.accounts.audit",
+    "dashboard.accounts.undo_log",
     "dashboard.install.tasks",
     "dashboard.notifying.tasks",
     "dashboard.notifying.heartbeat",

@@ -288,7 +288,9 @@ class _Look:
         one_by_one = plan.guard is Guard.ONE_AT_A_TIME and plan.give_back is GiveBack.NACK
         if one_by_one and not self.info.facts.single_active_consumer:
             return Picker(self.connection, queue, max_count)
-        return Reader(self.connection, queue, max_count, window_of(plan, self.info), parks=self.info.facts.strands_on_cancel)
+        return Reader(
+            self.connection, queue, max_count, window_of(plan, self.info), parks=self.info.facts.strands_on_cancel
+        )
 
     def _read(self, reader: Reader, began: float) -> None:
         while not reader.exhausted:

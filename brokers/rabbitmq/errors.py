@@ -8,6 +8,8 @@ import shlex
 from collections.abc import Iterable
 from enum import StrEnum
 
+from brokers.rabbitmq.secrets import hide_secrets
+
 GRANT_LEVEL = "Grant the permission on the broker. The broker's settings page in Warren has the commands."
 
 
@@ -150,7 +152,7 @@ def unwrapped(reason: object, limit: int = 200) -> str:
     if reason is None:
         return ""
     text = reason if isinstance(reason, str) else str(reason)
-    text = html.unescape(text[: limit * 8])
+    text = html.unescape(hide_secrets(text[: limit * 80])[: limit * 8])
     text = _WRAPPED.sub(lambda match: match[1].replace('\\"', '"').replace("\\\\", "\\"), text)
     if "&lt;" in text or "&gt;" in text or "&amp;" in text or "&quot;" in text:
         text = html.unescape(text)

@@ -32,7 +32,7 @@ def hide_secrets(value: Any) -> Any:
         return [hide_secrets(item) for item in value]
     if not isinstance(value, str) or "://" not in value:
         return value
-    return _PARAMETER.sub(rf"\g<keep>{MASK}", _PASSWORD.sub(rf"\g<keep>{MASK}", value))
+    return _PASSWORD.sub(rf"\g<keep>{MASK}", _PARAMETER.sub(rf"\g<keep>{MASK}", value))
 
 
 def restore_secrets(edited: Any, stored: Any) -> Any:

@@ -15,7 +15,6 @@ from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
-from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy import matching
 from brokers.registry.connections import acting_client, amqp_address
 from brokers.registry.models import Broker
@@ -74,8 +73,7 @@ def run_trial(broker: Broker, vhost: str, copy: Retry) -> Trial:
     calls = OperationCalls(acting_client(broker))
     with ExitStack() as cleanup:
         for step in copy.steps:
-            operation = OPERATIONS[step.operation]
-            calls.do(operation, operation.read(step.values), None)
+            calls.send(calls.prepare(step))
             if step.operation in _REMOVED_BY:
                 cleanup.callback(_remove, calls, step)
         with closing(connect(amqp_address(broker, vhost), "Warren: test of a retry")) as connection:
@@ -85,10 +83,10 @@ def run_trial(broker: Broker, vhost: str, copy: Retry) -> Trial:
 
 
 def _remove(calls: OperationCalls, step: Step) -> None:
-    operation = OPERATIONS[_REMOVED_BY[step.operation]]
+    removal = Step(_REMOVED_BY[step.operation], {key: step.values[key] for key in ("vhost", "name")})
     # A queue with x-expires may have deleted itself.
     with suppress(NotFoundError):
-        calls.do(operation, operation.read({key: step.values[key] for key in ("vhost", "name")}), None)
+        calls.send(calls.prepare(removal))
 
 
 def _arrivals(connection: Connection, copy: Retry) -> Iterator[Arrival]:

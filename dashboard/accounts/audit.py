@@ -25,6 +25,7 @@ from django.utils import timezone
 
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
+from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.address import client_address
 from dashboard.accounts.guards import Place, RefusedError, power_refusal, refusal
@@ -55,6 +56,8 @@ class ActOutcome(StrEnum):
     REFUSED = "refused"
     FAILED = "failed"
     CANCELLED = "cancelled"
+    # The broker did not respond, and Warren could not find out whether the change was made.
+    UNKNOWN = "unknown"
 
 
 class ActRefusedError(Exception):
@@ -177,12 +180,7 @@ def act(
         yield running
     except BaseException as error:
         if not running.is_handed_over():
-            refused = isinstance(error, ActRefusedError)
-            _close(
-                entry.pk,
-                ActOutcome.REFUSED if refused else ActOutcome.FAILED,
-                str(error) if refused else _failure(error),
-            )
+            _close(entry.pk, *_outcome_of(error))
         raise
     if not running.is_handed_over():
         _close(entry.pk, ActOutcome.DONE, running.sentence)
@@ -224,7 +222,8 @@ _ENDS = {JobState.FAILED: ActOutcome.FAILED, JobState.CANCELLED: ActOutcome.CANC
 def _close_with_job(job: Job, **_: Any) -> None:
     """Give the entry of a job that ended its outcome, in the same transaction."""
     if job.audit_id is not None:
-        _close(job.audit_id, _ENDS.get(JobState(job.state), ActOutcome.DONE), job.sentence)
+        outcome = _ENDS.get(JobState(job.state), ActOutcome.DONE)
+        _close(job.audit_id, ActOutcome.UNKNOWN if job.progress.get("outcome_unknown") else outcome, job.sentence)
 
 
 # Workers import this module at their start (dashboard.celery); whoever ends a job elsewhere does it by `act`.
@@ -239,6 +238,14 @@ def _ended(outcome: ActOutcome, sentence: str) -> dict[str, Any]:
     }
 
 
+def _outcome_of(error: BaseException) -> tuple[ActOutcome, str]:
+    if getattr(error, "outcome_unknown", False):
+        return ActOutcome.UNKNOWN, _failure(error)
+    if isinstance(error, ActRefusedError):
+        return ActOutcome.REFUSED, str(error)
+    return ActOutcome.FAILED, _failure(error)
+
+
 def _failure(error: BaseException) -> str:
     sentence = getattr(error, "sentence", None)
     if isinstance(sentence, str) and sentence:
@@ -248,7 +255,7 @@ def _failure(error: BaseException) -> str:
 
 def _clean(text: str, most: int) -> str:
     """Hide secrets by form, and what a database can't store (NUL, lone surrogates); cut to `most` characters."""
-    text = _BEARER.sub(HIDDEN, _USERINFO.sub(r"\1", text))
+    text = _BEARER.sub(HIDDEN, _USERINFO.sub(r"\1", hide_secrets(text)))
     text = text.replace("\x00", "\N{SYMBOL FOR NULL}").encode(errors="replace").decode()
     return text if len(text) <= most else text[: most - 1] + "…"
 

@@ -159,6 +159,36 @@ class AuditEntry(models.Model):
         ordering: ClassVar[list[str]] = ["-id"]
 
 
+class AuditStep(models.Model):
+    """One call to a broker within an audited action. It is written before the call is made, and kept for 30 days."""
+
+    class State(models.TextChoices):
+        """What became of the call. `started` without a running process means that Warren was interrupted."""
+
+        STARTED = "started"
+        DONE = "done"
+        GONE = "gone"
+        FAILED = "failed"
+        UNKNOWN = "unknown"
+
+    entry = models.ForeignKey(AuditEntry, on_delete=models.CASCADE, related_name="steps")
+    position = models.PositiveIntegerField()
+    created_at = models.DateTimeField(auto_now_add=True, db_index=True)
+    subject = models.CharField(max_length=255)
+    state = models.CharField(max_length=10, choices=State.choices, default=State.STARTED)
+    problem = models.TextField(blank=True, default="")
+    # Null if the number is unknown.
+    deleted_messages = models.BigIntegerField(null=True, default=0)
+    # The steps that undo it, encrypted because URIs have passwords. Empty if there are none.
+    sealed_undo = models.BinaryField(default=b"")
+
+    class Meta:
+        ordering: ClassVar[list[str]] = ["entry_id", "position"]
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["entry", "position"], name="audit_step_position")
+        ]
+
+
 class RightsEpoch(models.Model):
     """One row whose value grows whenever anybody's rights, password or activity change; live sockets look at it."""
 

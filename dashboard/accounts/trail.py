@@ -142,7 +142,10 @@ def visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], 
         return {name: value for name, value in intent.items() if name not in _PLACE} | {"to": HIDDEN_PLACE}, ""
     # What a broker says of a failure names its nodes, which are for those who see the whole broker.
     sees_nodes = all(pk is None or rights.sees_whole(pk) for pk in (entry.broker_id, intent.get("to_broker_id")))
-    return intent, hide_secrets(entry.sentence) if sees_nodes or entry.outcome not in {ActOutcome.FAILED, "unknown"} else ""
+    return intent, hide_secrets(entry.sentence) if sees_nodes or entry.outcome not in {
+        ActOutcome.FAILED,
+        "unknown",
+    } else ""
 
 
 def _names_hidden_place(rights: Rights, entry: AuditEntry) -> bool:

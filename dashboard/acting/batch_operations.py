@@ -1,162 +1,154 @@
-"""Operations on many things at once: a few while the person waits, more of them in a job with progress."""
+"""One operation on many objects: a few while the user waits, and more in a job with progress."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
 from typing import Any, Final
 
 from django.db import transaction
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.jobs.running_job import RunningJob
-from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
-from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.rabbitmq.operations.operation import Operation, Step
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Act, Actor, ActRefusedError
-from dashboard.acting import failures
-from dashboard.acting.messages import refuse_while_replayed
-from dashboard.acting.operations import EMPTIES, IN_TRAIL, BatchResult, audited, keep_way_back, note_result, with_reason
+from dashboard.accounts.undo_log import has_undo
+from dashboard.acting import failures, step_report
+from dashboard.acting.operations import OperationResult, audited, require_permission, with_reason
+from dashboard.acting.step_report import State, StepReport, explain_in_job, run_all
+from dashboard.acting.steps import StepRunner
+from dashboard.confirmations.allowance import Allowance
+from dashboard.confirmations.contract import Consent, authorize
+from dashboard.confirmations.preview import Destructive, Preview
+from dashboard.queries.operations.effects import describe_undo
+from dashboard.queries.operations.losses import count_with
+from dashboard.queries.operations.queue_counter import QueueCounter
 
 KIND: Final = "operations.many"
-# More than these go on in a job.
-AT_ONCE: Final = 50
-_SAID: Final = 3
+# The audit log lists this many names.
+_AUDITED_NAMES: Final = 500
 
 
-@dataclass(slots=True)
-class Tally:
-    """What became of some things so far. `gone`: they had ended or were deleted meanwhile."""
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """The values for some objects of one vhost. They get one audit entry, which undoes them together."""
 
-    total: int
-    done: int = 0
-    gone: int = 0
-    failed: list[str] = field(default_factory=list)
-    # Steps as JSON.
-    undo: list[dict[str, Any]] = field(default_factory=list)
-
-    @property
-    def answered(self) -> int:
-        """How many there was an answer for."""
-        return self.done + self.gone + len(self.failed)
-
-    @property
-    def way_back(self) -> list[Step]:
-        """The steps that undo what was done."""
-        return [Step(**step) for step in self.undo]
-
-    def report(self, operation: Operation) -> str:
-        """Say what was done, what failed, and what was skipped."""
-        what = operation.things if self.total != 1 else operation.things.removesuffix("s")
-        if self.done == self.total:
-            return f"{operation.verb}: {self.total:,} {what}, all done."
-        sentences = [f"{operation.verb}: {self.done:,} of {self.total:,} {what} done."]
-        if self.gone:
-            sentences.append(f"{self.gone:,} {'was' if self.gone == 1 else 'were'} gone already.")
-        if self.failed:
-            sentences.append(f"{len(self.failed):,} failed. {' '.join(self.failed[:_SAID])}")
-        if self.answered < self.total:
-            sentences.append(f"{self.total - self.answered:,} skipped.")
-        return " ".join(sentences)
-
-    def do(
-        self,
-        broker: Broker,
-        calls: OperationCalls,
-        operation: Operation,
-        values: Mapping[str, Any],
-        explain: Callable[[BrokerError], str],
-    ) -> bool:
-        """Do one more. One that fails doesn't keep the others; False where the broker can't be reached."""
-        try:
-            if operation.name in EMPTIES:
-                refuse_while_replayed(broker, values["vhost"], values["name"])
-            before = calls.before(operation, values)
-            calls.do(operation, values, before.record)
-        except NotFoundError:
-            self.gone += 1
-        except (BrokerError, ActRefusedError) as error:
-            why = explain(error) if isinstance(error, BrokerError) else str(error)
-            self.failed.append(f"{values['name']}: {why}")
-            return not isinstance(error, UnreachableError)
-        else:
-            self.done += 1
-            self.undo += map(asdict, before.undo)
-        return True
+    broker: Broker
+    targets: Sequence[Mapping[str, Any]]
 
 
-def run_many(
-    actor: Actor, broker: Broker, operation: Operation, targets: Sequence[Mapping[str, Any]]
-) -> BatchResult | Job:
-    """Do an operation to several things of one vhost: one entry in the audit trail, which undoes them together.
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """What a user selected. `keys` identifies the selected rows, and `title` is like "Delete 5 queues"."""
 
-    Returns the job that does it where there are many. Raises InvalidValuesError, RefusedError (403) and
-    ActRefusedError.
+    operation: Operation
+    batches: Sequence[Batch]
+    keys: Sequence[str]
+    title: str
+    notes: tuple[str, ...] = ()
+
+
+def run_selection(
+    actor: Actor, selection: Selection, consent: Consent
+) -> list[tuple[Broker, OperationResult | Job | ActRefusedError]]:
+    """Run an operation on a selection, which always needs a confirmation. Return what became of each batch.
+
+    Raises InvalidValuesError, RefusedError (403) and ActRefusedError, which includes ConfirmationRequiredError.
     """
-    every = [with_reason(actor, operation.read(target)) for target in targets]
-    names = [values["name"] for values in every]
-    place = {"vhost": every[0]["vhost"], "name": names[0] if len(names) == 1 else f"{len(names):,} at once"}
-    with audited(actor, broker, operation.name, operation, place, names=names[:IN_TRAIL]) as (done, calls):
-        if len(every) > AT_ONCE:
-            return _queue(actor, broker, operation, every, done)
-        tally = Tally(len(every))
-        for values in every:
-            if not tally.do(
-                broker, calls, operation, values, lambda error: failures.explain(actor.rights, broker, error)
-            ):
-                break
-        undoable = keep_way_back(done, tally.way_back)
-        note_result(done, calls, tally.way_back if undoable else ())
-        done.sentence = tally.report(operation)
-        if len(tally.failed) == len(every):
+    operation = selection.operation
+    counters: dict[int, QueueCounter] = {}
+    counted = []
+    with ExitStack() as stack:
+        for batch in selection.batches:
+            broker = batch.broker
+            steps = [Step(operation.name, with_reason(actor, operation.read(target))) for target in batch.targets]
+            require_permission(actor, broker, operation.name, operation, steps[0].values)
+            with failures.as_refusal(actor.rights, broker):
+                if broker.pk not in counters:
+                    counters[broker.pk] = stack.enter_context(QueueCounter(broker, patient=bool(consent.token)))
+                counted.append((broker, steps, count_with(counters[broker.pk], steps)))
+        losses = tuple(loss for _, _, own in counted for loss in own)
+        preview = Preview(
+            Destructive.BULK_OPERATION,
+            tuple({broker.pk: broker for broker, _, _ in counted}.values()),
+            request=[operation.name, sorted(selection.keys)],
+            title=selection.title,
+            losses=losses,
+            typed=str(len(selection.keys)) if operation.loses_messages or losses else "",
+            notes=selection.notes,
+            undo=describe_undo(operation),
+            always=True,
+        )
+        allowance = authorize(actor, preview, consent)
+        results: list[tuple[Broker, OperationResult | Job | ActRefusedError]] = []
+        for broker, steps, own in counted:
+            try:
+                results.append((broker, _run_batch(actor, counters[broker.pk], steps, allowance.restricted_to(own))))
+            except ActRefusedError as error:
+                results.append((broker, error))
+    return results
+
+
+def _run_batch(
+    actor: Actor, counter: QueueCounter, steps: Sequence[Step], allowance: Allowance
+) -> OperationResult | Job:
+    broker, operation = counter.broker, OPERATIONS[steps[0].operation]
+    names = [step.values["name"] for step in steps]
+    place = {"vhost": steps[0].values["vhost"], "name": names[0] if len(names) == 1 else f"{len(names):,} at once"}
+    intent = {"names": names[:_AUDITED_NAMES], **allowance.for_audit()}
+    with audited(actor, broker, operation.name, operation, place, **intent) as done:
+        if len(steps) > step_report.AT_ONCE:
+            return _create_job(actor, broker, steps, allowance, done)
+        report = StepReport(len(steps))
+        runner = StepRunner(broker, done.entry_id, allowance, counter)
+        run_all(runner, steps, report, lambda error: failures.explain(actor.rights, broker, error))
+        done.sentence = _describe(operation, report)
+        if report.changed_nothing:
             raise ActRefusedError(done.sentence)
-    return BatchResult(done.entry_id, done.sentence, undoable, tuple(tally.failed))
+    return OperationResult(done.entry_id, done.sentence, has_undo(done.entry_id), report.deleted, bool(report.problems))
 
 
-def _queue(actor: Actor, broker: Broker, operation: Operation, every: Sequence[Mapping[str, Any]], done: Act) -> Job:
+def _create_job(actor: Actor, broker: Broker, steps: Sequence[Step], allowance: Allowance, done: Act) -> Job:
+    operation = OPERATIONS[steps[0].operation]
     params = {
         "operation": operation.name,
-        "vhost": every[0]["vhost"],
-        "every": list(every),
+        "vhost": steps[0].values["vhost"],
+        "every": [step.values for step in steps],
         "whole": actor.rights.sees_whole(broker.pk),
+        "allowance": allowance.as_json(),
     }
     with transaction.atomic():
-        title = f"{operation.verb} {len(every):,} {operation.things}"
+        title = f"{operation.verb} {len(steps):,} {operation.things}"
         job = jobs.create(KIND, title=title, broker=broker, params=params, by_whom=actor.who)
         done.goes_on_in(job)
     return job
 
 
 def run(running: RunningJob) -> None:
-    """Do the rest of a job's operations."""
-    params, broker = running.params, running.job.broker
-    if broker is None or running.job.audit_id is None:
-        raise ActRefusedError("The broker was removed.")
+    """Run a job's steps. After a crash, the recorded ones are only counted."""
+    params, job = running.params, running.job
+    if job.broker is None or job.audit_id is None:
+        raise JobFailedError("The broker was removed.")
+    if "allowance" not in params:
+        Act(job.audit_id).note(undo=running.progress.get("undo", []))
+        running.sentence = "Stopped by an upgrade of Warren. Select the remaining objects again."
+        return
     operation = OPERATIONS[params["operation"]]
-    tally = Tally(len(params["every"]))
-    for name, value in running.progress.items():
-        setattr(tally, name, value)
-    calls = OperationCalls(acting_client(broker))
-    hidden = f"{broker.name} refused this, or can't be reached."
+    steps = [Step(operation.name, values) for values in params["every"]]
+    report = StepReport(len(steps))
     try:
-        for values in params["every"][tally.answered :]:
-            running.check()
-            reached = tally.do(
-                broker, calls, operation, values, lambda error: error.sentence if params["whole"] else hidden
-            )
-            counts = {"done": tally.done, "gone": tally.gone}
-            running.save(
-                counts={**counts, "failed": len(tally.failed)},
-                progress={**counts, "failed": tally.failed, "undo": tally.undo},
-            )
-            if not reached:
-                break
+        with StepRunner(job.broker, job.audit_id, Allowance.from_json(params["allowance"])) as runner:
+            run_all(runner, steps, report, explain_in_job(running), running)
     finally:
-        entry = Act(running.job.audit_id)
-        if keep_way_back(entry, tally.way_back):
-            note_result(entry, calls, tally.way_back)
-        running.sentence = tally.report(operation)
+        running.sentence = _describe(operation, report)
+
+
+def _describe(operation: Operation, report: StepReport) -> str:
+    what = operation.things if report.total != 1 else operation.things.removesuffix("s")
+    done = report.states[State.DONE]
+    count = f"{report.total:,} {what}, all" if done == report.total else f"{done:,} of {report.total:,} {what}"
+    return " ".join((f"{operation.verb}: {count} done.", *report.describe_rest()))

@@ -5,24 +5,44 @@ from __future__ import annotations
 from brokers.rabbitmq.connection_close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.operations.operation import Step
+from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import acting_client, http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, act
 from dashboard.accounts.rights import Power
 from dashboard.acting import failures
+from dashboard.acting.operations import require_permission
+from dashboard.confirmations.contract import NO_CONSENT, Consent, authorize
+from dashboard.confirmations.preview import Destructive, Preview
+from dashboard.queries.operations.losses import count_losses
 
 _ENDED = "This connection has ended already."
 
 
-def close(actor: Actor, broker: Broker, vhost: str, name: str) -> str:
-    """Close a connection to a vhost, and return a sentence; without a name it has ended. Takes the power to close them.
+def close(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent = NO_CONSENT) -> str:
+    """Close a connection to a vhost, and return a sentence. Without a name, the connection has already ended.
 
-    What it has not acknowledged goes back to its queues. Raises RefusedError and ActRefusedError.
+    Requires the permission to close connections. Raises RefusedError and ActRefusedError, which includes
+    ConfirmationRequiredError if the connection has temporary queues with messages.
     """
+    step = Step("connection.close", {"vhost": vhost, "name": name})
+    require_permission(actor, broker, step.operation, OPERATIONS[step.operation], step.values)
+    with failures.as_refusal(actor.rights, broker):
+        losses = count_losses(broker, [step], patient=True) if name else ()
+    preview = Preview(Destructive.OPERATION, (broker,), [step.operation, step.values], "Close the connection", losses)
+    allowance = authorize(actor, preview, consent)
     try:
         with act(
-            actor, "connection.close", needs=None, power=Power.CLOSE, broker=broker, vhost=vhost, subject=name
+            actor,
+            step.operation,
+            needs=None,
+            power=Power.CLOSE,
+            broker=broker,
+            vhost=vhost,
+            subject=name,
+            intent=allowance.for_audit(),
         ) as done:
             if not name:
                 raise ActRefusedError(_ENDED)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, PermissionRefusedError, RejectedError
+from brokers.rabbitmq.operations.calls import OutcomeUnknownError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.rights import Rights
@@ -13,7 +14,7 @@ from dashboard.accounts.rights import Rights
 
 def explain(rights: Rights, broker: Broker, error: BrokerError) -> str:
     """Return what went wrong. Whoever sees only some vhosts of the broker is not told its addresses."""
-    if rights.sees_whole(broker.pk):
+    if rights.sees_whole(broker.pk) or isinstance(error, OutcomeUnknownError):
         return f"{error.sentence} {error.remedy}"
     if isinstance(error, RejectedError):
         return f"{broker.name} refused this: {error.reason.rstrip('.')}. {error.remedy}"

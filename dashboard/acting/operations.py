@@ -1,226 +1,103 @@
-"""Operations on a broker, and undoing them. Pages, API and jobs share these functions."""
+"""One operation on a broker, with its preview. Pages, the API and MCP tools share these functions."""
 
 from __future__ import annotations
 
-import hashlib
-import json
-import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import Any, Final
-
-from django.http import Http404
+from dataclasses import dataclass, replace
+from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calls import OperationCalls
-from brokers.rabbitmq.operations.lookups import bindings_of_exchange
-from brokers.rabbitmq.operations.operation import Operation, Right, Step, subject_of
-from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.rabbitmq.operations.calls import Change, OperationCalls, identify
+from brokers.rabbitmq.operations.operation import Operation, Record, Right, Step, subject_of
 from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
-from brokers.topology.definition_copies import whole_definitions
-from dashboard.accounts import trail
-from dashboard.accounts.audit import Act, Actor, ActOutcome, ActRefusedError, act, redacted
-from dashboard.accounts.guards import Place, require
-from dashboard.accounts.models import AuditEntry
-from dashboard.accounts.operation_rights import needs
-from dashboard.accounts.rights import Role
-from dashboard.acting import failures
-from dashboard.acting.messages import refuse_while_replayed
-from dashboard.queries.operations.queue_contents import queue_contents
-
-# So many names stand in the audit trail.
-IN_TRAIL: Final = 500
-EMPTIES: Final = frozenset({"queue.purge", "queue.delete"})
-# These are there or not: nobody can change their settings.
-_UNCHANGEABLE: Final = frozenset({"queue", "exchange", "binding", "replica"})
-
-logger = logging.getLogger(__name__)
+from dashboard.accounts.audit import Act, Actor, ActRefusedError, act
+from dashboard.accounts.guards import Place
+from dashboard.accounts.models import AuditStep
+from dashboard.accounts.operation_rights import may, needs
+from dashboard.acting import failures, outcome_checks
+from dashboard.acting.monitoring_access import grant_monitoring_access
+from dashboard.acting.steps import StepRunner, UnverifiedChangeError, refuse_unsafe
+from dashboard.confirmations.contract import NO_CONSENT, Consent, authorize
+from dashboard.confirmations.preview import Destructive, Preview, describe_messages
+from dashboard.queries.operations.effects import describe_effects, describe_undo
+from dashboard.queries.operations.losses import count_with
+from dashboard.queries.operations.queue_counter import QueueCounter
 
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
-    """What an operation did. `entry_id` is its entry in the audit trail; `undoable`: `undo` takes it back."""
+    """What an operation did. `entry_id` is its audit entry, and `deleted` the messages it deleted (None: unknown).
+
+    With `has_problems`, some of its steps failed or have an unknown outcome.
+    """
 
     entry_id: int
     sentence: str
     undoable: bool
+    deleted: int | None = 0
+    has_problems: bool = False
 
 
-def run(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any]) -> OperationResult:
-    """Do an operation. Takes its right on the vhost, or on the broker where it names none.
+def preview(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any]) -> Preview:
+    """Return what an operation would destroy. Raises InvalidValuesError, RefusedError (403) and ActRefusedError."""
+    step = _step(actor, operation, entered)
+    require_permission(actor, broker, operation.name, operation, step.values)
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker) as counter:
+        return _preview(counter, step, counter.calls.prepare(step))
 
-    Raises InvalidValuesError, RefusedError (403) and ActRefusedError.
+
+def run(
+    actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any], consent: Consent = NO_CONSENT
+) -> OperationResult:
+    """Run an operation. If its object exists, the fields that `entered` leaves out keep their values.
+
+    Raises InvalidValuesError, RefusedError (403) and ActRefusedError, which includes ConfirmationRequiredError and
+    OutcomePendingError.
     """
-    values = with_reason(actor, operation.read(entered))
-    with audited(actor, broker, operation.name, operation, values) as (done, calls):
-        if operation.name in EMPTIES:
-            refuse_while_replayed(broker, values["vhost"], values["name"])
-        _refuse_own_user(broker, operation, values)
-        before = calls.before(operation, values)
-        undoable = keep_way_back(done, before.undo)
-        calls.do(operation, values, before.record)
-        done.sentence = operation.done.format_map(values)
-        note_result(done, calls, before.undo if undoable else ())
-    return OperationResult(done.entry_id, done.sentence, undoable)
-
-
-@dataclass(frozen=True, slots=True)
-class BatchResult(OperationResult):
-    """What an operation did to several things. `failed` says of each that it failed at what was wrong."""
-
-    failed: tuple[str, ...] = ()
-
-
-def run_steps(actor: Actor, broker: Broker, action: str, vhost: str, steps: Sequence[Step]) -> BatchResult:
-    """Do several operations: one entry in the audit trail, which undoes them together.
-
-    All are in one vhost, or with an empty one anywhere on the broker. Takes the role administrator there. It ends at
-    the first that fails, and says how far it got: what was done before can be undone. Raises RefusedError (403) and
-    ActRefusedError.
-    """
-    if not steps:
-        raise ActRefusedError("Nothing was ticked.")
-    undo: list[Step] = []
-    names = [f"{step.operation} {subject_of(step.values)}" for step in steps]
-    problem = ""
-    place = {"vhost": vhost, "name": f"{len(steps):,} changes"}
-    with audited(actor, broker, action, _widest(steps), place, steps=names[:IN_TRAIL]) as (done, calls):
-        completed = 0
-        for step in steps:
-            operation = OPERATIONS[step.operation]
-            values = operation.read({**step.values, **({"vhost": vhost} if vhost else {})})
+    step = _step(actor, operation, entered)
+    require_permission(actor, broker, operation.name, operation, step.values)
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
+        with _audit_failure(actor, broker, operation, step):
+            change = counter.calls.prepare(step)
+            refuse_unsafe(broker, change)
+            counted = _preview(counter, step, change) if consent.is_checked else None
+        allowance = authorize(actor, counted or _bare_preview(broker, step, change), consent)
+        with audited(actor, broker, operation.name, operation, step.values, **allowance.for_audit()) as done:
             try:
-                _refuse_own_user(broker, operation, values)
-                before = calls.before(operation, values)
-                calls.do(operation, values, before.record)
-            except (BrokerError, ActRefusedError) as error:
-                why = failures.explain(actor.rights, broker, error) if isinstance(error, BrokerError) else str(error)
-                problem = f" {operation.title}, {names[completed].partition(' ')[2]}: {why}"
-                break
-            # What was done last is undone first. The trail keeps no password, so a user's old one can't come back.
-            undo[:0] = [back for back in before.undo if redacted(back.values) == back.values]
-            completed += 1
-        if not completed:
-            raise ActRefusedError(problem.strip())
-        undoable = keep_way_back(done, undo)
-        note_result(done, calls, undo if undoable else ())
-        done.sentence = f"{completed:,} of {len(steps):,} changes made.{problem}"
-    return BatchResult(done.entry_id, done.sentence, undoable, (problem,) if problem else ())
+                row = StepRunner(broker, done.entry_id, allowance, counter).run(0, step)
+            except UnverifiedChangeError as error:
+                raise outcome_checks.keep_checking(actor, broker, done, change, error) from error
+            done.sentence = _describe_result(change, row)
+    sentence = done.sentence
+    if operation.name == "vhost.set" and change.record is None:
+        sentence = f"{sentence} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()
+    return OperationResult(done.entry_id, sentence, bool(row.sealed_undo), row.deleted_messages)
 
 
-def definitions_of(actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
-    """Return the definitions of a vhost, or with an empty one those of the broker with its users.
-
-    Takes the role administrator there. Parameters are for administrators of the whole broker. Raises RefusedError (403)
-    and ActRefusedError.
-    """
-    require(actor.rights, Role.ADMINISTRATOR, broker, vhost)
+def read_object(actor: Actor, broker: Broker, operation: Operation, names: Mapping[str, Any]) -> Record | None:
+    """Return the object that an operation would edit. Raises InvalidValuesError, RefusedError and ActRefusedError."""
+    values = operation.read_given(names)
+    require_permission(actor, broker, operation.name, operation, values)
     with failures.as_refusal(actor.rights, broker):
-        definitions = (
-            OperationCalls(acting_client(broker)).read("definitions", vhost) if vhost else whole_definitions(broker)
-        )
-    if definitions is None:
-        raise ActRefusedError(f"{broker.name} has no vhost {vhost} now.")
-    # URIs of shovels and upstreams have passwords, which may reach beyond the vhost.
-    administers_broker = actor.rights.may(Role.ADMINISTRATOR, broker.pk)
-    return {name: value for name, value in definitions.items() if administers_broker or name != "parameters"}
+        return OperationCalls(acting_client(broker)).record(operation, values)
 
 
-def _refuse_own_user(broker: Broker, operation: Operation, values: Mapping[str, Any]) -> None:
-    """Raise ActRefusedError where a change could keep Warren from signing in."""
-    if operation.kind == "user" and values["name"] in {broker.username, broker.acting_username}:
-        raise ActRefusedError(f"Warren signs in as {values['name']}. Change this user under Access.")
-
-
-def undo(actor: Actor, broker: Broker, entry_id: int) -> OperationResult:
-    """Undo an operation by its entry in the audit trail, once. Takes the right of each step that this needs.
-
-    It deletes no queue or exchange that is in use, and overwrites no later change.
-    Raises Http404 where the person sees no such entry, RefusedError (403) and ActRefusedError.
-    """
-    entry = trail.visible(actor.rights).filter(broker=broker, pk=entry_id).first()
-    if entry is None:
-        raise Http404("There is no such entry, or none that you may see.")
-    steps = [Step(step["operation"], step["values"]) for step in entry.intent.get("undo", ())]
-    # One that was cancelled did a part of it.
-    if not steps or entry.outcome not in {ActOutcome.DONE, ActOutcome.CANCELLED}:
-        raise ActRefusedError("There is nothing to undo.")
-    if AuditEntry.objects.filter(intent__undoes=entry.pk, outcome=ActOutcome.DONE).exists():
-        raise ActRefusedError("This was undone already.")
-    first = OPERATIONS[steps[0].operation]
-    # An act on the whole broker is undone by whoever may act there, whichever vhost its first step is in.
-    place = {**first.read(steps[0].values), "vhost": entry.vhost}
-    with audited(actor, broker, f"{entry.action}.undo", _widest(steps), place, undoes=entry.pk) as (done, calls):
-        if "result" in entry.intent and entry.intent["result"] != _settings_digest(calls, steps):
-            raise ActRefusedError("Somebody has changed this since. Nothing was undone, so their change stays.")
-        for step in steps:
-            _refuse_loss(broker, calls, step, steps)
-        for step in steps:
-            operation = OPERATIONS[step.operation]
-            values = operation.read(step.values)
-            record = calls.record(operation, values)
-            if record is not None or not operation.deletes:
-                calls.do(operation, values, record)
-        done.sentence = f"Undone: {first.done.format_map(first.read(steps[0].values))}"
-        if len(steps) > 1:
-            done.sentence += f" {len(steps) - 1:,} more step{'s' if len(steps) > 2 else ''} followed."
-        if "after_undo" in entry.intent:
-            done.sentence += f" {entry.intent['after_undo']}"
-    return OperationResult(done.entry_id, done.sentence, undoable=False)
-
-
-def _widest(steps: Sequence[Step]) -> Operation:
-    """Return the operation that takes the widest right: it decides who may do them all."""
-    operations = (OPERATIONS[step.operation] for step in steps)
-    return max(operations, key=lambda operation: operation.right is Right.MANAGE_BROKER)
-
-
-def _refuse_loss(broker: Broker, calls: OperationCalls, step: Step, steps: Sequence[Step]) -> None:
-    """Raise ActRefusedError where one of some steps would delete a queue or exchange that has come into use."""
-    operation = OPERATIONS[step.operation]
-    if operation.name == "exchange.delete":
-        own = {subject_of(other.values) for other in steps if other.operation == "binding.delete"}
-        if any(subject_of(binding.values) not in own for binding in bindings_of_exchange(calls.read, step.values)):
-            raise ActRefusedError(
-                f"Exchange {step.values['name']} has bindings by now. Nothing was undone. Delete it on its page."
-            )
-    queue = calls.record(operation, step.values) if operation.loses_messages else None
-    if queue is not None and not queue_contents(broker, queue).is_unused:
-        raise ActRefusedError(
-            f"Queue {queue['name']} may have messages or consumers by now. Nothing was undone. Delete it on its page."
-        )
-
-
-def note_result(done: Act, calls: OperationCalls, way_back: Sequence[Step]) -> None:
-    """Note how an act left the settings that undoing it would overwrite."""
-    try:
-        if way_back:
-            done.note(result=_settings_digest(calls, way_back))
-    except BrokerError as error:
-        # The act itself was done.
-        logger.warning("Undoing entry %s will not notice later changes: %s", done.entry_id, error.sentence)
-
-
-def _settings_digest(calls: OperationCalls, steps: Sequence[Step]) -> str:
-    """Return a digest of the present settings of what some steps are about, without passwords."""
-    settings = []
-    for step in steps:
-        operation = OPERATIONS[step.operation]
-        if operation.kind not in _UNCHANGEABLE:
-            values = operation.read(step.values)
-            record = calls.record(operation, values)
-            setter = OPERATIONS.get(operation.undo, operation) if operation.deletes else operation
-            settings.append(record and setter.values_of(record, values))
-    return hashlib.sha256(json.dumps(redacted(settings), sort_keys=True).encode()).hexdigest()
+def require_permission(
+    actor: Actor, broker: Broker, action: str, operation: Operation, values: Mapping[str, Any]
+) -> None:
+    """Raise RefusedError, and write that to the audit log, unless the user may run an operation."""
+    if not may(actor.rights, operation, broker.pk, values.get("vhost", "")):
+        with audited(actor, broker, action, operation, values):
+            raise ActRefusedError("You don't have permission for this operation.")
 
 
 @contextmanager
 def audited(
     actor: Actor, broker: Broker, action: str, operation: Operation, values: Mapping[str, Any], **more: Any
-) -> Iterator[tuple[Act, OperationCalls]]:
-    """Run an audited operation. What the broker refuses becomes a sentence for the person."""
+) -> Iterator[Act]:
+    """Run an audited action that requires the permission of `operation`. A BrokerError becomes an ActRefusedError."""
     with (
         failures.as_refusal(actor.rights, broker),
         act(
@@ -234,21 +111,57 @@ def audited(
             intent={"values": dict(values), **more},
         ) as done,
     ):
-        yield done, OperationCalls(acting_client(broker))
+        yield done
 
 
 def with_reason(actor: Actor, values: dict[str, Any]) -> dict[str, Any]:
-    """Return values in which a reason that is left empty says who did it."""
+    """Return values in which an empty reason names the user."""
     return (
         {**values, "reason": values["reason"] or f"Closed in Warren by {actor.who}"} if "reason" in values else values
     )
 
 
-def keep_way_back(done: Act, undo: Sequence[Step]) -> bool:
-    """Write into the audit trail what would undo the operation, before it is done; tell whether it can be."""
-    steps = [{"operation": step.operation, "values": step.values} for step in undo]
-    # The trail keeps no secret and no very long text: without these nothing can be brought back as it was.
-    if not steps or redacted(steps) != steps:
-        return False
-    done.note(undo=steps)
-    return True
+@contextmanager
+def _audit_failure(actor: Actor, broker: Broker, operation: Operation, step: Step) -> Iterator[None]:
+    """Write an attempt to the audit log even if it fails before it has an entry."""
+    try:
+        yield
+    except (BrokerError, ActRefusedError):
+        with audited(actor, broker, operation.name, operation, step.values):
+            raise
+
+
+def _step(actor: Actor, operation: Operation, entered: Mapping[str, Any]) -> Step:
+    return Step(operation.name, with_reason(actor, identify(Step(operation.name, dict(entered)))))
+
+
+def _bare_preview(broker: Broker, step: Step, change: Change) -> Preview:
+    operation, subject = change.operation, subject_of(step.values)
+    # Anyone may reword the reason for closing a connection in the confirmation itself.
+    request = [operation.name, {name: value for name, value in step.values.items() if name != "reason"}]
+    noun = operation.kind.replace("_", " ")
+    if operation.kind in {"replica", "node", "vhost", "permission", "topic_permission"} or not subject:
+        title = operation.title
+    else:
+        title = f"{operation.verb} {subject}" if operation.deletes else f"Save {noun} {subject}"
+    return Preview(Destructive.OPERATION, (broker,), request, title, always=operation.loses_messages)
+
+
+def _preview(counter: QueueCounter, step: Step, change: Change) -> Preview:
+    operation, plan = change.operation, counter.calls.plan_undo(change)
+    notes = tuple(describe_effects(counter.calls, change, plan)) if operation.deletes else ()
+    counted = replace(_bare_preview(counter.broker, step, change), losses=count_with(counter, [step]), notes=notes)
+    undo = describe_undo(operation, plan) if operation.deletes or operation.lasting or plan.steps else ""
+    if counted.messages != 0 and plan.steps and not operation.loses_messages:
+        undo = f"Undo restores the {operation.kind.replace('_', ' ')} settings, but not the messages."
+    # A connection's name is two addresses and an arrow, which nobody can type.
+    name = "close" if operation.kind == "connection" else subject_of(step.values)
+    return replace(counted, undo=undo, typed=name if counted.needs_confirmation else "")
+
+
+def _describe_result(change: Change, row: AuditStep) -> str:
+    sentence = change.operation.done.format_map(change.values)
+    if row.deleted_messages == 0 and not change.operation.loses_messages:
+        return sentence
+    at_most = "" if change.operation.loses_messages or row.deleted_messages is None else "up to "
+    return f"{sentence} This deleted {at_most}{describe_messages(row.deleted_messages)}."

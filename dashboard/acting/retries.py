@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
 from brokers.topology.reading import forget
 from brokers.topology.retry import Retry
@@ -13,7 +11,9 @@ from brokers.topology.retry_trial import Trial, copy_of, run_trial
 from dashboard.accounts.audit import Actor, ActRefusedError, act
 from dashboard.accounts.operation_rights import needs
 from dashboard.acting.failures import explain
-from dashboard.acting.operations import OperationResult, note_result
+from dashboard.acting.operations import OperationResult
+from dashboard.acting.steps import StepRunner
+from dashboard.confirmations.allowance import Allowance
 
 
 def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
@@ -22,25 +22,18 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
     Undoing it takes the policy back. Messages that wait then still come back to the queue.
     """
     *declared, last = retry.steps
-    policy = OPERATIONS[last.operation]
-    values = policy.read(last.values)
-    intent = {"steps": [{"operation": step.operation, "values": step.values} for step in retry.steps]}
-    vhost = values["vhost"]
+    policy, vhost = OPERATIONS[last.operation], last.values["vhost"]
+    steps = [{"operation": step.operation, "values": step.values} for step in retry.steps]
+    intent = {"steps": steps, "after_undo": _what_stays(retry)}
     try:
         with act(
             actor, "retry.build", **needs(policy), broker=broker, vhost=vhost, subject=retry.queue, intent=intent
         ) as done:
-            calls = OperationCalls(acting_client(broker))
-            for step in declared:
-                operation = OPERATIONS[step.operation]
-                calls.do(operation, operation.read(step.values), None)
-            before = calls.before(policy, values)
-            done.note(
-                undo=[{"operation": step.operation, "values": step.values} for step in before.undo],
-                after_undo=_what_stays(retry),
-            )
-            calls.do(policy, values, before.record)
-            note_result(done, calls, before.undo)
+            # Building a retry must not destroy any message.
+            with StepRunner(broker, done.entry_id, Allowance()) as runner:
+                for position, step in enumerate(declared):
+                    runner.run(position, step, with_undo=False)
+                row = runner.run(len(declared), last)
             tries = len(retry.waits_ms)
             often = "once" if tries == 1 else f"up to {tries} times"
             done.sentence = f"{retry.queue} now retries a rejected message {often}."
@@ -48,7 +41,7 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
         raise ActRefusedError(explain(actor.rights, broker, error)) from error
     finally:
         forget(broker)
-    return OperationResult(done.entry_id, done.sentence, bool(before.undo))
+    return OperationResult(done.entry_id, done.sentence, bool(row.sealed_undo))
 
 
 def _what_stays(retry: Retry) -> str:

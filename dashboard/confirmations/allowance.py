@@ -47,6 +47,11 @@ class Allowance(msgspec.Struct):
         total = "unknown" if None in counts else sum(filter(None, counts)) + self.spare
         return {"confirmed_messages": total} if counts else {}
 
+    def restricted_to(self, losses: Iterable[Loss]) -> Self:
+        """Return the part of this allowance that covers the queues of some losses."""
+        keys = {loss.key for loss in losses}
+        return type(self)({key: self.limits[key] for key in keys & self.limits.keys()}, unlimited=self.unlimited)
+
     def limit_for(self, loss: Loss) -> int | None:
         """Return how many messages may go in the place that a loss names, or None for any number."""
         messages, _ = self.limits.get(loss.key, (0, 0))

@@ -33,6 +33,11 @@ class Consent:
     expected_messages: int | None = None
     unchecked: bool = False
 
+    @property
+    def is_checked(self) -> bool:
+        """The action needs a count before it runs."""
+        return not self.unchecked or bool(self.token) or self.expected_messages is not None
+
 
 NO_CONSENT: Final = Consent()
 UNCHECKED: Final = Consent(unchecked=True)

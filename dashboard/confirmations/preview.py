@@ -20,7 +20,6 @@ class Destructive(StrEnum):
     OPERATION = "operation"
     BULK_OPERATION = "bulk operation"
     UNDO = "undo"
-    BUILD_RETRY = "build retry"
     IMPORT = "import"
     DELETE_DEAD_LETTERS = "delete dead letters"
     REPLAY = "replay"
@@ -84,7 +83,7 @@ class Preview:
     @property
     def needs_confirmation(self) -> bool:
         """The action must not run without one."""
-        return self.always or self.messages != 0
+        return self.always or any(loss.messages != 0 or loss.consumers != 0 for loss in self.losses)
 
     @property
     def broker_names(self) -> str:

@@ -20,6 +20,7 @@ _STATES = {
     "refused": ("stopped", "warning", "Refused"),
     "failed": ("critical", "critical", "Failed"),
     "cancelled": ("stopped", "idle", "Cancelled"),
+    "unknown": ("doubt", "warning", "Outcome unknown"),
     "running": ("running", "notice", "Under way"),
     "doubt": ("doubt", "warning", "In doubt"),
 }

@@ -16,7 +16,8 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
-from dashboard.acting.batch_operations import KIND
+from dashboard.accounts.undo_log import has_undo
+from dashboard.acting import batch_operations, undo
 from dashboard.pages.responses import local_path
 
 
@@ -26,10 +27,13 @@ def operation_job(request: HttpRequest, broker_id: int, job_id: int) -> HttpResp
     """Show how far it is; cancel it when that is sent."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
-    job = Job.objects.filter(pk=job_id, kind=KIND, broker=broker).first()
+    job = Job.objects.filter(pk=job_id, kind__in=(batch_operations.KIND, undo.KIND), broker=broker).first()
     if job is None:
         raise Http404("There is no such job.")
-    check_vhost(rights, broker, job.params["vhost"])
+    if job.params["vhost"]:
+        check_vhost(rights, broker, job.params["vhost"])
+    elif not rights.sees_whole(broker.pk):
+        raise Http404("There is no such job.")
     operation = OPERATIONS[job.params["operation"]]
     allowed = may(rights, operation, broker.pk, job.params["vhost"])
     if request.method == "POST" and allowed:
@@ -41,10 +45,10 @@ def operation_job(request: HttpRequest, broker_id: int, job_id: int) -> HttpResp
     context = {
         "broker": broker,
         "job": job,
-        "total": len(job.params["every"]),
+        "total": job.params.get("total") or len(job.params["every"]),
         "tried": sum(job.counts.get(name, 0) for name in ("done", "gone", "failed")),
         "failed": job.progress.get("failed", []),
-        "undoable": allowed and not job.is_live and bool(operation.undo) and bool(job.progress.get("undo")),
+        "undoable": allowed and not job.is_live and bool(job.progress.get("undo") or has_undo(job.audit_id or 0)),
         "may": allowed,
         "back": local_path(request.GET.get("back", "")),
     }

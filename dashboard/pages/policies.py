@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from collections.abc import Sequence
@@ -27,6 +28,8 @@ from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
 from dashboard.acting import operations as acting
+from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.operations import tell_done
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.policies.page import TakeoverRow, policies_page
@@ -62,28 +65,38 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     page = policies_page(broker, facts, vhost)
     was = page.policy(params.get("policy", ""), operator=operator)
     policy, errors = _entered(params, vhost) if "pattern" in params else (was, {})
-    problem = ""
+    problem, shown_as = "", params.get("stored", _digest(was))
+    listing = f"{reverse('pages:policies', args=[broker.pk])}?{urlencode({'vhost': vhost})}"
     if request.method == "POST" and policy is not None and not errors:
-        values = {
-            "vhost": vhost,
-            "name": policy.name,
-            "pattern": policy.pattern,
-            "apply_to": policy.apply_to,
-            "priority": policy.priority,
-            "definition": policy.keys,
-        }
+        # The name may be that of a policy which the form was not opened for.
+        stored = page.policy(policy.name, operator=operator)
         try:
-            done = acting.run(by_request(request), broker, operation, values)
+            if page.problem:
+                raise ActRefusedError(page.problem)
+            if shown_as != _digest(stored):
+                shown_as = _digest(stored)
+                raise ActRefusedError(_describe_conflict(stored, is_new=not params.get("policy")))
+            done = acting.run(by_request(request), broker, operation, _values(policy), consent_of(request))
+        except ConfirmationRequiredError as error:
+            return confirmation_page(request, error, listing)
         except InvalidValuesError as error:
             errors = error.errors
         except ActRefusedError as error:
             problem = str(error)
         else:
             tell_done(request, broker, done)
-            return redirect(f"{reverse('pages:policies', args=[broker.pk])}?{urlencode({'vhost': vhost})}")
+            return redirect(listing)
     usable = policy is not None and policy.name and policy.keys and not errors
     changes = page.changes(vhost, policy.name, policy, operator=operator) if usable and policy is not None else ()
+    allowed, preview = may(rights, operation, broker.pk, vhost), None
+    if allowed and usable and policy is not None:
+        try:
+            preview = acting.preview(by_request(request), broker, operation, _values(policy))
+        except (ActRefusedError, InvalidValuesError) as error:
+            problem = problem or str(error)
     context = {
+        "preview": preview,
+        "stored": shown_as,
         "broker": broker,
         "vhosts": vhosts,
         "vhost": vhost,
@@ -100,12 +113,35 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
         "changed": sum(change.number for change in changes),
         "usable": usable,
         "things": _counted(changes),
-        "may": may(rights, operation, broker.pk, vhost),
+        "may": allowed,
         "queue": params.get("queue", ""),
         "answer": page.of_queue(vhost, params["queue"]) if params.get("queue") else "",
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if request.method == "POST" else HTTPStatus.OK
     return render(request, "operations/policies.html", context, status=status)
+
+
+def _values(policy: Policy) -> dict[str, Any]:
+    return {
+        "vhost": policy.vhost,
+        "name": policy.name,
+        "pattern": policy.pattern,
+        "apply_to": policy.apply_to,
+        "priority": policy.priority,
+        "definition": policy.keys,
+    }
+
+
+def _digest(policy: Policy | None) -> str:
+    """Return what tells whether a policy has changed since its form was opened; "" if there is none."""
+    return "" if policy is None else hashlib.sha256(json.dumps(_values(policy), sort_keys=True).encode()).hexdigest()
+
+
+def _describe_conflict(stored: Policy | None, *, is_new: bool) -> str:
+    if stored is None:
+        return "Someone has deleted this policy since you opened it. Save again to create it."
+    what = f"Policy {stored.name} already exists" if is_new else "Someone has changed this policy since you opened it"
+    return f"{what}: pattern {stored.pattern}, {json.dumps(stored.keys)}. Save again to replace it."
 
 
 def _counted(changes: Sequence[TakeoverRow]) -> str:
@@ -125,9 +161,9 @@ def _entered(params: QueryDict, vhost: str) -> tuple[Policy, dict[str, str]]:
         if key and value:
             definition[key] = _value(value)
         elif key or value:
-            errors["definition"] = f"{key or value}: enter both a key and a value."
+            errors["definition"] = f'{key or value}: enter both a key and a value. For an empty value, enter "".'
     text = params.get("priority", "0").strip() or "0"
-    if not re.fullmatch(r"-?\d{1,9}", text):
+    if not re.fullmatch(r"-?\d{1,18}", text):
         errors["priority"] = "Enter a whole number."
     if not params.get("name", ""):
         errors["name"] = "Enter a name."
@@ -150,12 +186,18 @@ def _pairs(params: QueryDict) -> list[tuple[str, str]]:
 
 
 def _value(text: str) -> Any:
-    """Return a value as RabbitMQ takes it: a number, true or false, a list, else a text."""
+    """Return the JSON value that a text spells, or else the text itself."""
     try:
         value = json.loads(text.replace(",", "") if re.fullmatch(r"-?[\d,]+", text) else text)
-    except ValueError:
+    except (ValueError, RecursionError):
         return text
-    return value if isinstance(value, int | float | bool | list) else text
+    return text if value is None else value
+
+
+def _text(value: Any) -> str:
+    """Return the text that `_value` reads as this value. A string is quoted if it would be read as something else."""
+    is_plain = isinstance(value, str) and value.isprintable() and value and _value(value.strip()) == value
+    return value if is_plain else json.dumps(value, ensure_ascii=False)
 
 
 def _rows(params: QueryDict, policy: Policy | None) -> list[tuple[str, str]]:
@@ -164,7 +206,7 @@ def _rows(params: QueryDict, policy: Policy | None) -> list[tuple[str, str]]:
         rows = [pair for pair in _pairs(params) if any(pair)]
     else:
         definition = policy.keys if policy is not None else {}
-        rows = [(key, value if isinstance(value, str) else json.dumps(value)) for key, value in definition.items()]
+        rows = [(key, _text(value)) for key, value in definition.items()]
     return rows + [("", "")] * _BLANK_ROWS
 
 

@@ -20,6 +20,8 @@ from dashboard.accounts.operation_rights import offered
 from dashboard.accounts.rights import Power, Rights, Role, rights_for
 from dashboard.acting import clients, newest_only
 from dashboard.charts.figures import queue_figures
+from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.queries.charts.alert_marks import queue_marks
 from dashboard.queries.charts.cards import window_points
 from dashboard.queries.figures.facts import facts_of
@@ -92,7 +94,9 @@ def queue_close_connection(request: HttpRequest, broker_id: int) -> HttpResponse
     broker = broker_or_404(rights_for(request), broker_id)
     name = connection_of(request.POST.get("connection", ""), queue_asked.ask(queue).consumers or ())
     try:
-        messages.success(request, clients.close(by_request(request), broker, queue.vhost, name))
+        messages.success(request, clients.close(by_request(request), broker, queue.vhost, name, consent_of(request)))
+    except ConfirmationRequiredError as error:
+        return confirmation_page(request, error, queue_url(broker_id, queue.vhost, queue.name))
     except ActRefusedError as error:
         messages.warning(request, str(error))
     queue_asked.forget()

@@ -9,24 +9,25 @@ from typing import Any
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path, reverse
+from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.utils.http import urlencode
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST
 
 from brokers import leases
 from brokers.jobs.models import Job
-from brokers.rabbitmq.operations.operation import Operation
+from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, no_such_broker
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights, rights_for
-from dashboard.acting.batch_operations import run_many
+from dashboard.acting.batch_operations import Batch, Selection, run_selection
+from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.lists.listing import Listing
 from dashboard.lists.registry import LISTS
-from dashboard.pages.operations import undo_url
+from dashboard.pages.confirmation import consent_of, prompt_for
+from dashboard.pages.operations import job_url, undo_url
 from dashboard.queries.figures.facts import facts_of
 
 # So many names are shown before they are acted on.
@@ -48,38 +49,41 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
         if not chosen.things:
             messages.warning(request, "Nothing was selected that is still there and that you may change.")
             return redirect(back)
-        typed = request.POST.get("typed", "")
-        sure = "sure" in request.POST and (not operation.loses_messages or typed == str(chosen.number))
-        if not sure:
+        fields = [
+            (field, request.POST.get(field.name, "")) for field in operation.fields if field not in operation.named
+        ]
+        # A confirmation is for the rows that it showed, even if some of them are gone by now.
+        keys = request.POST["rows"].split() if _is_confirmation(request) else chosen.keys
+        batches = [
+            Batch(broker_or_404(rights, place), [{**thing, **{f.name: text for f, text in fields}} for thing in things])
+            for (place, _), things in chosen.things.items()
+        ]
+        title = f"{operation.verb} {listing.counted(len(keys))}"
+        selection = Selection(operation, batches, keys, title, tuple(filter(None, [chosen.at_stake])))
+        try:
+            results = run_selection(by_request(request), selection, consent_of(request))
+        except ConfirmationRequiredError as error:
             context = {
                 "operation": operation,
-                "things": listing.counted(chosen.number),
-                "chosen": chosen,
+                "prompt": prompt_for(request, error),
+                "rows": " ".join(keys),
                 "names": chosen.names[:_NAMED],
                 "more": max(0, len(chosen.names) - _NAMED),
                 "back": back,
-                "fields": [field for field in operation.fields if field not in operation.named],
-                "mistyped": bool(typed),
+                "fields": fields,
             }
             return render(request, "operations/chosen.html", context)
-        more = {
-            field.name: request.POST.get(field.name, "") for field in operation.fields if field not in operation.named
-        }
-        under_way: list[str] = []
-        for (place, _), values in chosen.things.items():
-            broker = broker_or_404(rights, place)
-            try:
-                done = run_many(by_request(request), broker, operation, [{**thing, **more} for thing in values])
-            except ActRefusedError as error:
-                messages.warning(request, f"{broker.name}: {error}")
-                continue
-            if isinstance(done, Job):
-                under_way.append(reverse("pages:operation_job", args=[place, done.pk]))
-            else:
-                tell = messages.warning if done.failed else messages.success
+        except (ActRefusedError, InvalidValuesError) as error:
+            messages.warning(request, f"{error} Nothing was changed.")
+            return redirect(back)
+        for broker, done in results:
+            if isinstance(done, ActRefusedError):
+                messages.warning(request, f"{broker.name}: {done}")
+            elif not isinstance(done, Job):
+                tell = messages.warning if done.has_problems else messages.success
                 tell(request, f"{broker.name}: {done.sentence}", extra_tags=undo_url(broker, done))
-            listing.changed(place)
-        return redirect(f"{under_way[0]}?{urlencode({'back': back})}" if under_way else back)
+            listing.changed(broker.pk)
+        return redirect(next((job_url(done, back) for _, done in results if isinstance(done, Job)), back))
 
     return view
 
@@ -98,10 +102,10 @@ class SelectedRows:
         """How many things these are."""
         return len(self.keys)
 
-    @property
-    def joined(self) -> str:
-        """The keys in one field: a form may have a thousand fields, and a list more rows."""
-        return " ".join(self.keys)
+
+def _is_confirmation(request: HttpRequest) -> bool:
+    """A confirmation posts its rows in one field, since a list can have more rows than a form can have fields."""
+    return "rows" in request.POST
 
 
 def _selected(
@@ -113,10 +117,11 @@ def _selected(
         raise no_such_broker()
     rows = listing.rows(rights, brokers)
     ordered = listing.select(rows, listing.read(dict(request.GET.lists()))).ordered
-    ticked = {*request.POST.getlist("row"), *request.POST.get("rows", "").split()}
+    ticked = set(request.POST["rows"].split() if _is_confirmation(request) else request.POST.getlist("row"))
+    everything = "all" in request.POST and not _is_confirmation(request)
     chosen, lines = SelectedRows(defaultdict(list), [], []), []
     for line in listing.lines(rows, ordered):
-        whole_row, before = "all" in request.POST or line.key in ticked, chosen.number
+        whole_row, before = everything or line.key in ticked, chosen.number
         for key, values in listing.values_of(line).items():
             if (
                 (whole_row or key in ticked)

@@ -16,6 +16,7 @@ from tests.support.cases import all_cases
             "amqps://host:5671/v?heartbeat=5&password=KEY&verify=no",
             "amqps://host:5671/v?heartbeat=5&password=********&verify=no",
         ),
+        ("amqps://u:pw@far?password=a@b", "amqps://u:********@far?password=********"),
         ("amqp://a:1@x,amqp://b:2@y", "amqp://a:********@x,amqp://b:********@y"),
         (["amqp://a:1@x", "amqp:///shop"], ["amqp://a:********@x", "amqp:///shop"]),
         ({"value": {"uri": "amqp://a:1@x", "n": 1}}, {"value": {"uri": "amqp://a:********@x", "n": 1}}),

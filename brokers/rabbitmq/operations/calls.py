@@ -1,29 +1,55 @@
-"""Doing an operation: what there is before it, the way back, and the call itself."""
+"""Running an operation: reading its object, building the request from it, and sending that."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from brokers.rabbitmq import refusals
-from brokers.rabbitmq.errors import ErrorKind, NotFoundError
-from brokers.rabbitmq.http import Client
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError
+from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.management import Management, api_url, check_nameable
+from brokers.rabbitmq.operations.documents import document_of, patch
 from brokers.rabbitmq.operations.operation import Operation, Record, Step, Values, subject_of
 from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.rabbitmq.operations.undo_steps import UndoPlan, plan_undo
+
+_SLOW_LIMITS: Final = Limits(connect=2.5, read=110.0, total=115.0)
+_NO_RESPONSE: Final = frozenset({ErrorKind.TOO_SLOW, ErrorKind.RESET, ErrorKind.TRUNCATED})
+
+
+class OutcomeUnknownError(BrokerError):
+    """A request was sent, and no response came. RabbitMQ may have made the change, or may still make it."""
+
+    outcome_unknown = True
+
+    def __init__(self, cause: BrokerError) -> None:
+        super().__init__(
+            cause.kind,
+            "Outcome unknown: the broker did not respond, but it may still make the change.",
+            "Check the object before you try again.",
+        )
+
+
+def may_have_arrived(error: BrokerError) -> bool:
+    """Return whether the broker may have received the request that ended in this error."""
+    return error.kind in _NO_RESPONSE or error.status in {HTTPStatus.BAD_GATEWAY, HTTPStatus.GATEWAY_TIMEOUT}
 
 
 @dataclass(frozen=True, slots=True)
-class PriorState:
-    """What there was before an operation (None: nothing), and the steps that bring it back."""
+class Change:
+    """A step that is ready to be sent. `record` is its object before the change, or None."""
 
+    operation: Operation
+    values: dict[str, Any]
     record: Record | None
-    undo: tuple[Step, ...]
+    body: dict[str, Any]
 
 
 class OperationCalls:
@@ -34,7 +60,7 @@ class OperationCalls:
         self.api = Management(client.endpoint, client=client)
 
     def read(self, *segments: str, **query: str) -> Any:
-        """Return what an address tells, None where there is nothing."""
+        """Return the JSON at a path, or None for 404."""
         answer = self.api.get(segments, query)
         if answer.status == HTTPStatus.NOT_FOUND:
             self.api.check_slashes(answer)
@@ -44,59 +70,66 @@ class OperationCalls:
         with refusals.decoding(answer, self.client.endpoint):
             return msgspec.json.decode(answer.body)
 
-    def before(self, operation: Operation, values: Values) -> PriorState:
-        """Return what there is now, and what would undo the operation.
-
-        Raises NotFoundError where there is nothing to delete, or where it is in another vhost.
-        """
+    def prepare(self, step: Step) -> Change:
+        """Read a step's object and build the request. Raises InvalidValuesError, and NotFoundError for a delete."""
+        operation = OPERATIONS[step.operation]
+        values = identify(step)
         record = self.record(operation, values)
-        if record is None:
-            if operation.deletes:
-                raise self._missing(operation, values)
-            # What is undone by itself gets its old values back, and had none.
-            back = OPERATIONS[operation.undo] if operation.undo not in {"", operation.name} else None
-            names = {field.name: values[field.name] for field in back.fields} if back is not None else {}
-            return PriorState(None, (Step(back.name, names),) if back is not None else ())
-        if not operation.undo:
-            return PriorState(record, ())
-        # What is deleted is declared again; what is changed gets its old values.
-        back = OPERATIONS[operation.undo] if operation.deletes else operation
-        old_values = back.values_of(record, values)
-        if not operation.deletes and old_values == {name: values[name] for name in old_values}:
-            return PriorState(record, ())
-        follows = operation.follows(self.read, values) if operation.follows else []
-        return PriorState(record, (Step(back.name, old_values), *follows))
+        if record is None and operation.deletes:
+            raise self._missing(operation, values)
+        if step.body is not None:
+            return Change(operation, values, record, step.body)
+        if record is not None and operation.edits:
+            return Change(operation, values, record, patch(operation, document_of(operation, record), values))
+        values = operation.read(values)
+        return Change(operation, values, record, patch(operation, {}, values))
 
-    def do(self, operation: Operation, values: Values, record: Record | None) -> None:
-        """Make the call. `record` is what `before` found."""
-        segments = operation.segments({**(record or {}), **values})
+    def plan_undo(self, change: Change) -> UndoPlan:
+        """Return how to undo a change that has not been sent yet."""
+        return plan_undo(self.read, change.operation, change.values, change.record, change.body)
+
+    def send(self, change: Change, query: Mapping[str, str] | None = None) -> None:
+        """Send a change. Raises OutcomeUnknownError if no response comes."""
+        operation = change.operation
+        segments = operation.segments({**(change.record or {}), **change.values})
         check_nameable(segments, self.client.endpoint)
-        url = api_url(self.client.endpoint, segments)
-        fields = operation.body(values)
-        body = json.dumps(fields).encode() if not operation.deletes or "node" in fields else None
-        answer = self.client.request(
-            operation.method, url, body=body, accept="*/*", headers=_headers(operation.headers or {}, values)
-        )
-        if answer.status < 300:
-            return
-        self.api.check_slashes(answer)
-        if answer.status == HTTPStatus.UNAUTHORIZED and b"access object" in answer.body:
-            # So RabbitMQ says that the user may sign in, and not do this [measured on 4.0 and 4.3].
-            answer = replace(answer, status=HTTPStatus.FORBIDDEN)
-        raise refusals.refusal(answer, self.client.endpoint, missing_tag="administrator")
+        body = json.dumps(change.body).encode() if not operation.deletes or "node" in change.body else None
+        try:
+            answer = self.client.request(
+                operation.method,
+                api_url(self.client.endpoint, segments, query),
+                body=body,
+                accept="*/*",
+                headers=_headers(operation.headers or {}, change.values),
+                limits=_SLOW_LIMITS if operation.slow else None,
+            )
+            if answer.status < HTTPStatus.MULTIPLE_CHOICES:
+                return
+            self.api.check_slashes(answer)
+            raise refusals.refusal(answer, self.client.endpoint, missing_tag="administrator")
+        except BrokerError as error:
+            if may_have_arrived(error):
+                raise OutcomeUnknownError(error) from error
+            raise
 
     def record(self, operation: Operation, values: Values) -> Record | None:
-        """Return what an operation is about as the broker has it now, None where it is not there."""
+        """Return an operation's object as the broker has it now, or None."""
         if operation.find is not None:
             return operation.find(self.read, values)
         if not operation.deletes and not operation.undo:
             return None
-        # What a queue holds has no address of its own that tells of it.
+        # A queue's contents can't be read by GET.
         segments = operation.segments(values)
-        record = self.read(*(segments[:-1] if operation.address[-1] == "contents" else segments))
+        query = {"disable_stats": "true"} if operation.kind in {"queue", "exchange", "vhost"} else {}
+        record = self.read(*(segments[:-1] if operation.address[-1] == "contents" else segments), **query)
         if record is None or record.get("vhost", values.get("vhost")) != values.get("vhost"):
             return None
         return dict(record)
+
+    def state(self, step: Step) -> str:
+        """Return `state_of` for a step's object as it is now."""
+        operation = OPERATIONS[step.operation]
+        return state_of(operation, self.record(operation, identify(step)))
 
     def _missing(self, operation: Operation, values: Values) -> NotFoundError:
         what = operation.kind.replace("_", " ")
@@ -104,6 +137,19 @@ class OperationCalls:
         place = values["node"] if "vhost" in values and "node" in values else self.client.endpoint.address
         sentence = f"There is no {what} {subject_of(values)} {where}on {place}."
         return NotFoundError(ErrorKind.NOT_FOUND, sentence, "It may have been deleted meanwhile.", status=404)
+
+
+def identify(step: Step) -> dict[str, Any]:
+    """Return a step's checked values. An edit needs only those that name its object. Raises InvalidValuesError."""
+    operation = OPERATIONS[step.operation]
+    return operation.read_given(step.values) if operation.edits else operation.read(step.values)
+
+
+def state_of(operation: Operation, record: Record | None) -> str:
+    """Return a digest that changes if an object is created, edited or deleted."""
+    setter = OPERATIONS[operation.undo] if operation.deletes and operation.undo else operation
+    document = None if record is None else document_of(setter, record) if setter.edits else {}
+    return hashlib.sha256(json.dumps(document, sort_keys=True).encode()).hexdigest()
 
 
 def _headers(names: Mapping[str, str], values: Values) -> dict[str, str]:

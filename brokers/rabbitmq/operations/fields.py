@@ -91,14 +91,24 @@ POLICY = (
 )
 # `amqp://` alone would be the vhost `/`, wherever a shovel is declared [measured on 4.0 and 4.3].
 HERE = "amqp:///{vhost}"
-_URI = "`{vhost}` stands for the vhost of the shovel."
+_URI = "`{vhost}` stands for the shovel's vhost. Separate several URIs with spaces."
 SHOVEL = (
     VHOST,
     NAME,
-    Field(name="source_uri", label="Source URI", key="value.src-uri", kind=FieldKind.TEXT, default=HERE, says=_URI),
-    Field(name="source_queue", label="Source queue", key="value.src-queue"),
-    Field(name="target_uri", label="Target URI", key="value.dest-uri", kind=FieldKind.TEXT, default=HERE, says=_URI),
-    Field(name="target_queue", label="Target queue", key="value.dest-queue"),
+    Field(name="source_uri", label="Source URI", key="value.src-uri", kind=FieldKind.URIS, default=HERE, says=_URI),
+    Field(
+        name="source_queue",
+        label="Source queue",
+        key="value.src-queue",
+        replaces=("src-exchange", "src-exchange-key"),
+    ),
+    Field(name="target_uri", label="Target URI", key="value.dest-uri", kind=FieldKind.URIS, default=HERE, says=_URI),
+    Field(
+        name="target_queue",
+        label="Target queue",
+        key="value.dest-queue",
+        replaces=("dest-exchange", "dest-exchange-key"),
+    ),
     Field(
         name="delete_after",
         label="Ends",
@@ -111,7 +121,21 @@ SHOVEL = (
 UPSTREAM = (
     VHOST,
     NAME,
-    Field(name="uri", label="URI", key="value.uri", kind=FieldKind.TEXT),
+    Field(name="uri", label="URI", key="value.uri", kind=FieldKind.URIS, says="Separate several URIs with spaces."),
+    Field(
+        name="exchange",
+        label="Upstream exchange",
+        says="Without it, anyone who can set policies in this vhost can federate any exchange that the URI reaches.",
+        key="value.exchange",
+        default=None,
+    ),
+    Field(
+        name="queue",
+        label="Upstream queue",
+        says="Without it, a federated queue consumes from the upstream queue with the same name.",
+        key="value.queue",
+        default=None,
+    ),
     Field(
         name="expires",
         label="Expires",
@@ -122,7 +146,7 @@ UPSTREAM = (
     ),
     Field(
         name="max_hops",
-        label="Most hops",
+        label="Max hops",
         says="How many brokers a message may cross.",
         key="value.max-hops",
         kind=FieldKind.NUMBER,
@@ -133,8 +157,9 @@ PARAMETER = (
     VHOST,
     Field(name="component", label="Component", says="Such as `operator_policy`, `shovel` or `vhost-limits`."),
     NAME,
-    Field(name="value", label="Value", says="As the component wants it.", kind=FieldKind.OBJECT),
+    Field(name="value", label="Value", says="JSON in the component's format.", kind=FieldKind.JSON),
 )
+GLOBAL_PARAMETER = (NAME, Field(name="value", label="Value", says="Any JSON.", kind=FieldKind.JSON))
 ONE_VHOST = (
     VHOST,
     Field(name="description", label="Description", kind=FieldKind.TEXT, default=""),
@@ -163,6 +188,7 @@ USER = (
         says="Empty: the user can’t sign in with a password.",
         kind=FieldKind.TEXT,
         default="",
+        secret=True,
     ),
     Field(name="hashing_algorithm", label="Hashing algorithm", default="rabbit_password_hashing_sha256"),
     Field(name="tags", label="Tags", says="Separated by commas.", kind=FieldKind.TEXT, default=""),
@@ -173,7 +199,7 @@ CONFIGURE, WRITE, READ = (
     for name in ("configure", "write", "read")
 )
 PERMISSION = (VHOST, Field(name="user", label="User"), CONFIGURE, WRITE, READ)
-TOPIC_PERMISSION = (VHOST, Field(name="user", label="User"), Field(name="exchange", label="Exchange"), WRITE, READ)
+TOPIC_PERMISSION = (*PERMISSION[:2], Field(name="exchange", label="Exchange", identifies=True), WRITE, READ)
 SUPER_STREAM = (
     VHOST,
     NAME,

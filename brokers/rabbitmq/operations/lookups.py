@@ -1,36 +1,23 @@
-"""How operations read what they are about, where its own address doesn't tell, and the bindings that go with it."""
+"""How operations read their object if a GET of the operation's own URL doesn't return it."""
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
-from brokers.rabbitmq.operations.operation import Read, Record, Step, Values
+from brokers.rabbitmq.operations.operation import Read, Record, Values
 
 
 def find_binding(read: Read, values: Values) -> Record | None:
     """Return the binding with this key and these arguments; it tells the key under which RabbitMQ can delete it."""
     kind = values["destination_type"][:1]
     bindings = read("bindings", values["vhost"], "e", values["source"], kind, values["destination"]) or ()
-    identity = values["routing_key"], values["arguments"]
-    return next((row for row in bindings if (row["routing_key"], row["arguments"] or {}) == identity), None)
+    return next((row for row in bindings if binding_key(row) == binding_key(values)), None)
 
 
-def bindings_of_queue(read: Read, values: Values) -> list[Step]:
-    """Return the bindings that lead to a queue."""
-    return _steps(read("queues", values["vhost"], values["name"], "bindings"))
-
-
-def bindings_of_exchange(read: Read, values: Values) -> list[Step]:
-    """Return the bindings that begin or end at an exchange."""
-    place = ("exchanges", values["vhost"], values["name"], "bindings")
-    into = _steps(read(*place, "destination"))
-    # One from the exchange to itself is in both lists.
-    return into + [step for step in _steps(read(*place, "source")) if step not in into]
-
-
-def _steps(bindings: Any) -> list[Step]:
-    # Every queue is bound to the default exchange by itself.
-    return [Step("binding.add", binding_values(binding)) for binding in bindings or () if binding["source"]]
+def binding_key(binding: Record) -> str:
+    """Return text that identifies a binding. It is JSON because Python takes 1, 1.0 and true for equal."""
+    return json.dumps(binding_values(binding), sort_keys=True)
 
 
 def binding_values(binding: Record) -> dict[str, Any]:
@@ -66,6 +53,12 @@ def find_protected_vhost(read: Read, values: Values) -> Record | None:
     """Return a vhost that is protected from deletion."""
     vhost = read("vhosts", values["vhost"])
     return {**vhost, "vhost": vhost["name"]} if vhost and vhost.get("protected_from_deletion") else None
+
+
+def find_enabled_feature_flag(read: Read, values: Values) -> Record | None:
+    """Return a feature flag if it is enabled."""
+    flags = read("feature-flags") or ()
+    return next((flag for flag in flags if (flag["name"], flag["state"]) == (values["name"], "enabled")), None)
 
 
 def find_topic_permission(read: Read, values: Values) -> Record | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from string import Formatter
@@ -33,13 +33,15 @@ class Right(StrEnum):
 
 
 class FieldKind(StrEnum):
-    """What a field holds. `NAME` has at most 255 bytes, `OBJECT` is a JSON object."""
+    """What a field holds. `NAME` has at most 255 bytes, and `URIS` is one URI or several separated by spaces."""
 
     NAME = "name"
     TEXT = "text"
     NUMBER = "number"
     FLAG = "flag"
     OBJECT = "object"
+    JSON = "json"
+    URIS = "uris"
 
 
 class _Required:
@@ -53,7 +55,8 @@ REQUIRED: Final = _Required()
 class Field:
     """One field. `key` is its name in the call's body where that differs; a dot leads into an object.
 
-    `older_key` is what 3.10 calls it.
+    `older_key` is its name on 3.10. `replaces` lists the keys beside it that RabbitMQ rejects together with it.
+    A field that `identifies` the object is part of its name, although it is not in the URL. A `secret` is never shown.
     """
 
     name: str
@@ -64,6 +67,9 @@ class Field:
     choices: tuple[str, ...] = ()
     key: str = ""
     older_key: str = ""
+    replaces: tuple[str, ...] = ()
+    identifies: bool = False
+    secret: bool = False
 
     @property
     def required(self) -> bool:
@@ -83,6 +89,8 @@ class Field:
 
 
 _KINDS: dict[FieldKind, tuple[type, str]] = {
+    FieldKind.JSON: (object, "Enter JSON."),
+    FieldKind.URIS: (str, "Enter a URI."),
     FieldKind.NAME: (str, "Enter text."),
     FieldKind.TEXT: (str, "Enter text."),
     FieldKind.NUMBER: (int, "Enter a whole number."),
@@ -106,7 +114,7 @@ class Operation:
     `call` is its method and address. Fields in braces stand in the address, those of `headers` in a header, the others
     in the body. `done` says what was done. `undo` names the operation that undoes it, `destroys` says what that doesn't
     bring back, `lasting` why it can't be undone at all. The state before it is read from the same address, or by
-    `find`; `follows` returns what else goes with a thing that is deleted, as steps that bring it back.
+    `find`. `stored_keys` are the keys of that JSON that hold settings, if it also has statistics or state.
     """
 
     name: str
@@ -119,10 +127,14 @@ class Operation:
     destroys: str = ""
     undo: str = ""
     find: Callable[[Read, Values], Record | None] | None = None
-    follows: Callable[[Read, Values], list[Step]] | None = None
+    stored_keys: tuple[str, ...] = ()
+    # An API call that leaves out an optional field keeps its stored value, instead of setting the default.
+    keeps_omitted: bool = False
+    # RabbitMQ responds only when it has finished, which can take minutes.
+    slow: bool = False
     headers: Mapping[str, str] | None = None
     lasting: str = ""
-    # People type what it is about before it is done.
+    # It deletes a queue's messages, so users type the name even if the queue is empty.
     loses_messages: bool = False
     # The plugin that it needs, and the first release that has it.
     plugin: str = ""
@@ -166,7 +178,12 @@ class Operation:
     @property
     def named(self) -> tuple[Field, ...]:
         """The fields that name what it is about."""
-        return tuple(field for field in self.fields if field.name in self.addressed or field.name == "vhost")
+        return tuple(f for f in self.fields if f.name in self.addressed or f.name == "vhost" or f.identifies)
+
+    @property
+    def edits(self) -> bool:
+        """It writes an object's JSON, and replaces that of an existing object."""
+        return self.method == "PUT" and bool(self.undo)
 
     def is_in(self, version: str) -> bool:
         """Tell whether a version of RabbitMQ has it. An unknown one may."""
@@ -174,70 +191,58 @@ class Operation:
 
     def read(self, entered: Values) -> dict[str, Any]:
         """Return the values of all fields, with defaults. Raises InvalidValuesError."""
+        values = self.read_given(entered, required=[field for field in self.fields if field.required])
+        for field in self.fields:
+            if values.get(field.name) is None:
+                values[field.name] = _expand(field, field.default, values)
+        return values
+
+    def read_given(self, entered: Values, required: Sequence[Field] | None = None) -> dict[str, Any]:
+        """Return the values that were entered, without defaults. Raises InvalidValuesError.
+
+        Only the fields that name the object must be there, unless `required` names others.
+        """
         values, errors = {}, dict.fromkeys(entered.keys() - {f.name for f in self.fields}, "There is no such field.")
+        must_have = self.named if required is None else required
         for field in self.fields:
             value = entered.get(field.name)
-            if value is not None:
+            if value is None and field.required and (field in must_have or field.name in entered):
+                errors[field.name] = "Required."
+            elif field.name in entered:
                 try:
-                    values[field.name] = field.read(value)
+                    values[field.name] = field.default if value is None else field.read(value)
                 except ValueError as error:
                     errors[field.name] = str(error)
-            elif field.required:
-                errors[field.name] = "Required."
-            else:
-                values[field.name] = field.default
         if errors:
             raise InvalidValuesError(errors)
-        for field in self.fields:
-            if field.default == values[field.name] and "{vhost}" in str(field.default):
-                values[field.name] = str(field.default).replace("{vhost}", quote(values["vhost"], safe=""))
-        return values
+        return {
+            field.name: _expand(field, values.get(field.name, field.default), values)
+            for field in self.fields
+            if field.name in values or field in self.named
+        }
 
     def segments(self, values: Values) -> list[str]:
         """Return the address for some values."""
         return [part.format_map(values) for part in self.address]
 
-    def body(self, values: Values) -> dict[str, Any]:
-        """Return the body for some values: what is None is left out."""
-        body: dict[str, Any] = {}
-        apart = self.addressed | (self.headers or {}).keys()
-        for field in self.fields:
-            if field.name in apart or values[field.name] is None:
-                continue
-            *path, last = (field.key or field.name).split(".")
-            place = body
-            for key in path:
-                place = place.setdefault(key, {})
-            place[last] = values[field.name]
-            if field.older_key:
-                place[field.older_key] = values[field.name]
-        return body
 
-    def values_of(self, record: Record, values: Values) -> dict[str, Any]:
-        """Return the values that bring a thing back as the broker tells it; its address is that of `values`."""
-        old_values = {}
-        for field in self.fields:
-            value: Any = record
-            for key in (field.key or field.name).split("."):
-                value = value.get(key) if isinstance(value, Mapping) else None
-            if isinstance(value, list) and field.kind is FieldKind.TEXT:
-                # Tags are set as a text, and told as a list.
-                value = ",".join(map(str, value))
-            # RabbitMQ up to 3.x shows an empty object as an empty list, and nothing as "undefined".
-            value = {} if field.kind is FieldKind.OBJECT and not value else value
-            if field.name in self.addressed:
-                old_values[field.name] = values[field.name]
-            elif value not in (None, "undefined"):
-                old_values[field.name] = value
-        return old_values
+def _expand(field: Field, value: Any, values: Values) -> Any:
+    """Put the vhost into a default URI that has a placeholder for it."""
+    if isinstance(value, str) and value == field.default and "{vhost}" in value:
+        return value.replace("{vhost}", quote(values["vhost"], safe=""))
+    return value
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An operation with its values."""
+    """An operation with its values. If the object exists, keys that the values don't set are kept.
+
+    With a `body`, that JSON is sent as it is, and the values only name the object.
+    """
 
     operation: str
     values: dict[str, Any]
+    body: dict[str, Any] | None = None
 
 
 def subject_of(values: Values) -> str:

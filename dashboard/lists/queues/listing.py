@@ -9,7 +9,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Floats, Indices, Tag
@@ -65,11 +64,6 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
 
     def values_of(self, line: QueueLine) -> Mapping[str, dict[str, str]]:
         return {line.key: {"vhost": line.queue.vhost, "name": line.queue.name}}
-
-    def at_stake(self, lines: Sequence[QueueLine]) -> str:
-        """Say how many messages are in some queues, and who reads them."""
-        ready, consumers = (sum(np.nan_to_num(line.figure(name)) for line in lines) for name in ("ready", "consumers"))
-        return f"{formats.count(ready)} messages ready, {formats.count(consumers)} consumers."
 
     def row(self, line: QueueLine, *, several: bool) -> Row:
         queue = line.queue

@@ -11,6 +11,7 @@ from brokers.alerts.channels.services import reseal_all
 from brokers.registry.credentials import reseal
 from brokers.registry.models import Broker
 from brokers.topology import definition_copies
+from dashboard.accounts import undo_log
 from dashboard.accounts.audit import act, by_command
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import on_prepared_tables
@@ -36,6 +37,7 @@ class Command(WarrenCommand):
                 done += Broker.objects.filter(pk=broker.pk, sealed=bytes(broker.sealed)).update(sealed=fresh)
             lost += [f"the channel {name}" for name in reseal_all()]
             lost += [f"some copies of the definitions of {name}" for name in definition_copies.reseal_all()]
+            lost += ["some steps that could still be undone"] if undo_log.reseal_all() else []
             running.sentence = f"Credentials of {_brokers(done)} stand under the first key."
             if lost:
                 running.sentence += f" Those of {', '.join(lost)} open under no key of the list."

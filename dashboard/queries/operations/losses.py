@@ -1,70 +1,150 @@
-"""What a delete or purge would destroy. The broker is asked for it."""
+"""The messages that some steps would destroy, counted live. Functions raise BrokerError."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
 
-from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.operations.calls import OperationCalls
-from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
-from brokers.registry.connections import acting_client
+from brokers.rabbitmq.operations.documents import why_not_restorable
+from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
-from dashboard.queries.operations.queue_contents import queue_contents
+from dashboard.confirmations.preview import Loss
+from dashboard.queries.operations.policy_losses import count_policy_losses, policy_edit_of
+from dashboard.queries.operations.queue_counter import QueueCount, QueueCounter
+
+# For more queues than this, one list of the vhost is faster than a request for each.
+_READ_SINGLY: Final = 20
 
 
-def losses(broker: Broker, operation: Operation, params: Mapping[str, str]) -> tuple[str, ...]:
-    """Return a sentence for each; what the broker answers where it has no such thing."""
-    # Nothing goes with a binding, and the routing key that names it can still be changed in the form.
-    if operation.kind == "binding":
-        return ()
-    try:
-        values = operation.read({field.name: params[field.name] for field in operation.named if params.get(field.name)})
-        calls = OperationCalls(acting_client(broker))
-        return tuple(_sentences(broker, calls, operation, values))
-    except InvalidValuesError:
-        return ()
-    except BrokerError as error:
-        return (error.sentence,)
+def count_losses(broker: Broker, steps: Sequence[Step], *, patient: bool = False) -> tuple[Loss, ...]:
+    """Return what the steps would destroy, once for each queue. Pass `patient` if they are about to run."""
+    with QueueCounter(broker, patient=patient) as counter:
+        return count_with(counter, steps)
 
 
-def _sentences(broker: Broker, calls: OperationCalls, operation: Operation, values: Mapping[str, Any]) -> Iterator[str]:
-    before = calls.before(operation, values)
-    if operation.loses_messages and before.record:
-        contents = queue_contents(broker, before.record)
-        if contents.ready is None:
-            yield "The number of messages is unknown."
-        else:
-            unacked = f" and {contents.unacked:,} unacknowledged" if contents.unacked else ""
-            yield f"{_many(contents.ready, 'message')} ready{unacked}."
-        if operation.name == "queue.delete" and contents.consumers is not None:
-            cancelled = f"{_many(contents.consumers, 'consumer')} will be cancelled."
-            yield cancelled if contents.consumers else "No consumers."
-    if operation.kind == "node":
-        listed = calls.read("queues", disable_stats="true", columns="type,members") or ()
-        members = [queue.get("members") or () for queue in listed if queue.get("type") == "quorum"]
-        count = sum(values["node"] in nodes and len(nodes) > 1 for nodes in members)
-        yield f"{_many(count, 'replica')} will be deleted."
-    bindings = [step for step in before.undo if step.operation == "binding.add"]
-    if operation.follows is not None:
-        yield f"{_many(len(bindings), 'binding')}{_named(bindings, values)}."
-    if operation.kind == "policy":
-        queues = calls.read("queues", values["vhost"], columns="name,policy") or ()
-        governed = [queue["name"] for queue in queues if queue.get("policy") == values["name"]]
-        yield f"{_many(len(governed), 'queue')} lose{'s' if len(governed) == 1 else ''} what it sets."
+def count_vhost(broker: Broker, vhost: str, *, patient: bool = False) -> tuple[Loss, ...]:
+    """Return what deleting a vhost would destroy."""
+    with QueueCounter(broker, patient=patient) as counter:
+        exchanges = counter.calls.read("exchanges", vhost, disable_stats="true") or ()
+        delayed = [row["name"] for row in exchanges if row["type"] == "x-delayed-message"]
+        return (
+            *(_deletion(counter, queue) for queue in counter.queues(vhost).values()),
+            *(loss for name in delayed for loss in _delayed_messages(counter, vhost, name)),
+        )
 
 
-def _named(bindings: list[Any], values: Mapping[str, Any]) -> str:
-    """Name the first ends of bindings: `: from orders (paid.#), to mails`."""
-    if not bindings:
-        return ""
-    ends = []
-    for binding in (step.values for step in bindings[:4]):
-        other_end = binding["source"] if binding["destination"] == values["name"] else binding["destination"]
-        ends.append(f"{other_end} ({binding['routing_key']})" if binding["routing_key"] else str(other_end))
-    more = f" and {len(bindings) - 4:,} more" if len(bindings) > 4 else ""
-    return f": {', '.join(ends)}{more}"
+def count_with(counter: QueueCounter, steps: Sequence[Step]) -> tuple[Loss, ...]:
+    """Do what `count_losses` does, with a counter that stays open."""
+    by_vhost: dict[str, list[Step]] = defaultdict(list)
+    for step in steps:
+        by_vhost[step.values.get("vhost", "")].append(step)
+    largest: dict[str, Loss] = {}
+    for vhost, own_steps in by_vhost.items():
+        for loss in _count_in_vhost(counter, vhost, own_steps):
+            largest[loss.key] = max(largest.get(loss.key, loss), loss, key=_size)
+    return tuple(largest.values())
 
 
-def _many(number: int, what: str) -> str:
-    return f"{number:,} {what}{'' if number == 1 else 's'}"
+def _count_in_vhost(counter: QueueCounter, vhost: str, steps: Sequence[Step]) -> Iterator[Loss]:
+    def names(operation: str) -> list[str]:
+        return [step.values["name"] for step in steps if step.operation == operation]
+
+    for queue in _queues(counter, vhost, names("queue.delete")):
+        yield _deletion(counter, queue)
+    for queue in _queues(counter, vhost, names("queue.purge")):
+        yield _purge(counter, queue)
+    for name in names("exchange.delete"):
+        yield from _delayed_messages(counter, vhost, name)
+    if closed := names("connection.close"):
+        yield from _queues_of_connections(counter, vhost, set(closed))
+    for user in names("user.delete"):
+        yield from _queues_of_user(counter, user)
+    if edits := [edit for step in steps if (edit := policy_edit_of(counter.calls, step)) is not None]:
+        yield from count_policy_losses(counter, vhost, edits)
+
+
+def _queues(counter: QueueCounter, vhost: str, names: Sequence[str]) -> Iterator[Record]:
+    listed = counter.queues(vhost) if len(names) > _READ_SINGLY else {}
+    for name in names:
+        if (queue := listed.get(name) or counter.queue(vhost, name)) is not None:
+            yield queue
+
+
+def _purge(counter: QueueCounter, queue: Record) -> Loss:
+    place = counter.broker.name, queue["vhost"], queue["name"]
+    if queue.get("type") == "stream":
+        return Loss(*place, 0, detail="Streams can't be purged.")
+    count = counter.count(queue, with_unacked=False)
+    return Loss(*place, count.ready, detail=_describe(count, queue, with_unacked=False))
+
+
+def _deletion(counter: QueueCounter, queue: Record, cause: str = "") -> Loss:
+    count = counter.count(queue)
+    detail = [cause or why_not_restorable("queue", queue), _describe(count, queue, with_unacked=True)]
+    if detail[0] and not cause:
+        detail[0] = f"Undo can't restore this queue. {detail[0]}"
+    consumers = 0 if cause else count.consumers
+    return Loss(counter.broker.name, queue["vhost"], queue["name"], count.total, consumers, " ".join(detail).strip())
+
+
+def _describe(count: QueueCount, queue: Record, *, with_unacked: bool) -> str:
+    if count.ready is None:
+        state = queue.get("state")
+        return (
+            "RabbitMQ has not reported a count yet." if state in {"running", "live", None} else f"The queue is {state}."
+        )
+    parts = [f"{count.ready:,} {'stored' if queue.get('type') == 'stream' else 'ready'}"]
+    if with_unacked and count.unacked != 0:
+        parts.append("unacked unknown" if count.unacked is None else f"{count.unacked:,} unacked")
+    if with_unacked:
+        plural = "" if count.consumers == 1 else "s"
+        parts.append("consumers unknown" if count.consumers is None else f"{count.consumers or 'no'} consumer{plural}")
+    return ", ".join(parts) + ("." if count.is_live else ", as of RabbitMQ's last statistics.")
+
+
+def _delayed_messages(counter: QueueCounter, vhost: str, name: str) -> Iterator[Loss]:
+    exchange = counter.calls.read("exchanges", vhost, name)
+    if exchange is not None and exchange.get("type") == "x-delayed-message":
+        held, detail = exchange.get("messages_delayed"), "Delayed messages that the exchange holds."
+        # The plugin counts only on the node that responds [measured].
+        if len(counter.monitor_read("nodes", columns="name") or ()) != 1:
+            held, detail = None, f"{detail} RabbitMQ can't count them across a cluster."
+        yield Loss(counter.broker.name, vhost, name, held, detail=detail, kind="exchange")
+
+
+def _queues_of_user(counter: QueueCounter, user: str) -> Iterator[Loss]:
+    by_vhost: dict[str, set[str]] = defaultdict(set)
+    for connection in counter.calls.read("connections", "username", user) or ():
+        by_vhost[connection["vhost"]].add(connection["name"])
+    for vhost, names in by_vhost.items():
+        yield from _queues_of_connections(counter, vhost, names)
+
+
+def _queues_of_connections(counter: QueueCounter, vhost: str, connections: Collection[str]) -> Iterator[Loss]:
+    """Yield the exclusive and auto-delete queues that RabbitMQ deletes, with messages, when these connections close."""
+    temporary = [
+        queue
+        for queue in counter.queues(vhost).values()
+        if (queue.get("exclusive") or queue.get("auto_delete")) and queue.get("messages") != 0
+    ]
+    if not temporary:
+        return
+    consuming: dict[str, list[str]] = defaultdict(list)
+    for consumer in counter.consumers(vhost):
+        consuming[consumer["queue"]["name"]].append((consumer.get("channel_details") or {}).get("connection_name", ""))
+    for queue in temporary:
+        if queue.get("exclusive"):
+            owner = counter.statistics(vhost).get(queue["name"], {}).get("owner_pid_details") or {}
+            if owner.get("name") in connections:
+                yield _deletion(counter, queue, "This exclusive queue is deleted with its connection.")
+        elif _all_among(consuming[queue["name"]], connections):
+            yield _deletion(counter, queue, "This auto-delete queue is deleted with its last consumer.")
+
+
+def _all_among(names: Iterable[str], connections: Collection[str]) -> bool:
+    return {name in connections for name in names} == {True}
+
+
+def _size(loss: Loss) -> tuple[bool, int, bool, int]:
+    return loss.messages is None, loss.messages or 0, loss.consumers is None, loss.consumers or 0

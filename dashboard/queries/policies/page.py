@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -11,7 +10,7 @@ import msgspec
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.policy import matching
-from brokers.rabbitmq.policy_change import KeyChange, PolicyCoverage, PolicyTarget, Takeover, in_force, takeovers
+from brokers.rabbitmq.policy_change import PolicyCoverage, PolicyTarget, Takeover, in_force, takeovers
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
@@ -35,7 +34,7 @@ class KeyChangeRow:
 
 @dataclass(frozen=True, slots=True)
 class TakeoverRow:
-    """Things that change together, the first of them by name, and sentences on what happens at once."""
+    """Queues and exchanges that change together, and the first of their names."""
 
     before: str
     after: str
@@ -43,7 +42,6 @@ class TakeoverRow:
     exchanges: int
     names: tuple[str, ...]
     changes: tuple[KeyChangeRow, ...]
-    warnings: tuple[str, ...]
 
     @property
     def number(self) -> int:
@@ -70,7 +68,6 @@ class PoliciesPage:
     policies: tuple[PolicyCoverage, ...] = ()
     operators: tuple[PolicyCoverage, ...] = ()
     things: tuple[PolicyTarget, ...] = ()
-    depths: Mapping[str, float] = field(default_factory=dict)
     version: str = ""
     problem: str = ""
 
@@ -108,25 +105,12 @@ class PoliciesPage:
             sum(thing.kind == "exchange" for thing in takeover.things),
             tuple(thing.name for thing in takeover.things[:_NAMED]),
             tuple(KeyChangeRow(change.key, _text(change.before), _text(change.after)) for change in takeover.changes),
-            tuple(self._at_once(takeover.things, takeover.changes)),
         )
-
-    def _at_once(self, things: Sequence[PolicyTarget], changes: Sequence[KeyChange]) -> list[str]:
-        """Say which queues hold more than a new limit lets them."""
-        limit = next((change.after for change in changes if change.key == "max-length"), None)
-        if not isinstance(limit, int):
-            return []
-        over = [(self.depths.get(thing.name, 0) - limit, thing.name) for thing in things if thing.kind == "queue"]
-        return [
-            f"{name} holds {number:,.0f} messages more than that. With drop-head RabbitMQ drops them at once."
-            for number, name in sorted(over, reverse=True)[:_NAMED]
-            if number > 0
-        ]
 
 
 def policies_page(broker: Broker, facts: BrokerFacts, vhost: str) -> PoliciesPage:
     """Ask the broker for the policies of a vhost."""
-    things, depths = _things(facts, vhost)
+    things = _things(facts, vhost)
     version = facts.version.split(" ")[0]
     try:
         pools = http_clients(broker)
@@ -139,25 +123,22 @@ def policies_page(broker: Broker, facts: BrokerFacts, vhost: str) -> PoliciesPag
             problem=error.sentence if facts.sees_all_vhosts else f"{broker.name} does not report it at the moment."
         )
     return PoliciesPage(
-        in_force(things, policies, vhost, version), in_force(things, operators, vhost, version), things, depths, version
+        in_force(things, policies, vhost, version), in_force(things, operators, vhost, version), things, version
     )
 
 
-def _things(facts: BrokerFacts, vhost: str) -> tuple[tuple[PolicyTarget, ...], dict[str, float]]:
-    """Return the queues and exchanges of a vhost as the last poll had them, and how much each queue holds."""
-    things: list[PolicyTarget] = []
-    depths: dict[str, float] = {}
+def _things(facts: BrokerFacts, vhost: str) -> tuple[PolicyTarget, ...]:
+    """Return the queues and exchanges of a vhost as of the last poll."""
     if facts.snapshot is None:
-        return (), depths
-    table = facts.snapshot.table(Kind.QUEUE)
-    ready = table.column("ready")
-    for row, queue in enumerate(table.objects):
-        if queue.vhost == vhost:
-            things.append(PolicyTarget(queue.name, "queue", msgspec.json.decode(queue.detail, type=QueueDetail).type))
-            depths[queue.name] = float(ready[row])
+        return ()
+    things = [
+        PolicyTarget(queue.name, "queue", msgspec.json.decode(queue.detail, type=QueueDetail).type)
+        for queue in facts.snapshot.table(Kind.QUEUE).objects
+        if queue.vhost == vhost
+    ]
     exchanges = [exchange.name for exchange in facts.snapshot.table(Kind.EXCHANGE).objects if exchange.vhost == vhost]
     things += [PolicyTarget(name, "exchange") for name in exchanges if name]
-    return tuple(things), depths
+    return tuple(things)
 
 
 def _text(value: Any) -> str:

@@ -1,0 +1,255 @@
+"""Undoing an audit entry: its recorded undo steps run last first, after the same preview as any other change."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from django.db import transaction
+from django.db.models import Q, Sum
+from django.http import Http404
+
+from brokers.jobs import services as jobs
+from brokers.jobs.models import LIVE, Job
+from brokers.jobs.running_job import JobFailedError, RunningJob
+from brokers.rabbitmq.operations.calls import OperationCalls, identify, state_of
+from brokers.rabbitmq.operations.cascade import bindings_of_exchange
+from brokers.rabbitmq.operations.documents import value_of
+from brokers.rabbitmq.operations.lookups import binding_key
+from brokers.rabbitmq.operations.operation import FieldKind, Operation, Right, Step, subject_of
+from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.registry.credentials import SealedError
+from brokers.registry.models import Broker
+from dashboard.accounts import trail
+from dashboard.accounts.audit import Actor, ActOutcome, ActRefusedError, redacted
+from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.undo_log import RETENTION, UndoStep, unseal_undo
+from dashboard.acting import failures, step_report
+from dashboard.acting.operations import OperationResult, audited, require_permission
+from dashboard.acting.step_report import State, StepReport, explain_in_job, run_all
+from dashboard.acting.steps import StepRunner
+from dashboard.confirmations.allowance import Allowance
+from dashboard.confirmations.contract import NO_CONSENT, Consent, authorize
+from dashboard.confirmations.preview import Destructive, Preview, describe_messages
+from dashboard.queries.operations.effects import count_of
+from dashboard.queries.operations.losses import count_with
+from dashboard.queries.operations.queue_counter import QueueCounter
+
+KIND: Final = "operations.undo"
+_CHANGED_SINCE: Final = "Someone has changed {} since. Nothing was undone, so their change stays."
+
+
+def preview(actor: Actor, broker: Broker, entry_id: int) -> Preview:
+    """Return what an undo would destroy. Raises what `undo` raises."""
+    entry, undo_steps = _load(actor, broker, entry_id)
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker) as counter:
+        return _preview(counter, entry, undo_steps)
+
+
+def undo(
+    actor: Actor, broker: Broker, entry_id: int, consent: Consent = NO_CONSENT, *, in_job: bool = True
+) -> OperationResult | Job:
+    """Undo an audit entry once, without overwriting a later change. Many steps run in a job, if `in_job` allows it.
+
+    Raises Http404, RefusedError (403) and ActRefusedError, which includes ConfirmationRequiredError.
+    """
+    entry, undo_steps = _load(actor, broker, entry_id)
+    steps = [undo_step.step for undo_step in undo_steps]
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
+        counted = _preview(counter, entry, undo_steps)
+        # Released API calls never deleted a queue that was in use, so only policies are exempt from a confirmation.
+        if any(step.operation == "queue.delete" for step in steps):
+            consent = replace(consent, unchecked=False)
+        allowance = authorize(actor, counted, consent)
+        intent = {"undoes": entry.pk, **allowance.for_audit()}
+        with audited(actor, broker, f"{entry.action}.undo", _widest(steps), _place(entry), **intent) as done:
+            if in_job and len(steps) > step_report.AT_ONCE:
+                with transaction.atomic():
+                    job = _create_job(actor, broker, entry, steps, allowance)
+                    done.goes_on_in(job)
+                return job
+            report, runner = StepReport(len(steps)), StepRunner(broker, done.entry_id, allowance, counter)
+            run_all(runner, steps, report, lambda error: failures.explain(actor.rights, broker, error), with_undo=False)
+            done.sentence = _describe(entry, steps, report)
+            if not report.is_complete:
+                raise IncompleteUndoError(done.sentence)
+    return OperationResult(done.entry_id, done.sentence, undoable=False, deleted=report.deleted)
+
+
+class IncompleteUndoError(ActRefusedError):
+    """Some steps of an undo failed. It can be tried again."""
+
+
+def run(running: RunningJob) -> None:
+    """Run an undo job. It fails unless every step succeeds, so that the undo can be tried again."""
+    job, params = running.job, running.params
+    entry = AuditEntry.objects.filter(pk=params["entry"]).first()
+    if job.broker is None or job.audit_id is None or entry is None:
+        raise JobFailedError("The broker was removed.")
+    steps = [undo_step.step for undo_step in _undo_steps(entry)]
+    report = StepReport(len(steps))
+    try:
+        with StepRunner(job.broker, job.audit_id, Allowance.from_json(params["allowance"])) as runner:
+            run_all(runner, steps, report, explain_in_job(running), running, with_undo=False)
+    finally:
+        running.sentence = _describe(entry, steps, report)
+    if not report.is_complete:
+        raise JobFailedError(running.sentence)
+
+
+def _load(actor: Actor, broker: Broker, entry_id: int) -> tuple[AuditEntry, list[UndoStep]]:
+    entry = trail.visible(actor.rights).filter(broker=broker, pk=entry_id).first()
+    if entry is None:
+        raise Http404("There is no such entry, or none that you may see.")
+    if Job.objects.filter(audit_id=entry.pk, state__in=LIVE).exists() or trail.state_of(entry) == trail.RUNNING:
+        raise ActRefusedError("This action is still running. Undo it after it has ended.")
+    undo_steps = _undo_steps(entry)
+    if not undo_steps:
+        raise ActRefusedError(f"There is nothing to undo. Undo is available for {RETENTION.days} days.")
+    require_permission(actor, broker, f"{entry.action}.undo", _widest([u.step for u in undo_steps]), _place(entry))
+    undoing = Q(pk__in=Job.objects.filter(kind=KIND, state__in=LIVE, audit_id__isnull=False).values("audit_id"))
+    if AuditEntry.objects.filter(Q(outcome=ActOutcome.DONE) | undoing, intent__undoes=entry.pk).exists():
+        raise ActRefusedError("This was already undone.")
+    return entry, undo_steps
+
+
+def _undo_steps(entry: AuditEntry) -> list[UndoStep]:
+    if "undo" in entry.intent:
+        # Released versions stored the steps in the entry, as field values.
+        made = entry.outcome in {ActOutcome.DONE, ActOutcome.CANCELLED}
+        return [UndoStep(Step(step["operation"], step["values"])) for step in entry.intent["undo"] if made]
+    try:
+        return [undo_step for row in entry.steps.order_by("-position") for undo_step in unseal_undo(row)]
+    except SealedError as error:
+        raise ActRefusedError(str(error)) from error
+
+
+def _place(entry: AuditEntry) -> dict[str, str]:
+    return {"vhost": entry.vhost, "name": entry.subject}
+
+
+def _widest(steps: Sequence[Step]) -> Operation:
+    """Return the operation that requires the widest permission. It decides who may run all the steps."""
+    operations = [OPERATIONS[step.operation] for step in steps]
+    if any(operation.name == "exchange.declare" for operation in operations):
+        # Whoever could delete an exchange may restore the topic permissions that went with it.
+        operations = [operation for operation in operations if operation.kind != "topic_permission"]
+    return max(operations, key=lambda operation: operation.right is Right.MANAGE_BROKER)
+
+
+def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[UndoStep]) -> Preview:
+    steps = [undo_step.step for undo_step in undo_steps]
+    _refuse_later_changes(counter.calls, entry, undo_steps)
+    _refuse_later_bindings(counter.calls, steps)
+    losses = count_with(counter, steps)
+    return Preview(
+        Destructive.UNDO,
+        (counter.broker,),
+        request=entry.pk,
+        title="Undo this change",
+        losses=losses,
+        typed="undo" if losses else "",
+        notes=(f"The change: {entry.sentence}",) if entry.outcome == ActOutcome.DONE else (),
+        undo="An undo can’t be undone.",
+    )
+
+
+def _refuse_later_changes(calls: OperationCalls, entry: AuditEntry, undo_steps: Sequence[UndoStep]) -> None:
+    if "result" in entry.intent and entry.intent["result"] != _released_digest(calls, undo_steps):
+        raise ActRefusedError(_CHANGED_SINCE.format("this"))
+    checked = set()
+    for undo_step in undo_steps:
+        step, operation = undo_step.step, OPERATIONS[undo_step.step.operation]
+        key = json.dumps([operation.kind, [step.values.get(field.name) for field in operation.named]])
+        # If the action changed an object twice, only its last change can still be seen.
+        if not undo_step.left_as or key in checked:
+            continue
+        checked.add(key)
+        restored = state_of(operation, None if operation.deletes else step.body or {})
+        if calls.state(step) not in {undo_step.left_as, restored}:
+            raise ActRefusedError(_CHANGED_SINCE.format(subject_of(step.values)))
+
+
+def _released_digest(calls: OperationCalls, undo_steps: Sequence[UndoStep]) -> str:
+    """Return the digest of the current settings in the format that released versions stored as `result`."""
+    settings: list[Any] = []
+    for step in (undo_step.step for undo_step in undo_steps):
+        operation = OPERATIONS[step.operation]
+        if operation.kind in {"queue", "exchange", "binding", "replica"}:
+            continue
+        values = identify(step)
+        record = calls.record(operation, values)
+        setter = OPERATIONS.get(operation.undo, operation) if operation.deletes else operation
+        fields: dict[str, Any] = {}
+        for field in setter.fields if record else ():
+            value = values[field.name] if field.name in setter.addressed else value_of(field, record or {})
+            if isinstance(value, list) and field.kind in {FieldKind.TEXT, FieldKind.URIS}:
+                value = ",".join(map(str, value))
+            if value not in (None, "undefined"):
+                fields[field.name] = value
+        settings.append(record and fields)
+    return hashlib.sha256(json.dumps(redacted(settings), sort_keys=True).encode()).hexdigest()
+
+
+def _refuse_later_bindings(calls: OperationCalls, steps: Sequence[Step]) -> None:
+    """Raise ActRefusedError if an exchange that would be deleted has a binding that the action didn't add."""
+    own = {binding_key(identify(step)) for step in steps if step.operation == "binding.delete"}
+    deleted = {
+        (step.values["vhost"], step.operation.partition(".")[0], step.values["name"])
+        for step in steps
+        if step.operation in {"queue.delete", "exchange.delete"}
+    }
+    for vhost, kind, name in deleted:
+        for binding in bindings_of_exchange(calls.read, vhost, name) if kind == "exchange" else ():
+            ends = {
+                (vhost, "exchange", binding["source"]),
+                (vhost, binding["destination_type"], binding["destination"]),
+            }
+            if binding_key(binding) not in own and not ends <= deleted:
+                raise ActRefusedError(f"Exchange {name} has new bindings. Nothing was undone. Delete it on its page.")
+
+
+def _create_job(actor: Actor, broker: Broker, entry: AuditEntry, steps: Sequence[Step], allowance: Allowance) -> Job:
+    params = {
+        "entry": entry.pk,
+        "operation": _widest(steps).name,
+        "vhost": entry.vhost,
+        "total": len(steps),
+        "whole": actor.rights.sees_whole(broker.pk),
+        "allowance": allowance.as_json(),
+    }
+    return jobs.create(KIND, title=f"Undo {len(steps):,} changes", broker=broker, params=params, by_whom=actor.who)
+
+
+def _describe(entry: AuditEntry, steps: Sequence[Step], report: StepReport) -> str:
+    if not report.is_complete:
+        done = report.states[State.DONE] + report.states[State.GONE]
+        return " ".join(
+            (f"Undo is incomplete: {done:,} of {count_of(len(steps), 'step')} done.", *report.describe_rest())
+        )
+    sentences = []
+    for verb, deletes in (("Restored", False), ("Removed", True)):
+        own = [step for step in steps if OPERATIONS[step.operation].deletes == deletes]
+        if own:
+            sentences.append(f"{verb} {_list_objects(own)}.")
+    if report.deleted != 0:
+        sentences.append(f"This deleted {describe_messages(report.deleted)}.")
+    rows = entry.steps.filter(state=State.DONE)
+    if rows.filter(deleted_messages=None).exists() or rows.aggregate(lost=Sum("deleted_messages"))["lost"]:
+        sentences.append("The deleted messages were not restored.")
+    return " ".join((*sentences, entry.intent.get("after_undo", ""))).strip()
+
+
+def _list_objects(steps: Sequence[Step]) -> str:
+    """Return "queue orders and 2 bindings"."""
+    nouns = [OPERATIONS[step.operation].kind.replace("_", " ") for step in steps]
+    first = {noun: subject_of(step.values) for noun, step in zip(nouns, steps, strict=True)}
+    parts = [
+        f"{noun} {first[noun]}" if count == 1 else count_of(count, noun).replace("policys", "policies")
+        for noun, count in Counter(nouns).items()
+    ]
+    return " and ".join(filter(None, (", ".join(parts[:-1]), parts[-1])))

@@ -1,0 +1,60 @@
+"""What a deletion does besides destroying messages, and whether it can be undone, in words."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from brokers.rabbitmq.operations.calls import Change, OperationCalls
+from brokers.rabbitmq.operations.operation import Operation, Record
+from brokers.rabbitmq.operations.undo_steps import UndoPlan
+
+_NAMED: Final = 4
+
+
+def describe_undo(operation: Operation, plan: UndoPlan | None = None) -> str:
+    """Return what can be undone. Without a plan, it describes the operation in general."""
+    if operation.lasting:
+        return f"This can’t be undone. {operation.lasting}"
+    if plan is not None and not plan.steps:
+        return " ".join(("This can’t be undone.", *plan.limits))
+    return " ".join((operation.destroys or "You can undo this.", *(plan.limits if plan else ())))
+
+
+def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> Iterator[str]:
+    """Yield a sentence for each further effect of a deletion. Raises BrokerError."""
+    kind, values = change.operation.kind, change.values
+    bindings = list(plan.cascade.bindings.values())
+    if bindings and kind != "binding":
+        ends = [_other_end(binding, values["name"]) for binding in bindings]
+        yield f"This also deletes {count_of(len(bindings), 'binding')}: {_some(ends)}."
+    if exchanges := list(plan.cascade.exchanges):
+        yield f"RabbitMQ then deletes {count_of(len(exchanges), 'auto-delete exchange')}: {_some(exchanges)}."
+    if kind == "node":
+        listed = calls.read("queues", disable_stats="true", columns="type,members") or ()
+        members = [queue.get("members") or () for queue in listed if queue.get("type") == "quorum"]
+        count = sum(values["node"] in nodes and len(nodes) > 1 for nodes in members)
+        yield f"{count_of(count, 'replica')} will be deleted."
+    if kind in {"policy", "operator_policy"}:
+        queues = calls.read("queues", values["vhost"], columns=f"name,{kind}") or ()
+        yield f"It applies to {count_of(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
+    settings = (change.record or {}).get("value")
+    if kind == "shovel" and isinstance(settings, dict) and "src-exchange" in settings:
+        yield "The shovel reads an exchange through a temporary queue. Messages that it has not moved yet are lost."
+    if kind == "federation_upstream":
+        yield "Exchange links delete their queues on the upstream broker, with any messages that are waiting there."
+
+
+def count_of(number: int, noun: str) -> str:
+    """Return "1 queue" or "1,200 queues"."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _other_end(binding: Record, name: str) -> str:
+    other = binding["source"] if binding["destination"] == name else binding["destination"]
+    return f"{other} ({binding['routing_key']})" if binding["routing_key"] else str(other)
+
+
+def _some(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _NAMED:,} more" if len(names) > _NAMED else ""
+    return ", ".join(names[:_NAMED]) + more

@@ -1,0 +1,99 @@
+"""The messages that RabbitMQ would drop because of a change to policies. Functions raise BrokerError."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from brokers.rabbitmq.errors import RejectedError
+from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.operations.operation import Record, Step
+from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.rabbitmq.policy_limits import RELEVANT_KEYS, PolicyEdit, tightened_limits
+from brokers.rabbitmq.structs import Policy
+from dashboard import formats
+from dashboard.confirmations.preview import Loss
+from dashboard.queries.operations.queue_counter import QueueCounter
+
+# Policies are runtime parameters, so `parameter.set` can change them too.
+_COMPONENTS: Final = frozenset({"policy", "operator_policy"})
+# A size that is estimated from older statistics counts as within a limit only with this margin.
+_MARGIN: Final = 2
+
+
+def policy_edit_of(calls: OperationCalls, step: Step) -> PolicyEdit | None:
+    """Return how a step changes a policy or an operator policy, or None if it changes something else."""
+    operation = OPERATIONS[step.operation]
+    component = step.values.get("component") if operation.kind == "parameter" else operation.kind
+    if component not in _COMPONENTS:
+        return None
+    key = component == "operator_policy", step.values["name"]
+    if operation.deletes:
+        return PolicyEdit(key, None)
+    body = calls.prepare(step).body if step.body is None else step.body
+    document = body.get("value") if operation.kind == "parameter" else body
+    named = {**document, "vhost": step.values["vhost"], "name": key[1]} if isinstance(document, dict) else document
+    return PolicyEdit(key, _policy(calls, named))
+
+
+def count_policy_losses(counter: QueueCounter, vhost: str, edits: Sequence[PolicyEdit]) -> Iterator[Loss]:
+    """Yield a loss for each queue that would drop messages if these edits were made in order."""
+    read = counter.calls.read
+    policies = {
+        (operator, row["name"]): _policy(counter.calls, row)
+        for operator, path in ((False, "policies"), (True, "operator-policies"))
+        for row in read(path, vhost) or ()
+    }
+    involved = (*policies.values(), *(edit.policy for edit in edits if edit.policy is not None))
+    if all(RELEVANT_KEYS.isdisjoint(policy.keys) for policy in involved):
+        return
+    version = (read("overview", disable_stats="true", columns="rabbitmq_version") or {}).get("rabbitmq_version", "")
+    queues = counter.queues(vhost)
+    for name, limits in tightened_limits(vhost, queues.values(), policies, edits, version).items():
+        messages, detail = _dropped(counter, queues[name], limits)
+        if messages != 0:
+            yield Loss(counter.broker.name, vhost, name, messages, detail=detail)
+
+
+def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) -> tuple[int | None, str]:
+    """Return the most messages that a queue loses to new limits, and why."""
+    count = counter.count(queue, with_unacked=False)
+    if "expires" in limits and not count.consumers:
+        idle = formats.duration(limits["expires"] / 1000)
+        return count.total, f"The queue has no consumers, so expires deletes it after {idle}."
+    if limits.keys() == {"expires"}:
+        return 0, ""
+    if count.ready is None:
+        return None, "The queue gets a lower limit, and can't be counted now."
+    if queue.get("type") == "stream":
+        return count.ready, "The stream gets a shorter retention, which deletes its oldest segments."
+    if "max-length-bytes" in limits and (
+        why := _exceeds_bytes(counter, queue, count.ready, limits["max-length-bytes"])
+    ):
+        return count.ready, why
+    if "max-length" in limits:
+        limit = int(limits["max-length"])
+        return max(0, count.ready - limit), f"{count.ready:,} ready. The new max-length is {limit:,}."
+    return 0, ""
+
+
+def _exceeds_bytes(counter: QueueCounter, queue: Record, ready: int, limit: float) -> str:
+    """Return why a queue may be over a size limit, or "". Sizes vary, so any of its messages may then be dropped."""
+    listed = counter.statistics(queue["vhost"]).get(queue["name"], {})
+    size, counted = listed.get("message_bytes_ready"), listed.get("messages_ready")
+    prefix = f"{ready:,} ready. The new max-length-bytes is {limit:,.0f}"
+    if not size or not counted:
+        return "" if size == 0 and counted == ready else f"{prefix}, and RabbitMQ has not reported their size yet."
+    estimate = size * ready / counted
+    if estimate * (1 if counted == ready else _MARGIN) <= limit:
+        return ""
+    return f"{prefix}, and they have about {estimate:,.0f} bytes. How many are dropped depends on their sizes."
+
+
+def _policy(calls: OperationCalls, document: Any) -> Policy:
+    try:
+        return msgspec.convert(document, Policy, strict=False)
+    except msgspec.ValidationError as error:
+        raise RejectedError(calls.client.endpoint.address, f"this is not a valid policy ({error})") from error

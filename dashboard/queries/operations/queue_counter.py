@@ -1,0 +1,170 @@
+"""Counting what queues hold now, for an action that is about to delete their messages.
+
+The management API's statistics are up to five seconds old. So ready messages and consumers come from a passive
+declare over AMQP, and a classic queue's totals come from the queue itself (`enable_queue_totals`). RabbitMQ has no live
+count of a quorum queue's unacked messages or of a stream's messages [measured on 3.10 and 4.3].
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from brokers.rabbitmq.amqp.channel import Channel
+from brokers.rabbitmq.amqp.connection import Connection, connect
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorisedError
+from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.operations.operation import Record
+from brokers.registry.connections import acting_client, amqp_address, unsealed_clients
+from brokers.registry.models import Broker
+
+# RabbitMQ's default interval, and a little more.
+STATISTICS_INTERVAL_S: Final = 5.5
+_TOTALS: Final = {"disable_stats": "true", "enable_queue_totals": "true"}
+_COLUMNS: Final = "name,consumers,messages,messages_ready,message_bytes_ready,owner_pid_details"
+# A vhost's list is reused for this many times as long as it took, so that a large bulk action stays linear.
+_REUSE_FACTOR: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class QueueCount:
+    """None is unknown. `is_live` is false if `ready` comes from statistics."""
+
+    ready: int | None
+    unacked: int | None
+    consumers: int | None
+    is_live: bool = True
+
+    @property
+    def total(self) -> int | None:
+        """Ready and unacked messages together."""
+        return None if self.ready is None or self.unacked is None else self.ready + self.unacked
+
+
+class QueueCounter:
+    """Counts on one broker, over one AMQP connection at a time. Methods raise BrokerError if the HTTP API fails.
+
+    With `patient` it waits once for new statistics before it relies on them. That is for the check before a deletion.
+    """
+
+    def __init__(self, broker: Broker, *, patient: bool = False) -> None:
+        self.broker = broker
+        self.calls = OperationCalls(acting_client(broker))
+        self._statistics_due = time.monotonic() + STATISTICS_INTERVAL_S if patient else 0.0
+        self._lists: dict[tuple[str, str], tuple[float, Any]] = {}
+        self._connection: Connection | None = None
+        self._channel: Channel | None = None
+        self._vhost: str | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the AMQP connection."""
+        if self._connection is not None:
+            self._connection.close()
+        self._connection = self._channel = self._vhost = None
+
+    def queues(self, vhost: str) -> dict[str, Record]:
+        """Return a vhost's queues with their totals, by name."""
+        queues: dict[str, Record] = self._reuse(
+            "totals", vhost, lambda: _by_name(self.calls.read("queues", vhost, **_TOTALS))
+        )
+        return queues
+
+    def statistics(self, vhost: str) -> dict[str, Record]:
+        """Return the statistics of a vhost's queues, by name."""
+        rows: dict[str, Record] = self._reuse(
+            "statistics", vhost, lambda: _by_name(self.monitor_read("queues", vhost, columns=_COLUMNS))
+        )
+        return rows
+
+    def consumers(self, vhost: str) -> list[Record]:
+        """Return a vhost's consumers."""
+        return list(self._reuse("consumers", vhost, lambda: self.monitor_read("consumers", vhost) or ()))
+
+    def queue(self, vhost: str, name: str) -> Record | None:
+        """Return a queue with its totals, or None if it doesn't exist."""
+        record: Record | None = self.calls.read("queues", vhost, name, **_TOTALS)
+        if record is None or "messages_ready" in record or record.get("type") == "stream":
+            return record
+        # 3.10 has totals only in the list.
+        return {**self.queues(vhost).get(name, {}), **record}
+
+    def count(self, queue: Record, *, with_unacked: bool = True) -> QueueCount:
+        """Count a queue that `queue` or `queues` has just returned."""
+        vhost, name, kind = queue["vhost"], queue["name"], queue.get("type", "classic")
+        if queue.get("state") in {"down", "crashed", "stopped", "minority"}:
+            return QueueCount(None, None, None)
+        ready, consumers = self._declare_passively(queue)
+        if kind == "stream":
+            self._await_statistics()
+            listed = self.statistics(vhost).get(name, {})
+            return QueueCount(listed.get("messages"), 0, listed.get("consumers", consumers), is_live=False)
+        needs_statistics = kind != "classic" and (ready is None or (with_unacked and consumers != 0))
+        if needs_statistics and self._await_statistics():
+            return self.count(self.queue(vhost, name) or queue, with_unacked=with_unacked)
+        unacked = queue.get("messages_unacknowledged")
+        if ready is not None:
+            return QueueCount(ready, unacked, consumers)
+        listed = self.statistics(vhost).get(name, {})
+        # A quorum queue's totals are 0 until its first statistics.
+        ready = queue.get("messages_ready") if kind == "classic" else listed.get("messages_ready")
+        return QueueCount(ready, unacked, listed.get("consumers"), is_live=kind == "classic")
+
+    def channel(self, vhost: str) -> Channel | None:
+        """Return an open channel, or None if Warren can't reach this vhost over AMQP."""
+        try:
+            if self._vhost != vhost:
+                self.close()
+                self._vhost = vhost
+                self._connection = connect(amqp_address(self.broker, vhost), "Warren: count messages")
+            if self._connection is not None and (self._channel is None or self._channel.error is not None):
+                self._channel = self._connection.channel()
+        except BrokerError:
+            # Counts then come from the management API, and say so.
+            self.close()
+            self._vhost = vhost
+        return self._channel
+
+    def _declare_passively(self, queue: Record) -> tuple[int, int] | tuple[None, None]:
+        # Only its own connection may declare an exclusive queue.
+        channel = None if queue.get("exclusive") else self.channel(queue["vhost"])
+        try:
+            return (None, None) if channel is None else channel.count(queue["name"].encode())
+        except BrokerError:
+            return None, None
+
+    def _await_statistics(self) -> bool:
+        """Wait until statistics are newer than this counter. Return whether that took any time."""
+        remaining = self._statistics_due - time.monotonic()
+        if remaining > 0:
+            time.sleep(remaining)
+            self._lists.clear()
+        return remaining > 0
+
+    def monitor_read(self, *segments: str, **query: str) -> Any:
+        """Read as the monitoring user, who sees all clients. It sees nothing in a vhost where it has no permissions."""
+        try:
+            found = OperationCalls(unsealed_clients(self.broker).patient).read(*segments, **query)
+        except (ForbiddenError, UnauthorisedError):
+            found = None
+        return self.calls.read(*segments, **query) if found is None else found
+
+    def _reuse(self, what: str, vhost: str, read: Callable[[], Any]) -> Any:
+        expires, value = self._lists.get((what, vhost), (0.0, None))
+        began = time.monotonic()
+        if began >= expires:
+            value = read()
+            ended = time.monotonic()
+            self._lists[what, vhost] = ended + _REUSE_FACTOR * (ended - began), value
+        return value
+
+
+def _by_name(rows: Any) -> dict[str, Record]:
+    return {row["name"]: row for row in rows or ()}
