@@ -18,6 +18,7 @@ from dashboard.acting import gateway as acting
 from dashboard.acting.monitoring_access import grant_monitoring_access
 from dashboard.gateway.answers import LIMITS, as_json, from_broker
 from dashboard.gateway.broker_reads import SHARED, check_sign_in
+from dashboard.gateway.direct_connections import hide_node
 from dashboard.gateway.messages import as_api_json
 from dashboard.gateway.own_users import refuse_lockout
 from dashboard.gateway.request_body import read_fields, read_upload
@@ -39,6 +40,9 @@ class Writer:
         vhost = names.get("vhost", "")
         if route.needs is Needs.CLOSE and "name" in names:
             vhost = self._vhost_of_connection(names["name"])
+            if not self.actor.rights.sees_whole(self.broker.pk):
+                # The user can read their own audit log entry.
+                names = {**names, "name": hide_node(names["name"])}
         if vhost and not self.actor.rights.sees_vhost(self.broker.pk, vhost):
             raise Http404
         if route.action == "definitions.import" and self.request.content_type == "multipart/form-data":
