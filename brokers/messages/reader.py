@@ -168,7 +168,8 @@ class Reader:
         pending = [
             (consumer, list(consumer.channel.deliveries)) for consumer in self._consumers if consumer.channel.deliveries
         ]
-        for consumer, _ in pending:
+        for consumer, came in pending:
+            consumer.came += len(came)
             consumer.channel.deliveries.clear()
         return pending
 
@@ -284,7 +285,7 @@ class Reader:
         tag, channel = consumer.parked, consumer.channel
         channel.prefetch(1)
         self._unpark(consumer)
-        if tag is not None and consumer.unacknowledged and not channel.cancelled:
+        if tag is not None and consumer.unacknowledged > 0 and not channel.cancelled:
             consumer.parked, consumer.parked_at = channel.consume(self.queue, tag=tag), time.monotonic()
 
     def _acknowledge(self, consumer: ConsumerChannel) -> None:
