@@ -31,7 +31,7 @@ OUTCOMES = {
     ActOutcome.REFUSED.value: "refused",
     ActOutcome.FAILED.value: "failed",
     ActOutcome.CANCELLED.value: "cancelled",
-    "unknown": "outcome unknown",
+    ActOutcome.UNKNOWN.value: "outcome unknown",
     DOUBT: "in doubt",
 }
 _REPLAY = Subquery(Job.objects.filter(audit_id=OuterRef("pk"), kind=REPLAY).values("pk")[:1])
@@ -142,10 +142,8 @@ def visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], 
         return {name: value for name, value in intent.items() if name not in _PLACE} | {"to": HIDDEN_PLACE}, ""
     # What a broker says of a failure names its nodes, which are for those who see the whole broker.
     sees_nodes = all(pk is None or rights.sees_whole(pk) for pk in (entry.broker_id, intent.get("to_broker_id")))
-    return intent, hide_secrets(entry.sentence) if sees_nodes or entry.outcome not in {
-        ActOutcome.FAILED,
-        "unknown",
-    } else ""
+    has_error = entry.outcome in {ActOutcome.FAILED, ActOutcome.UNKNOWN}
+    return intent, hide_secrets(entry.sentence) if sees_nodes or not has_error else ""
 
 
 def _names_hidden_place(rights: Rights, entry: AuditEntry) -> bool:

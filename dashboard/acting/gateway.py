@@ -74,6 +74,8 @@ class _FailedError(Exception):
 
     def __init__(self, sentence: str, answer: Answer) -> None:
         self.sentence, self.answer = sentence, answer
+        # These come from a proxy that gave up waiting: the broker may still make the change.
+        self.outcome_unknown = answer.status in {HTTPStatus.BAD_GATEWAY, HTTPStatus.GATEWAY_TIMEOUT}
 
 
 def _for_trail(action: str, body: Mapping[str, Any]) -> dict[str, Any]:

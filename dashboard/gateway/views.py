@@ -15,6 +15,7 @@ from django.views.decorators.csrf import csrf_exempt
 from brokers.rabbitmq.capabilities import release_of
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.management import UNNAMEABLE
+from brokers.rabbitmq.operations.calls import OutcomeUnknownError
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActRefusedError, Via, by_request
@@ -71,7 +72,8 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
     except (ActRefusedError, BadPageError) as error:
         return refused(HTTPStatus.BAD_REQUEST, "bad_request", str(error))
     except BrokerError as error:
-        status = HTTPStatus.GATEWAY_TIMEOUT if isinstance(error, UnreachableError) else HTTPStatus.BAD_GATEWAY
+        no_response = isinstance(error, UnreachableError | OutcomeUnknownError)
+        status = HTTPStatus.GATEWAY_TIMEOUT if no_response else HTTPStatus.BAD_GATEWAY
         return refused(status, "broker_unavailable", explain(rights_for(request), broker, error))
 
 

@@ -9,8 +9,10 @@ from typing import Any, Final
 
 from django.http import Http404, HttpRequest, HttpResponse
 
+from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http import Answer
 from brokers.rabbitmq.management import Management, api_url
+from brokers.rabbitmq.operations.calls import OutcomeUnknownError, may_have_arrived
 from brokers.registry.connections import unsealed_clients
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor
@@ -74,14 +76,19 @@ class Writer:
 
     def _send(self, segments: list[str], body: bytes) -> Answer:
         request, client = self.request, unsealed_clients(self.broker).acting
-        answer = client.request(
-            request.method or "",
-            api_url(client.endpoint, segments, request.GET.dict()),
-            body=body or None,
-            accept="*/*",
-            limits=LIMITS,
-            headers={"X-Reason": request.headers["X-Reason"]} if "X-Reason" in request.headers else None,
-        )
+        try:
+            answer = client.request(
+                request.method or "",
+                api_url(client.endpoint, segments, request.GET.dict()),
+                body=body or None,
+                accept="*/*",
+                limits=LIMITS,
+                headers={"X-Reason": request.headers["X-Reason"]} if "X-Reason" in request.headers else None,
+            )
+        except BrokerError as error:
+            if may_have_arrived(error):
+                raise OutcomeUnknownError(error) from error
+            raise
         check_sign_in(client, answer)
         return answer
 
