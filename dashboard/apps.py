@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 _JOB_MODULES = {
     "operations.many": "dashboard.acting.batch_operations",
     "operations.undo": "dashboard.acting.undo",
+    "definitions.import": "dashboard.acting.definitions_import",
     "operations.check": "dashboard.acting.outcome_checks",
 }
 

@@ -1,4 +1,4 @@
-"""Copies of a broker's definitions: one is made each night, and kept if something changed."""
+"""Backups of a broker's definitions: one is taken each night, and stored if something changed."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ import zstandard
 from cryptography.fernet import InvalidToken
 
 from brokers import leases
+from brokers.rabbitmq.definitions.comparison import Target, compare
+from brokers.rabbitmq.definitions.export import export_definitions
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
-from brokers.rabbitmq.operations.calls import OperationCalls
-from brokers.rabbitmq.operations.definitions import compare
 from brokers.registry.connections import acting_client
 from brokers.registry.credentials import SealedError, fernet
 from brokers.registry.models import Broker
-from brokers.topology.models import DefinitionsCopy
+from brokers.topology.models import DefinitionsCopy, DefinitionsUpload
 
 logger = logging.getLogger(__name__)
 
@@ -32,11 +32,11 @@ _AT_MS: Final = 2 * 3_600_000
 
 def whole_definitions(broker: Broker) -> dict[str, Any]:
     """Return the definitions of a whole broker with its users. Raises BrokerError."""
-    definitions = OperationCalls(acting_client(broker)).read("definitions")
-    if not isinstance(definitions, dict) or not definitions.get("users"):
+    definitions = export_definitions(acting_client(broker), None)
+    if "users" not in definitions:
         raise ForbiddenError(
-            f"{broker.name} tells its users and permissions only to a user with the tag administrator.",
-            "Enter one as “User for messages” in the broker's settings.",
+            f"{broker.name} exports its users and permissions only to a user with the tag administrator.",
+            "Enter such a user in the broker's settings.",
             missing_tag="administrator",
         )
     return definitions
@@ -70,7 +70,7 @@ def keep(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCopy:
     if last is not None:
         # One that can't be opened any more leaves it unknown.
         with suppress(SealedError):
-            changes = len(compare(definitions, opened(last), None).differing)
+            changes = len(compare(definitions, Target(opened(last), None, is_broker=False)).differences)
     copy = DefinitionsCopy.objects.create(
         broker=broker,
         made_ms=now,
@@ -89,12 +89,18 @@ def opened(copy: DefinitionsCopy) -> dict[str, Any]:
     try:
         definitions = json.loads(zstandard.decompress(fernet().decrypt(bytes(copy.sealed))))
     except InvalidToken as error:
-        raise SealedError("This copy was stored under a key that is not in the key list any more.") from error
+        raise SealedError("This backup was encrypted with a key that is no longer in the key list.") from error
     return dict(definitions)
 
 
 def reseal_all() -> list[str]:
-    """Encrypt all copies anew under the first key; name the brokers with copies that open under no key."""
+    """Re-encrypt backups and uploads with the first key. Return the brokers with backups that no key decrypts."""
+    for upload in DefinitionsUpload.objects.defer("sealed"):
+        row = DefinitionsUpload.objects.filter(pk=upload.pk)
+        try:
+            row.update(sealed=fernet().rotate(bytes(upload.sealed)))
+        except InvalidToken:
+            row.delete()
     lost = []
     for copy in DefinitionsCopy.objects.select_related("broker").order_by("broker__name"):
         try:

@@ -1,4 +1,4 @@
-"""The tables of topology: copies of definitions, and advice that somebody dismissed. Times are Unix milliseconds."""
+"""The tables of topology: definitions backups and uploads, and dismissed advice. Times are Unix milliseconds."""
 
 from __future__ import annotations
 
@@ -30,6 +30,16 @@ class DefinitionsCopy(models.Model):
     def made(self) -> dt.datetime:
         """The moment from which on it holds."""
         return dt.datetime.fromtimestamp(self.made_ms / 1000, dt.UTC)
+
+
+class DefinitionsUpload(models.Model):
+    """Definitions that wait for an import, encrypted. Only `owner` can open them, and only until `expires_ms`."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="definitions_uploads")
+    token = models.CharField(max_length=32, unique=True)
+    owner = models.CharField(max_length=40)
+    expires_ms = models.BigIntegerField()
+    sealed = models.BinaryField()
 
 
 class DismissedAdvice(models.Model):

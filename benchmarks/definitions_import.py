@@ -1,0 +1,126 @@
+"""How long Warren takes to import a definitions file, beside RabbitMQ's own import in the same run.
+
+    python -m benchmarks.definitions_import [--objects 10000] [--rounds 2]
+
+Starts a broker of its own, Debian's rabbitmq-server, unless WARREN_TEST_BROKERS names some. Warren's time is that of
+`warren definitions import` without starting Python: reading the file, comparing, importing, the undo log and the check.
+"""
+
+from __future__ import annotations
+
+import argparse
+import io
+import json
+import os
+import statistics
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import requests
+from django.core.management import call_command
+
+from benchmarks.apart import set_up, working_folder
+from benchmarks.results import Result, table
+from tests.support.brokers import TestBroker
+from tests.support.own_broker import OwnBroker
+
+_TIMEOUT_S = 1800
+
+
+def main() -> None:
+    """Measure on each broker, and print a table."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--objects", type=int, default=10_000)
+    parser.add_argument("--rounds", type=int, default=2)
+    options = parser.parse_args()
+    with working_folder("warren-definitions-") as folder:
+        set_up(folder, "WARNING")
+        call_command("migrate", verbosity=0)
+        path = folder / "definitions.json"
+        path.write_text(json.dumps(_definitions(options.objects)))
+        names = ("version", "amqp", "management", "prometheus", "username", "password")
+        given = [TestBroker(*map(row.get, names)) for row in json.loads(os.environ.get("WARREN_TEST_BROKERS", "[]"))]
+        node = OwnBroker(folder / "rabbitmq")
+        try:
+            for broker in given or [node.start()]:
+                print(table(_measure(broker, path, options.objects, options.rounds)), flush=True)
+        finally:
+            node.stop()
+
+
+def _definitions(objects: int) -> dict[str, Any]:
+    """Return 20% queues, 5% exchanges, 10 policies, and bindings for the rest."""
+    queues, exchanges, policies = objects // 5, objects // 20, 10
+    durable = {"durable": True, "auto_delete": False, "arguments": {}}
+    return {
+        "exchanges": [{"name": f"events.{n}", "type": "topic", **durable} for n in range(exchanges)],
+        "queues": [{"name": f"service.{n}", **durable} for n in range(queues)],
+        "policies": [
+            {"name": f"cap-{n}", "pattern": f"{n}$", "apply-to": "queues", "definition": {"max-length": 1000}}
+            for n in range(policies)
+        ],
+        "bindings": [
+            {
+                "source": f"events.{n % exchanges}",
+                "destination": f"service.{n % queues}",
+                "destination_type": "queue",
+                "routing_key": f"event.{n}",
+                "arguments": {},
+            }
+            for n in range(objects - queues - exchanges - policies)
+        ],
+    }
+
+
+def _measure(broker: TestBroker, path: Path, objects: int, rounds: int) -> list[Result]:
+    from tests.support.letters import watched
+
+    name = watched(broker).name
+
+    def request(method: str, endpoint: str, body: bytes | None = None) -> None:
+        requests.request(
+            method,
+            f"{broker.management}/api/{endpoint}",
+            data=body,
+            auth=(broker.username, broker.password),
+            headers={"Content-Type": "application/json"},
+            timeout=_TIMEOUT_S,
+        ).raise_for_status()
+
+    def warren(verb: str, vhost: str) -> None:
+        """Exits with 1 if the broker doesn't match the file."""
+        call_command("definitions", verb, name, str(path), "--vhost", vhost, stdout=io.StringIO(), stderr=io.StringIO())
+
+    imports: dict[str, Callable[[str], None]] = {
+        "RabbitMQ": lambda vhost: request("POST", f"definitions/{vhost}", path.read_bytes()),
+        "Warren": lambda vhost: warren("import", vhost),
+    }
+    seconds: dict[str, list[float]] = {"RabbitMQ": [], "Warren": [], "diff": [], "export": []}
+
+    def timed(label: str, run: Callable[..., None], *arguments: str) -> None:
+        start = time.perf_counter()
+        run(*arguments)
+        seconds[label].append(time.perf_counter() - start)
+
+    for number in range(rounds):
+        # Alternate who goes first.
+        for label in sorted(imports, reverse=bool(number % 2)):
+            vhost = broker.make_vhost("definitions-bench")
+            try:
+                timed(label, imports[label], vhost)
+                timed("diff", warren, "diff", vhost)
+                timed("export", request, "GET", f"definitions/{vhost}")
+            finally:
+                request("DELETE", f"vhosts/{vhost}")
+    median = {label: statistics.median(values) for label, values in seconds.items()}
+    what = f"{objects:,} objects on {broker.version}"
+    return [
+        Result(f"Import of {what}", median["Warren"], "s", "RabbitMQ's import", median["RabbitMQ"]),
+        Result(f"Diff of {what}", median["diff"], "s", "RabbitMQ's export", median["export"]),
+    ]
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,261 @@
+"""Reading a definitions document into complete records, with a list of everything that is left out. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from brokers.rabbitmq.definitions.sections import (
+    BINDINGS,
+    PERMISSIONS,
+    POLICIES,
+    QUEUES,
+    SECTIONS,
+    USERS,
+    VHOSTS,
+    Identity,
+    InvalidRecordError,
+    Record,
+    Section,
+    canonical,
+)
+from brokers.rabbitmq.definitions.settings import vhost_tags
+from brokers.rabbitmq.definitions.users import complete_user
+from brokers.rabbitmq.errors import clipped, quoted
+
+# Top-level keys that describe the file.
+_FILE_INFO: Final = frozenset(
+    {
+        "rabbit_version",
+        "rabbitmq_version",
+        "product_name",
+        "product_version",
+        "rabbitmq_definition_format",
+        "original_cluster_name",
+        "original_vhost_name",
+        "explanation",
+    }
+)
+# Top-level keys in the export of one vhost. RabbitMQ writes them, but doesn't import them.
+_VHOST_INFO: Final = frozenset({"metadata", "description", "limits"})
+_VHOST_METADATA: Final = frozenset({"description", "tags", "default_queue_type", "protected_from_deletion"})
+_HINTS: Final = {
+    ("queues", "type"): " Set the argument x-queue-type instead.",
+    ("vhosts", "default_queue_type"): " Move it into “metadata”.",
+    ("vhosts", "limits"): " Use a vhost-limits parameter instead.",
+}
+_VHOSTS_NAMED: Final = 10
+
+
+class DefinitionsError(ValueError):
+    """A document that can't be compared or imported at all. The message is for the user."""
+
+
+class VhostChoiceError(DefinitionsError):
+    """The user has to choose one of `choices` as the source vhost, or a target vhost if there are no choices."""
+
+    def __init__(self, message: str, choices: tuple[str, ...] = ()) -> None:
+        super().__init__(message)
+        self.choices = choices
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """A part of a file that isn't imported. `problem`: the broker therefore won't have what the file asks for."""
+
+    what: str
+    reason: str
+    problem: bool = False
+
+
+@dataclass(slots=True)
+class Definitions:
+    """The complete records of a whole broker, or of one `vhost`. Each record in a vhost names its vhost."""
+
+    vhost: str | None
+    version: str
+    records: dict[Section, dict[Identity, Record]] = field(
+        default_factory=lambda: {section: {} for section in SECTIONS.values()}
+    )
+    left_out: list[LeftOut] = field(default_factory=list)
+
+    def name_of(self, section: Section, record: Mapping[str, Any]) -> str:
+        """Return an object's kind and name, with its vhost if there can be several."""
+        where = f" in {record['vhost']}" if self.vhost is None and isinstance(record.get("vhost"), str) else ""
+        return clipped(f"{section.label} {section.describe(record)}{where}", 800)
+
+
+def check_document(document: Any) -> dict[str, Any]:
+    """Return a JSON value if it is a definitions document. Raises DefinitionsError."""
+    if not isinstance(document, dict) or not document.keys() & SECTIONS.keys():
+        raise DefinitionsError(
+            "This is not a definitions file. Expected a JSON object with lists such as “queues” or “exchanges”."
+        )
+    for name in SECTIONS:
+        if not isinstance(document.get(name) or [], list):
+            raise DefinitionsError(f"“{name}” must be a list.")
+    return document
+
+
+def read_definitions(document: Mapping[str, Any], vhost: str | None, from_vhost: str | None = None) -> Definitions:
+    """Return the records for a whole broker or for one vhost. Raises VhostChoiceError.
+
+    `from_vhost` is the vhost in the document whose records go into `vhost`.
+    """
+    version = document.get("rabbitmq_version") or document.get("rabbit_version")
+    definitions = Definitions(vhost, version if isinstance(version, str) else "")
+    source = _source_vhost(document, vhost, from_vhost)
+    definitions.left_out += _top_level_keys(document)
+    for section in SECTIONS.values():
+        records = document.get(section.name) or []
+        if vhost is None or section.in_vhost:
+            _read_section(definitions, section, records, source, document)
+        elif records:
+            reason = "Only an import into the whole broker includes this section."
+            definitions.left_out.append(LeftOut(_count(section, len(records)), reason))
+    return definitions
+
+
+def _source_vhost(document: Mapping[str, Any], vhost: str | None, from_vhost: str | None) -> str | None:
+    """Return the vhost whose records are read, None for all."""
+    owners = {
+        record["vhost"] if isinstance(record.get("vhost"), str) else None
+        for section in SECTIONS.values()
+        if section.in_vhost
+        for record in document.get(section.name) or ()
+        if isinstance(record, dict)
+    }
+    used = {name for name in owners if name is not None}
+    listed = {row.get("name") for row in document.get("vhosts") or () if isinstance(row, dict) and _has_name(row)}
+    named = tuple(sorted(used | {str(name) for name in listed}))
+    # Up to 3.x, the export of one vhost names the vhost in policies and parameters only.
+    single = None in owners and len(named) <= 1 and not listed
+    if vhost is None:
+        if single or from_vhost:
+            why = "The file doesn’t name a vhost for its objects." if single else "A source vhost needs a target."
+            raise VhostChoiceError(f"{why} Choose the target vhost.")
+        return None
+    if not named or (from_vhost or vhost) in named:
+        return from_vhost or vhost
+    if single and not from_vhost:
+        return named[0]
+    names = ", ".join(map(quoted, named[:_VHOSTS_NAMED])) + (", …" if len(named) > _VHOSTS_NAMED else "")
+    raise VhostChoiceError(
+        f"The file has definitions for {names}, but none for {quoted(from_vhost or vhost)}. Choose the source vhost.",
+        named,
+    )
+
+
+def _has_name(record: Mapping[str, Any]) -> bool:
+    return isinstance(record.get("name"), str)
+
+
+def _top_level_keys(document: Mapping[str, Any]) -> Iterator[LeftOut]:
+    for key in document:
+        if key not in SECTIONS and key not in _FILE_INFO | _VHOST_INFO:
+            yield LeftOut(f"top-level key {quoted(key)}", "RabbitMQ’s import ignores it.")
+    metadata = document.get("metadata")
+    settings = metadata.values() if isinstance(metadata, dict) else [metadata]
+    if any(value and value not in ("classic", "undefined") for value in (*settings, document.get("description"))):
+        yield LeftOut("the vhost’s own settings (“metadata”)", "RabbitMQ’s import into one vhost ignores them.")
+    if document.get("limits") and not _has_limits_parameter(document, None):
+        yield LeftOut("top-level key “limits”", f"RabbitMQ’s import ignores it.{_HINTS['vhosts', 'limits']}")
+
+
+def _has_limits_parameter(document: Mapping[str, Any], vhost: str | None) -> bool:
+    return any(
+        isinstance(row, dict) and row.get("component") == "vhost-limits" and vhost in (None, row.get("vhost"))
+        for row in document.get("parameters") or ()
+    )
+
+
+def _read_section(
+    definitions: Definitions, section: Section, records: list[Any], source: str | None, document: Mapping[str, Any]
+) -> None:
+    elsewhere: Counter[str] = Counter()
+    ignored: Counter[str] = Counter()
+    for number, record in enumerate(records, 1):
+        if not isinstance(record, dict):
+            definitions.left_out.append(LeftOut(f"item {number} of “{section.name}”", "Not an object.", problem=True))
+        elif source is not None and isinstance(record.get("vhost"), str) and record["vhost"] != source:
+            elsewhere[record["vhost"]] += 1
+        else:
+            try:
+                _add(definitions, section, record if source is None else {**record, "vhost": definitions.vhost})
+            except InvalidRecordError as error:
+                definitions.left_out.append(LeftOut(definitions.name_of(section, record), str(error), problem=True))
+            else:
+                ignored.update(_ignored_keys(section, record, document))
+    for name, count in elsewhere.items():
+        reason = f"Only vhost {quoted(source or '')} was selected."
+        definitions.left_out.append(LeftOut(f"{_count(section, count)} in vhost {quoted(name)}", reason))
+    for key, count in ignored.items():
+        reason = f"RabbitMQ’s import ignores this key.{_HINTS.get((section.name, key), '')}"
+        definitions.left_out.append(LeftOut(f"{quoted(key)} in {_count(section, count)}", reason))
+
+
+def _add(definitions: Definitions, section: Section, raw: Mapping[str, Any]) -> None:
+    record = section.complete(raw)
+    _check(section, record)
+    if section is USERS:
+        permissions = record.get("permissions") or {}
+        if not isinstance(permissions, dict) or not all(isinstance(row, dict) for row in permissions.values()):
+            raise InvalidRecordError("“permissions” must have an object for each vhost.")
+        record = complete_user(record, definitions.version)
+        for vhost, row in permissions.items():
+            _add(definitions, PERMISSIONS, {**row, "vhost": vhost, "user": record["name"]})
+    records, identity = definitions.records[section], section.identity(record)
+    if identity in records:
+        differs = canonical(records[identity]) != canonical(record)
+        used = f" The {'first' if section.immutable else 'last'} definition is used." if differs else ""
+        definitions.left_out.append(LeftOut(definitions.name_of(section, record), f"The file has it twice.{used}"))
+    if identity not in records or not section.immutable:
+        records[identity] = record
+
+
+def _check(section: Section, record: Record) -> None:
+    if section is VHOSTS:
+        vhost_tags(record)
+        if not isinstance(record.get("tracing", False), bool):
+            raise InvalidRecordError("“tracing” must be true or false.")
+    elif section is BINDINGS and record["destination_type"] not in ("queue", "exchange"):
+        raise InvalidRecordError("“destination_type” must be queue or exchange.")
+    elif record.get("component") == "policy":
+        raise InvalidRecordError("Move it to “policies”.")
+    elif record.get("component") == "operator_policy":
+        POLICIES.complete({**_object(record, "value"), "vhost": record["vhost"], "name": record["name"]})
+    if not record.get("name", True) and section.name != "exchanges":
+        raise InvalidRecordError("“name” is empty.")
+
+
+def _ignored_keys(section: Section, record: Mapping[str, Any], document: Mapping[str, Any]) -> set[str]:
+    """Return the keys that RabbitMQ's import ignores, unless they only repeat something that it reads."""
+    ignored = {
+        key
+        for key, value in record.items()
+        if value not in (None, "undefined", [], {})
+        and key not in section.keys
+        and key not in section.required
+        and key not in section.defaults
+        and key not in section.optional
+    }
+    if section is QUEUES and record.get("type") == _object(record, "arguments").get("x-queue-type", "classic"):
+        ignored.discard("type")
+    if section is VHOSTS:
+        metadata = _object(record, "metadata")
+        ignored |= {f"metadata.{key}" for key in metadata.keys() - _VHOST_METADATA}
+        if record.get("default_queue_type") == metadata.get("default_queue_type", "classic"):
+            ignored.discard("default_queue_type")
+        if "limits" in ignored and _has_limits_parameter(document, record["name"]):
+            ignored.discard("limits")
+    return ignored
+
+
+def _object(record: Mapping[str, Any], key: str) -> dict[str, Any]:
+    return value if isinstance(value := record.get(key), dict) else {}
+
+
+def _count(section: Section, count: int) -> str:
+    return f"{count:,} {section.label if count == 1 else section.plural}"

@@ -1,0 +1,118 @@
+"""Complete exports: RabbitMQ's own export, plus what it leaves out in some versions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from http import HTTPStatus
+from typing import Any, Final
+
+import msgspec
+
+from brokers.rabbitmq import refusals
+from brokers.rabbitmq.definitions.sections import SECTIONS, Record
+from brokers.rabbitmq.definitions.settings import QUEUE_TYPE, queue_type
+from brokers.rabbitmq.errors import ErrorKind, NotFoundError, quoted
+from brokers.rabbitmq.http import Client, Limits
+from brokers.rabbitmq.management import Management
+
+# A large broker takes longer for its definitions than for anything that Warren polls.
+LIMITS: Final = Limits(connect=3.0, read=120.0, total=180.0, max_bytes=256 * 1024 * 1024)
+_EXCHANGE_KEYS: Final = ("vhost", "name", "type", "durable", "auto_delete", "internal", "arguments")
+_VHOST_COLUMNS: Final = "name,metadata,tracing,default_queue_type"
+
+
+def export_definitions(client: Client, vhost: str | None) -> dict[str, Any]:
+    """Return the definitions of a vhost, or with None of the whole broker. Raises BrokerError.
+
+    RabbitMQ's own import accepts the result. Lists are sorted, so that equal definitions give equal files.
+    """
+    scope = [] if vhost is None else [vhost]
+    vhosts = _get(client, ["vhosts"], list[Record], columns=_VHOST_COLUMNS, disable_stats="true")
+    live = {row["name"]: row for row in vhosts if "name" in row}
+    if vhost is not None and vhost not in live:
+        raise NotFoundError(ErrorKind.NOT_FOUND, f"There is no vhost {quoted(vhost)}.", "Create it first.", status=404)
+    document: dict[str, Any] = _get(client, ["definitions", *scope], Record)
+    exchanges = _get(
+        client, ["exchanges", *scope], list[Record], columns=",".join(_EXCHANGE_KEYS), disable_stats="true"
+    )
+    _add_internal_exchanges(document, exchanges, vhost)
+    _add_vhost_settings(document, live, vhost)
+    _pin_queue_types(document, live, vhost)
+    _drop_exclusive_bindings(document)
+    for name in document.keys() & SECTIONS.keys():
+        records = document[name]
+        if vhost is not None:
+            records = [{key: value for key, value in record.items() if key != "vhost"} for record in records]
+        document[name] = sorted(records, key=partial(_sort_key, SECTIONS[name].keys))
+    return document
+
+
+def _sort_key(keys: tuple[str, ...], record: Record) -> list[str]:
+    return [str(record.get(key)) for key in keys]
+
+
+def read_default_queue_type(client: Client) -> str:
+    """Return the queue type for vhosts that have no default of their own. Raises BrokerError."""
+    overview = _get(client, ["overview"], Record, columns="default_queue_type,rabbitmq_version", disable_stats="true")
+    return queue_type(overview.get("default_queue_type")) or "classic"
+
+
+def _get(client: Client, segments: list[str], shape: Any, **query: str) -> Any:
+    api = Management(client.endpoint, client=client)
+    answer = api.get(segments, query, LIMITS)
+    if answer.status != HTTPStatus.OK:
+        api.check_slashes(answer)
+        raise refusals.refusal(answer, client.endpoint, missing_tag="administrator")
+    with refusals.decoding(answer, client.endpoint):
+        value = msgspec.json.decode(answer.body, type=shape)
+        if segments[0] == "definitions":
+            msgspec.convert(
+                [value.get("queues"), *(value[name] for name in SECTIONS if name in value)], list[list[Record]]
+            )
+        return value
+
+
+def _add_internal_exchanges(document: dict[str, Any], exchanges: list[Record], vhost: str | None) -> None:
+    """Add internal exchanges: from 4.2.9 and 4.3.3 on, RabbitMQ exports only their bindings."""
+    exported = document.setdefault("exchanges", [])
+    present = {(row.get("vhost", vhost), row.get("name")) for row in exported}
+    vhosts = {row.get("name") for row in document.get("vhosts", ())} | {vhost}
+    exported += [
+        {key: row[key] for key in _EXCHANGE_KEYS if key in row}
+        for row in exchanges
+        if row.get("internal") is True
+        and not str(row.get("name")).startswith("amq.")
+        and (row.get("vhost"), row.get("name")) not in present
+        and row.get("vhost") in vhosts
+    ]
+
+
+def _add_vhost_settings(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:
+    """Add tracing, which no version exports, and the metadata, which versions before 3.13 don't export."""
+    for record in document.get("vhosts", ()) if vhost is None else [document]:
+        row = live.get(record.get("name", vhost), {})
+        if not record.get("metadata") and isinstance(row.get("metadata"), dict):
+            record["metadata"] = {key: value for key, value in row["metadata"].items() if value != "undefined"}
+        if vhost is None and row.get("tracing") is True:
+            record["tracing"] = True
+
+
+def _pin_queue_types(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:
+    """Add the type to queues that are older than their vhost's default type. An import would change it otherwise."""
+    for queue in document.get("queues", ()):
+        arguments = queue.get("arguments") or {}
+        actual = queue_type(queue.get("type")) or "classic"
+        default = queue_type(live.get(queue.get("vhost", vhost), {}).get("default_queue_type")) or "classic"
+        if queue_type(arguments.get(QUEUE_TYPE)) is None and actual != default:
+            queue["arguments"] = {**arguments, QUEUE_TYPE: actual}
+
+
+def _drop_exclusive_bindings(document: dict[str, Any]) -> None:
+    """Drop the bindings of exclusive queues. No export has these queues, so the bindings would fail an import."""
+    queues = {(row.get("vhost"), row.get("name")) for row in document.get("queues", ())}
+    document["bindings"] = [
+        row
+        for row in document.get("bindings", ())
+        if row.get("destination_type") != "queue" or (row.get("vhost"), row.get("destination")) in queues
+    ]

@@ -1,0 +1,140 @@
+"""The parameters and responses of the definitions API. `warren definitions --json` prints the same responses."""
+
+from __future__ import annotations
+
+from typing import Literal, Self
+
+from ninja import Schema
+from pydantic import Field
+
+from brokers.jobs.models import Job
+from brokers.rabbitmq.definitions.comparison import Comparison, Status
+from dashboard.acting.definitions_run import ImportResult
+from dashboard.api.confirmation import Confirmable, PreviewOut
+from dashboard.api.shapes import Text
+from dashboard.queries.definitions.report import has_drift, summarize
+
+
+class DefinitionsScope(Schema):
+    """A vhost or the whole broker."""
+
+    vhost: Text = Field("", description="The vhost. Empty: the whole broker with its users.")
+
+
+class DefinitionsDiffQuery(DefinitionsScope):
+    """What a file is compared with."""
+
+    from_vhost: Text = Field("", description="The vhost in the file whose objects go into `vhost`, if it differs.")
+
+
+class DefinitionsImportQuery(DefinitionsDiffQuery, Confirmable):
+    """How a file is imported."""
+
+    delete_extra: bool = Field(
+        default=False,
+        description="Also delete what only the broker has. Requires `expected_messages` or `confirmation`.",
+    )
+
+
+class SettingChange(Schema):
+    """One setting that differs. Secrets are hidden."""
+
+    setting: str
+    old: str = Field(description="The broker's value as text. Empty for a new object.")
+    new: str = Field(description="The file's value as text.")
+
+
+class DefinitionDifference(Schema):
+    """One object that differs."""
+
+    status: Status = Field(description="`extra`: only on the broker. `conflict`: RabbitMQ can't change the object.")
+    section: str = Field(description="Its section in a definitions file, such as `queues`.")
+    vhost: str | None
+    name: str
+    changes: list[SettingChange]
+
+
+class LeftOutPart(Schema):
+    """A part of the file that isn't imported."""
+
+    what: str
+    reason: str
+    problem: bool = Field(description="The broker can't get what the file asks for. This counts as drift.")
+
+
+class DefinitionsDiff(Schema):
+    """How a file differs from the broker."""
+
+    drift: bool = Field(description="There is a difference, or a part of the file that can't be imported.")
+    summary: str
+    identical: int = Field(description="The number of objects that are equal.")
+    differences: list[DefinitionDifference]
+    left_out: list[LeftOutPart]
+
+    @classmethod
+    def of(cls, comparison: Comparison, *, ignore_extra: bool = False) -> Self:
+        """Return the response for a comparison."""
+        differences = [
+            DefinitionDifference(
+                status=row.status,
+                section=row.section.name,
+                vhost=row.vhost,
+                name=row.name,
+                changes=[SettingChange.from_orm(change) for change in row.changes],
+            )
+            for row in comparison.differences
+        ]
+        return cls(
+            drift=has_drift(comparison, ignore_extra=ignore_extra),
+            summary=summarize(comparison),
+            identical=comparison.same,
+            differences=differences,
+            left_out=[LeftOutPart.from_orm(entry) for entry in comparison.left_out],
+        )
+
+
+class ImportStatus(Schema):
+    """The progress or the result of an import."""
+
+    state: Literal["running", "done", "incomplete"] = Field(description="`incomplete`: not every change was applied.")
+    job: int | None = Field(description="The job of a large import. Poll `…/definitions/imports/{job}`.")
+    entry: int | None = Field(description="The audit log entry, for `…/operations/undo`. Null: nothing to change.")
+    total: int = Field(description="The number of objects to create, change or delete.")
+    sent: int | None = Field(description="How many of them a job has sent so far.")
+    applied: int | None = Field(description="How many of them the broker has afterward. Null: not checked.")
+    failures: list[str]
+    message: str
+
+    @classmethod
+    def of(cls, outcome: ImportResult | Job) -> Self:
+        """Return the response for a finished import or for a job."""
+        if isinstance(outcome, ImportResult):
+            return cls(
+                state="done" if outcome.applied == outcome.total else "incomplete",
+                job=None,
+                entry=outcome.entry_id,
+                total=outcome.total,
+                sent=None,
+                applied=outcome.applied,
+                failures=outcome.failures,
+                message=outcome.message,
+            )
+        total, applied = outcome.params["total"], outcome.counts.get("applied")
+        return cls(
+            state="running" if outcome.is_live else "done" if applied == total else "incomplete",
+            job=outcome.pk,
+            entry=outcome.audit_id,
+            total=total,
+            sent=outcome.counts.get("sent", 0),
+            applied=applied,
+            failures=outcome.progress.get("failures", []),
+            message=outcome.sentence,
+        )
+
+
+class DefinitionsImport(Schema):
+    """An import, or its dry run."""
+
+    diff: DefinitionsDiff = Field(description="The differences before the import.")
+    preview: PreviewOut | None = Field(None, description="For a dry run: the messages that would be deleted.")
+    result: ImportStatus | None = Field(None, description="Null for a dry run.")

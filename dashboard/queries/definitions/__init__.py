@@ -1,0 +1,1 @@
+"""What the definitions page, API and command show."""

@@ -1,0 +1,1 @@
+"""Tests of definitions: comparing, importing, exporting and backups."""

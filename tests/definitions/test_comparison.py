@@ -1,0 +1,204 @@
+"""Comparing by meaning, and listing what is left out. No broker."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from brokers.rabbitmq.definitions.comparison import Comparison, Status, Target, compare
+from brokers.rabbitmq.definitions.document import DefinitionsError, VhostChoiceError, check_document
+from brokers.rabbitmq.definitions.import_plan import plan_import
+from dashboard.queries.definitions.report import has_drift, report_lines
+from dashboard.queries.definitions.rows import rows_by_status, select_differences
+from tests.definitions.conftest import PASSWORD, hash_password, with_queues
+from tests.support.cases import all_cases
+
+VHOSTS = [{"name": "/"}, {"name": "q", "metadata": {"default_queue_type": "quorum"}}]
+QUEUE = {"vhost": "/", "name": "a"}
+EXCHANGE = {**QUEUE, "type": "topic"}
+POLICY = {**QUEUE, "pattern": ".*", "definition": {"expires": 5}}
+BINDING = {"vhost": "/", "source": "amq.topic", "destination": "amq.direct", "destination_type": "exchange"}
+SHOVEL = {**QUEUE, "component": "shovel"}
+USER = {
+    "name": "app",
+    "tags": ["a", "b"],
+    "password_hash": hash_password(PASSWORD),
+    "hashing_algorithm": "rabbit_password_hashing_sha256",
+}
+PLAIN = {"name": "app", "tags": "b, a", "password": PASSWORD}
+
+
+def typed(kind: str, **more: Any) -> dict[str, Any]:
+    return {**QUEUE, "arguments": {"x-queue-type": kind}, **more}
+
+
+def against(file: dict[str, Any], **current: Any) -> Comparison:
+    broker = {"rabbit_version": "4.3.6", "vhosts": VHOSTS, **current}
+    return compare(file, Target(broker, None, own_users=frozenset({"warren"})))
+
+
+def changes(section: str, in_file: dict[str, Any], on_broker: dict[str, Any]) -> list[tuple[str, str, str]]:
+    comparison = against({section: [in_file]}, **{section: [on_broker]})
+    assert not comparison.with_status(Status.NEW)
+    assert not comparison.problems
+    return [(change.setting, change.old, change.new) for row in comparison.differences for change in row.changes]
+
+
+@all_cases(
+    "section, in_file, on_broker",
+    [
+        ("queues", QUEUE, typed("classic", type="classic", durable=True, auto_delete=False)),
+        ("queues", typed("classic"), {**QUEUE, "arguments": []}),
+        ("queues", {**QUEUE, "durable": "true"}, typed("rabbit_classic_queue")),
+        ("queues", {**QUEUE, "vhost": "q"}, typed("quorum", vhost="q")),
+        ("queues", {**QUEUE, "vhost": "q", "auto_delete": True}, typed("classic", vhost="q", auto_delete=True)),
+        ("exchanges", EXCHANGE, {**EXCHANGE, "auto_delete": "undefined", "internal": False}),
+        ("bindings", {**BINDING, "arguments": []}, {**BINDING, "routing_key": "", "arguments": {}}),
+        ("policies", POLICY, {**POLICY, "priority": 0, "apply-to": "all"}),
+        ("parameters", {**SHOVEL, "value": {"args": {}}}, {**SHOVEL, "value": {"args": []}}),
+        ("global_parameters", {"name": "a", "value": {}}, {"name": "a", "value": []}),
+        ("users", PLAIN, USER),
+        ("users", {**USER, "hashing_algorithm": None}, USER),
+        ("users", {**USER, "limits": {"max-channels": 1}}, {**USER, "limits": {"max-channels": 1}}),
+        ("users", {"name": "app", "tags": "a,b"}, {**USER, "password_hash": hash_password("")}),
+        ("vhosts", {"name": "v", "tags": "b,a"}, {"name": "v", "metadata": {"tags": ["a", "b"], "description": ""}}),
+        ("vhosts", {"name": "v"}, {"name": "v", "metadata": {"default_queue_type": "classic"}}),
+        ("vhosts", {"name": "v", "metadata": {"default_queue_type": "classic"}}, {"name": "v"}),
+    ],
+)
+def test_other_spellings_are_equal(section, in_file, on_broker):
+    assert changes(section, in_file, on_broker) == []
+
+
+@all_cases(
+    "section, in_file, on_broker, expected",
+    [
+        ("queues", QUEUE, typed("quorum"), ("x-queue-type", "quorum", "classic")),
+        ("queues", {**QUEUE, "vhost": "q"}, typed("classic", vhost="q"), ("x-queue-type", "classic", "quorum")),
+        ("queues", {**QUEUE, "arguments": {"n": "1"}}, {**QUEUE, "arguments": {"n": 1}}, ("n", "1", '"1"')),
+        ("queues", {**QUEUE, "arguments": {"n": True}}, {**QUEUE, "arguments": {"n": 1}}, ("n", "1", "true")),
+        ("queues", {**QUEUE, "arguments": {"durable": True}}, QUEUE, ("arguments.durable", "none", "true")),
+        ("exchanges", {**EXCHANGE, "internal": True}, EXCHANGE, ("internal", "false", "true")),
+        ("policies", {**POLICY, "definition": {"expires": 9}}, POLICY, ("expires", "5", "9")),
+        ("users", {**PLAIN, "password": "other"}, USER, ("password", "set", "changed")),
+        ("users", {"name": "app", "tags": "a,b"}, USER, ("password", "set", "none")),
+        ("users", {**USER, "limits": {"max-channels": 0}}, USER, ("max-channels", "none", "0")),
+        ("vhosts", {"name": "q"}, VHOSTS[1], ("default_queue_type", "quorum", "classic")),
+    ],
+)
+def test_real_differences_are_found(section, in_file, on_broker, expected):
+    assert changes(section, in_file, on_broker) == [expected]
+
+
+@all_cases(
+    "file, expected, is_problem",
+    [
+        ({"queues": [{**QUEUE, "name": "amq.gen-1"}]}, "reserves this name", False),
+        ({"exchanges": [{**EXCHANGE, "name": ""}]}, "reserves this name", False),
+        ({"bindings": [{**BINDING, "source": ""}]}, "default exchange", False),
+        ({"bindings": [{**BINDING, "destination": "amq.gen-1", "destination_type": "queue"}]}, "server-named", False),
+        ({"users": [{**PLAIN, "name": "warren"}]}, "Warren signs in as this user", False),
+        ({"global_parameters": [{"name": "internal_cluster_id", "value": "x"}]}, "internal", False),
+        ({"queues": [], "qeues": []}, "top-level key “qeues”", False),
+        ({"queues": [{**QUEUE, "type": "quorum"}]}, "Set the argument x-queue-type", False),
+        ({"queues": [{**QUEUE, "argumnets": {"a": 1}}]}, "“argumnets” in 1 queue", False),
+        ({"queues": [QUEUE, {**QUEUE, "durable": False}]}, "The first definition is used", False),
+        ({"vhosts": [{"name": "v", "limits": {"max-queues": 1}}]}, "vhost-limits parameter", False),
+        ({"queues": ["a"]}, "item 1 of “queues”", True),
+        ({"queues": [{**QUEUE, "name": 7}]}, "“name” must be a string", True),
+        ({"queues": [QUEUE, {"name": "b"}, {**QUEUE, "vhost": "q"}]}, "“vhost” is missing", True),
+        ({"queues": [{**QUEUE, "vhost": "gone"}]}, "needs vhost “gone”", True),
+        ({"bindings": [{**BINDING, "destination": "gone"}]}, "needs exchange “gone”", True),
+        ({"policies": [{**POLICY, "definition": {"ha-mode": "all"}}]}, "4.3.6 rejects ha-mode", True),
+        ({"users": [{**USER, "password": "x"}]}, "but not both", True),
+        ({"users": [{**USER, "password_hash": "not a hash!"}]}, "not Base64", True),
+        ({"users": [{"name": "app"}]}, "“tags” is missing", True),
+        ({"parameters": [{**QUEUE, "component": "operator_policy", "value": []}]}, "“pattern” is missing", True),
+    ],
+)
+def test_everything_left_out_is_listed(file, expected, is_problem):
+    (entry,) = against(file).left_out
+    assert expected in f"{entry.what} {entry.reason}"
+    assert entry.problem is is_problem
+
+
+def test_an_invalid_record_is_drift_and_does_not_offer_its_object_for_deletion():
+    comparison = against({"vhosts": VHOSTS, "queues": [{**QUEUE, "durable": 1}]}, queues=[QUEUE])
+    assert comparison.differences == []
+    assert has_drift(comparison, ignore_extra=True)
+
+
+def test_any_json_in_a_record_is_compared_or_left_out():
+    records = {
+        "users": {**USER, "limits": {}, "permissions": {}, "administrator": True},
+        "vhosts": {"name": "v", "metadata": {}, "tags": [], "description": "", "tracing": False, "limits": {}},
+        "queues": {**typed("classic"), "type": "classic"},
+        "bindings": {**BINDING, "arguments": {}, "routing_key": ""},
+        "policies": {**POLICY, "priority": 1},
+        "parameters": {**SHOVEL, "component": "operator_policy", "value": POLICY},
+    }
+    for section, record in records.items():
+        for key in record:
+            for value in (
+                None,
+                0,
+                True,
+                "",
+                "x",
+                "undefined",
+                [],
+                [[]],
+                {"tags": 1, "x-queue-type": [], "priority": ""},
+            ):
+                file = {section: [{**record, key: value}]}
+                for vhost in (None, "/"):
+                    try:
+                        comparison = compare(file, Target({"vhosts": VHOSTS, section: [record]}, vhost))
+                    except VhostChoiceError:
+                        continue
+                    assert comparison.same or comparison.differences or comparison.left_out, file
+                    assert len(plan_import([row for row in comparison.differences if row.can_apply])) <= 3
+
+
+def test_a_file_for_another_vhost_needs_a_choice():
+    file = {"queues": [QUEUE, {**QUEUE, "vhost": "other"}], "users": [USER]}
+    with pytest.raises(VhostChoiceError) as error:
+        compare(file, Target({}, "shop"))
+    assert error.value.choices == ("/", "other")
+    comparison = compare(file, Target({}, "shop"), "/")
+    assert [row.record["vhost"] for row in comparison.differences] == ["shop"]
+    assert [entry.what for entry in comparison.left_out] == ["1 user", "1 queue in vhost “other”"]
+    with pytest.raises(VhostChoiceError, match="Choose the target vhost"):
+        against(with_queues("a"))
+    # RabbitMQ 3.10 exports one vhost like this.
+    assert len(compare({**with_queues("a"), "policies": [POLICY]}, Target({}, "shop")).differences) == 2
+
+
+@all_cases("document", [[], {}, {"name": "package"}, {"queues": {"a": 1}}])
+def test_other_json_is_not_a_definitions_file(document):
+    with pytest.raises(DefinitionsError):
+        check_document(document)
+
+
+def test_secrets_are_hidden_on_both_sides():
+    def value(secret: str) -> dict[str, Any]:
+        uri = f"amqps://app:{secret}@host/v"
+        return {"src-uri": uri, "dest-uri": [uri, f"amqps://host?password={secret}"], "auth": {"token": secret}}
+
+    file = {"parameters": [{**SHOVEL, "name": name, "value": value("new-s3cret")} for name in "ab"], "users": [PLAIN]}
+    text = "\n".join(report_lines(against(file, parameters=[{**SHOVEL, "value": value("old-s3cret")}])))
+    assert "s3cret" not in text
+    assert PASSWORD not in text
+    assert text.count("hidden part differs") == 3
+
+
+def test_ten_thousand_differences_fit_a_form_and_a_selection_is_bound_to_them():
+    file = {"vhosts": VHOSTS, "exchanges": [EXCHANGE], **with_queues(*map(str, range(10_000)), vhost="/")}
+    comparison = against(file)
+    fields = [row.field for row in rows_by_status(comparison)[Status.NEW]]
+    assert len(fields) < 700
+    assert select_differences(comparison, fields) == comparison.differences
+    assert len(select_differences(comparison, fields[1:])) == 10_000
+    assert select_differences(against(json.loads(json.dumps(file)), queues=file["queues"][-1:]), fields) is None

@@ -1,0 +1,154 @@
+"""Warren's import and export beside RabbitMQ's own, on every version."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from brokers.topology import definition_copies
+from tests.definitions.conftest import (
+    PASSWORD,
+    Namespace,
+    can_sign_in,
+    post,
+    queue_names,
+    submit,
+    upload,
+    whole_broker_file,
+    with_queues,
+)
+from tests.support.letters import watched
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+def broker_state(names: Namespace) -> dict[str, Any]:
+    """Return RabbitMQ's own export, what that leaves out, and who can sign in."""
+    rabbit = names.rabbit
+    state = names.own(rabbit.api("GET", "definitions"))
+    for user in state["users"]:
+        user["signs_in"] = can_sign_in(rabbit, user["name"])
+        if user["name"].endswith("-app"):
+            del user["password_hash"]  # RabbitMQ hashed it with a random salt
+    for queue in state["queues"] if rabbit.release < (3, 12) else ():
+        # Warren's export names the type if the vhost's default differs, which later versions do by themselves.
+        queue["arguments"].setdefault("x-queue-type", "classic")
+    for path in ("exchanges?columns=vhost,name,type,internal", "vhosts?columns=name,metadata"):
+        state[path] = rabbit.api("GET", f"{path}&disable_stats=true")
+    return names.own(state)
+
+
+def test_a_whole_broker_file_gives_the_same_broker(broker, namespace, api):
+    shop, file = watched(broker), whole_broker_file(broker, namespace.prefix)
+    broker.api("POST", "definitions", file)
+    expected = broker_state(namespace)
+    assert sorted(user["signs_in"] for user in expected["users"]) == [False, True, True, True]
+    assert namespace.own(post(api, shop, "diff", file)["differences"]) == []
+    exported = namespace.own(api.get(f"/brokers/{shop.pk}/definitions"))
+
+    # Warren's export is complete: it gives the same broker too.
+    for document in (file, exported):
+        namespace.clear()
+        response = post(api, shop, "import", document)
+        assert (response["result"]["state"], response["result"]["failures"]) == ("done", [])
+        assert broker_state(namespace) == expected
+        again = post(api, shop, "diff", document)
+        assert namespace.own(again["differences"]) == []
+        assert not any(entry["problem"] for entry in again["left_out"])
+
+
+def test_changed_users_vhosts_and_parameters_are_imported_and_undone(broker, namespace, api):
+    shop, prefix = watched(broker), namespace.prefix
+    file = whole_broker_file(broker, prefix)
+    broker.api("POST", "definitions", file)
+    before = broker_state(namespace)
+    file["users"][0]["tags"] = "monitoring"
+    file["users"][1] = {"name": f"{prefix}-old", "password": "another", "tags": "management"}
+    file["users"].append({"name": f"{prefix}-new", "password": PASSWORD, "tags": "management"})
+    file["vhosts"][0]["description"] = "Changed"
+    file["permissions"][0]["configure"] = ".*"
+    file["topic_permissions"][0]["write"] = "^b"
+    file["global_parameters"] = [{"name": f"{prefix}-{name}", "value": [1]} for name in ("mapping", "new")]
+    file["parameters"][0]["value"]["priority"] = 2
+    file["parameters"][1]["value"] = {"max-connections": 3}
+    file["policies"][0]["pattern"] = "^mails"
+
+    result = post(api, shop, "import", file)["result"]
+    assert result["message"] == "11 of 11 changes applied."
+    assert can_sign_in(broker, f"{prefix}-app")
+    assert can_sign_in(broker, f"{prefix}-new")
+    assert can_sign_in(broker, f"{prefix}-old", "another")
+
+    response = api.call("POST", f"/brokers/{shop.pk}/operations/undo", {"entry": result["entry"]})
+    assert response.status_code == 200, response.content
+    after = broker_state(namespace)
+    assert can_sign_in(broker, f"{prefix}-app")
+    # The undo sets the default queue type, which 3.10 doesn't store until then.
+    for state in (before, after):
+        for row in state["vhosts?columns=name,metadata"]:
+            row["metadata"] = {"default_queue_type": "classic", **row["metadata"]}
+    assert namespace.own(after) == namespace.own(before)
+
+
+def test_rejected_records_are_named_and_the_rest_is_imported(broker, namespace, api):
+    shop, vhost = watched(broker), broker.make_vhost(namespace.prefix)
+    file = with_queues("a", "b", "c", "d", "e")
+    file["queues"][1]["arguments"] = {"x-max-length": "many"}
+    file["bindings"] = [{"source": "amq.topic", "destination": name} for name in "ab"]
+    file["policies"] = [
+        {"name": "ha", "pattern": "^x", "definition": {"ha-mode": "all"}},
+        {"name": "typo", "pattern": "^x", "definition": {"max-lenght": 1}},
+        {"name": "ttl", "pattern": "^x", "definition": {"message-ttl": 1}},
+    ]
+    response = post(api, shop, "import", file, vhost=vhost)
+    mirrors = broker.release < (4, 0)
+    assert [entry["what"] for entry in response["diff"]["left_out"]] == ([] if mirrors else ["policy ha"])
+    result = response["result"]
+    assert result["state"] == "incomplete"
+    # RabbitMQ 3.10 skips the binding and reports success.
+    assert [text.partition(":")[0] for text in result["failures"]] == [
+        "policy typo",
+        "queue b",
+        "binding amq.topic → b",
+    ]
+    assert "x-max-length" in result["failures"][1]
+    assert queue_names(broker, vhost) == ["a", "c", "d", "e"]
+    assert len(broker.api("GET", f"policies/{vhost}")) == 1 + mirrors
+
+
+def test_a_vhost_export_restores_another_vhost(broker, namespace, api, admin):
+    shop, file = watched(broker), whole_broker_file(broker, namespace.prefix)
+    broker.api("POST", "definitions", file)
+    source, target = file["vhosts"][0]["name"], broker.make_vhost(namespace.prefix)
+    with broker.connect(source) as connection:
+        channel = connection.channel()
+        channel.queue_declare("exclusive", exclusive=True)
+        channel.queue_bind("exclusive", "events")
+        exported = admin.get(f"/brokers/{shop.pk}/definitions/export", {"vhost": source}).json()
+    assert [row["name"] for row in exported["exchanges"]] == ["events", "hidden"]
+    page = submit(admin, shop, vhost=target, file=upload(exported))
+    assert "guest:guest" not in page.text
+    assert "failed" not in page.press("Import selected").text
+    restored = api.get(f"/brokers/{shop.pk}/definitions?vhost={target}")
+    for section in ("exchanges", "queues", "bindings", "policies", "parameters"):
+        assert restored[section] == exported[section]
+
+
+@pytest.mark.slow
+def test_a_nightly_backup_restores_an_empty_broker(own_broker, admin, api):
+    rabbit = own_broker.start()
+    shop, names = watched(rabbit), Namespace(rabbit)
+    rabbit.api("POST", "definitions", whole_broker_file(rabbit, names.prefix))
+    expected = broker_state(names)
+    assert definition_copies.copy_due() == 1
+    backup = shop.definitions_copies.get()
+    assert names.prefix.encode() not in bytes(backup.sealed)
+    names.clear()
+
+    page = submit(admin, shop, vhost="", source=f"copy:{backup.pk}").press("Import selected")
+    assert "changes applied." in page.text
+    assert broker_state(names) == expected
+    downloaded = admin.get(f"/brokers/{shop.pk}/definitions/export", {"backup": backup.pk}).json()
+    assert post(api, shop, "diff", downloaded)["drift"] is False
+    assert post(api, shop, "diff", rabbit.api("GET", "definitions"))["drift"] is False
