@@ -98,7 +98,7 @@ def fields_shown(
     choices: Mapping[str, Sequence[str]],
     initial: Mapping[str, str] | None,
 ) -> list[ShownField]:
-    """Return the fields with their texts. `choices` has vhosts and nodes, and `initial` is None unless it is an edit."""
+    """Return the fields with their texts. `choices` has vhosts and nodes. Only an edit has `initial`."""
     fields = []
     for field in operation.fields:
         value = texts.get(field.name, "")

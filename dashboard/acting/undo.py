@@ -76,12 +76,8 @@ def undo(
             run_all(runner, steps, report, lambda error: failures.explain(actor.rights, broker, error), with_undo=False)
             done.sentence = _describe(entry, steps, report)
             if not report.is_complete:
-                raise IncompleteUndoError(done.sentence)
+                raise ActRefusedError(done.sentence)
     return OperationResult(done.entry_id, done.sentence, undoable=False, deleted=report.deleted)
-
-
-class IncompleteUndoError(ActRefusedError):
-    """Some steps of an undo failed. It can be tried again."""
 
 
 def run(running: RunningJob) -> None:

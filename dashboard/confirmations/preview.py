@@ -25,7 +25,6 @@ class Destructive(StrEnum):
     REPLAY = "replay"
     DELETE_ARCHIVED = "delete archived messages"
     REMOVE_BROKER = "remove broker"
-    RESTORE = "restore"
     ACCESS_PLAN = "access plan"
 
 

@@ -13,7 +13,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import leases
-from brokers.rabbitmq.operations.arguments import ARGUMENTS, CLASSIC, QUORUM, TYPES, read_arguments
+from brokers.rabbitmq.operations.arguments import CLASSIC, QUORUM, TYPES, arguments_for, read_arguments
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActRefusedError, by_request
@@ -39,7 +39,8 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
     params = (request.POST or request.GET).dict()
     vhost, name = params.get("vhost") or next(iter(vhosts), ""), params.get("name", "")
     kind = params.get("type", QUORUM) if params.get("type", QUORUM) in TYPES else CLASSIC
-    arguments, errors = read_arguments(params, kind)
+    [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
+    arguments, errors = read_arguments(params, kind, facts.version)
     problem = ""
     if request.method == "POST" and not errors:
         check_vhost(rights, broker, vhost)
@@ -55,8 +56,7 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
         else:
             tell_done(request, broker, done)
             return redirect(queue_url(broker.pk, vhost, name))
-    [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
-    fields = [(spec, params.get(spec.name, ""), errors.get(spec.name, "")) for spec in ARGUMENTS]
+    fields = [(spec, params.get(spec.name, ""), errors.get(spec.name, "")) for spec in arguments_for(facts.version)]
     context = {
         "broker": broker,
         "vhosts": vhosts,

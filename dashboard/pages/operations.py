@@ -30,7 +30,8 @@ from dashboard.accounts.audit import Actor, ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
-from dashboard.acting import operation_form as forms
+from dashboard.acting.operation_form import fields_shown
+from dashboard.pages.operation_form_state import FormState
 from dashboard.acting import operations as acting
 from dashboard.acting import undo as undoing
 from dashboard.acting.outcome_checks import OutcomePendingError
@@ -43,37 +44,6 @@ from dashboard.queries.operations.places import page_of, vhosts_of
 
 # These have a preview there.
 _UNDER_ACCESS = frozenset({"user", "permission", "topic_permission"})
-
-
-@dataclass(slots=True)
-class _Form:
-    """The state of an operation's form. `initial` has the texts of the object that it edits, and is None for others."""
-
-    actor: Actor
-    broker: Broker
-    operation: Operation
-    texts: dict[str, str]
-    initial: dict[str, str] | None = None
-    other_keys: dict[str, Any] = field(default_factory=dict)
-    errors: dict[str, str] = field(default_factory=dict)
-    problem: str = ""
-    prompt: Prompt | None = None
-    # Its object could not be read, so the page has no form.
-    is_unavailable: bool = False
-
-    def names(self) -> dict[str, str] | None:
-        """Return the values that name the object, or None if one is missing."""
-        names = {named.name: self.texts.get(named.name, "") for named in self.operation.named}
-        return names if all(names.values()) else None
-
-    def read_stored(self) -> dict[str, str] | None:
-        """Return the texts of the object as the broker has it, or None if there is none. Raises ActRefusedError."""
-        names = self.names()
-        if names is None or not self.operation.edits:
-            return None
-        record = acting.read_object(self.actor, self.broker, self.operation, names)
-        self.other_keys = hide_secrets(keys_without_field(self.operation, record or {}))
-        return None if record is None else forms.texts_of(self.operation, record)
 
 
 @never_cache
@@ -89,27 +59,32 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
     vhost, back = params.get("vhost", ""), local_path(params.get("back", ""))
     if vhost:
         check_vhost(rights, broker, vhost)
-    form = _Form(by_request(request), broker, operation, params)
+    form = FormState(by_request(request), broker, operation, params)
     cancel_url = back or page_of(broker.pk, operation, params, done=False)
-    allowed = may(rights, operation, broker_id, vhost)
+    if request.method == "GET":
+        form.fill(from_broker=may(rights, operation, broker_id, vhost))
+        return _render(request, form, back, cancel_url)
     try:
-        if request.method == "POST" and _submit(request, form):
-            return redirect(back or page_of(broker.pk, operation, params, done=True))
+        tell_done(request, broker, form.submit(consent_of(request)))
     except ConfirmationRequiredError as error:
-        if not _confirms_in_place(form):
-            return confirmation_page(request, error, cancel_url)
-        form.prompt = prompt_for(request, error)
+        if form.is_confirmation:
+            return _render(request, form, back, cancel_url, error)
+        return confirmation_page(request, error, cancel_url)
     except OutcomePendingError as error:
         messages.warning(request, str(error))
         return redirect(cancel_url)
-    except InvalidValuesError as error:
-        form.errors = error.errors
-    except ActRefusedError as error:
-        form.problem = str(error)
-    if request.method == "GET":
-        form.texts = {**{f.name: forms.default_text(f) for f in operation.fields}, **params}
-    if allowed and form.prompt is None:
-        _fill_from_broker(request, form, params)
+    except (InvalidValuesError, ActRefusedError) as error:
+        form.reject(error)
+        return _render(request, form, back, cancel_url)
+    return redirect(back or page_of(broker.pk, operation, params, done=True))
+
+
+def _render(
+    request: HttpRequest, form: FormState, back: str, cancel_url: str, rejected: ConfirmationRequiredError | None = None
+) -> HttpResponse:
+    rights, broker, operation, vhost = form.actor.rights, form.broker, form.operation, form.texts.get("vhost", "")
+    allowed = may(rights, operation, broker.pk, vhost)
+    asked = rejected or (form.preview() if allowed and form.is_confirmation else None)
     vhosts = vhosts_of(rights, broker.pk, operation)
     [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
     # The name of a new vhost is in no list.
@@ -118,79 +93,17 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
         "broker": broker,
         "operation": operation,
         "form": form,
-        "prompt": form.prompt,
-        "fields": forms.fields_shown(operation, form.texts, form.errors, choices, form.initial),
-        "initial": "" if form.initial is None else json.dumps(form.initial),
-        "other_keys": [(key, json.dumps(value, ensure_ascii=False)) for key, value in form.other_keys.items()],
+        "prompt": asked and prompt_for(request, asked),
+        "fields": fields_shown(operation, form.texts, form.errors, choices, form.initial),
         "undo": describe_undo(operation) if operation.deletes or operation.lasting or operation.destroys else "",
         "may": allowed or bool(vhosts and not vhost),
-        "subject": params.get("name", "") if form.prompt else "",
+        # The title has it, except for a replica.
+        "subject": form.texts.get("name", "") if asked and operation.kind != "replica" else "",
         "back": back,
         "leave": cancel_url,
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if request.method == "POST" else HTTPStatus.OK
     return render(request, "operations/form.html", context, status=status)
-
-
-def _submit(request: HttpRequest, form: _Form) -> bool:
-    """Run a posted form's operation, and return True. Return False if the user must look at the form again."""
-    operation, posted = form.operation, form.texts
-    with suppress(msgspec.DecodeError):
-        # Only the form of an existing object has this field.
-        form.initial = msgspec.json.decode(posted.get("initial", ""), type=dict[str, str])
-    stored = form.read_stored()
-    if form.initial is not None and stored is not None:
-        initial, form.initial = form.initial, stored
-        untouched = [
-            f for f in operation.fields if forms.is_same_text(f, posted.get(f.name, ""), initial.get(f.name, ""))
-        ]
-        form.texts = {**posted, **{f.name: stored[f.name] for f in untouched if f.name in stored}}
-        values = forms.edited_values(operation, posted, initial, stored)
-        if len(values) == len(operation.named):
-            messages.info(request, "Nothing was changed.")
-            return True
-    elif form.initial is not None:
-        form.initial, form.problem = None, "Someone has deleted this since you opened it. Save again to create it."
-        return False
-    elif stored is not None:
-        entered = {
-            f.name: posted[f.name]
-            for f in operation.fields
-            if posted.get(f.name, "") not in {"", forms.default_text(f)}
-        }
-        form.initial, form.texts = stored, {**stored, **entered}
-        form.problem = (
-            "This already exists. The form now shows its settings with your entries. Save again to change it."
-        )
-        return False
-    else:
-        values = forms.entered_values(operation, posted)
-    tell_done(request, form.broker, acting.run(form.actor, form.broker, operation, values, consent_of(request)))
-    return True
-
-
-def _fill_from_broker(request: HttpRequest, form: _Form, params: dict[str, str]) -> None:
-    """Add the stored settings to an edit form, or the preview to the form of a deletion."""
-    try:
-        if _confirms_in_place(form):
-            values = forms.entered_values(form.operation, form.texts)
-            form.prompt = prompt_for(request, acting.preview(form.actor, form.broker, form.operation, values))
-        elif request.method == "GET" and (stored := form.read_stored()) is not None:
-            form.initial, form.texts = stored, {**stored, **params}
-    except InvalidValuesError as error:
-        form.errors = error.errors
-    except ActRefusedError as error:
-        form.problem, form.is_unavailable = str(error), True
-
-
-def _confirms_in_place(form: _Form) -> bool:
-    """Return whether the form is a confirmation: it deletes an object, and has no field left that could name another."""
-    fields = form.operation.fields
-    return (
-        form.operation.deletes
-        and form.operation.kind != "binding"
-        and all(form.texts.get(f.name) for f in fields if f.required)
-    )
 
 
 @never_cache
@@ -246,9 +159,12 @@ def job_url(job: Job, back: str) -> str:
     return f"{reverse('pages:operation_job', args=[job.broker_id, job.pk])}?{urlencode({'back': back})}"
 
 
-def tell_done(request: HttpRequest, broker: Broker, done: acting.OperationResult) -> None:
+def tell_done(request: HttpRequest, broker: Broker, done: acting.OperationResult | None) -> None:
     """Show the result on the next page, with a button that undoes it."""
-    messages.success(request, done.sentence, extra_tags=undo_url(broker, done))
+    if done is None:
+        messages.success(request, "Nothing was changed.")
+    else:
+        messages.success(request, done.sentence, extra_tags=undo_url(broker, done))
 
 
 def undo_url(broker: Broker, done: acting.OperationResult) -> str:

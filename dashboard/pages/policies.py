@@ -70,12 +70,11 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     if request.method == "POST" and policy is not None and not errors:
         # The name may be that of a policy which the form was not opened for.
         stored = page.policy(policy.name, operator=operator)
+        conflict = "" if shown_as == _digest(stored) else _describe_conflict(stored, is_new=not params.get("policy"))
+        shown_as = shown_as if page.problem else _digest(stored)
         try:
-            if page.problem:
-                raise ActRefusedError(page.problem)
-            if shown_as != _digest(stored):
-                shown_as = _digest(stored)
-                raise ActRefusedError(_describe_conflict(stored, is_new=not params.get("policy")))
+            if page.problem or conflict:
+                raise ActRefusedError(page.problem or conflict)
             done = acting.run(by_request(request), broker, operation, _values(policy), consent_of(request))
         except ConfirmationRequiredError as error:
             return confirmation_page(request, error, listing)

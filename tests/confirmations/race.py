@@ -59,3 +59,5 @@ class Case:
     add: Callable[[Scene, int], object] = Scene.publish
     count: Callable[[Scene], int] = Scene.count
     operations: tuple[str, ...] = field(default=())
+    # It waits for RabbitMQ's statistics.
+    slow: bool = False

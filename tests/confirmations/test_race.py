@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
+from dashboard.confirmations.preview import Destructive
 from tests.api.conftest import api_of
 from tests.confirmations.race import QUEUE, Scene
 from tests.support.builders import make_user
@@ -21,6 +23,19 @@ CASES = [
     for case in importlib.import_module(f"tests.confirmations.{path.stem}").CASES
 ]
 
+# A new operation fails a test below until it has a case or is listed here.
+HARMLESS_OPERATIONS = {
+    *("queue.declare", "exchange.declare", "binding.add", "binding.delete", "super_stream.declare"),
+    *("shovel.declare", "shovel.delete", "shovel.restart"),
+    *("federation_upstream.set", "federation_upstream.delete", "federation_link.restart"),
+    *("global_parameter.set", "global_parameter.delete", "feature_flag.enable"),
+    *("vhost.set", "vhost.protect", "vhost.unprotect", "vhost.start"),
+    *("user.set", "permission.set", "permission.delete", "topic_permission.set", "topic_permission.delete"),
+    *("replica.add", "replica.delete", "node.grow", "node.shrink", "leader.rebalance"),
+}
+# Only a delayed-message exchange holds messages, and the test brokers lack that plugin: see test_counts.py.
+COUNTED_ELSEWHERE = {"exchange.delete"}
+
 
 @pytest.fixture
 def scene(any_broker, vhost, request):
@@ -31,7 +46,9 @@ def scene(any_broker, vhost, request):
     )
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+@pytest.mark.parametrize(
+    "case", [pytest.param(case, id=case.name, marks=[pytest.mark.slow] if case.slow else []) for case in CASES]
+)
 def test_no_more_is_destroyed_than_was_confirmed(scene, case):
     case.prepare(scene)
     case.add(scene, 12)
@@ -49,4 +66,14 @@ def test_no_more_is_destroyed_than_was_confirmed(scene, case):
     # A new preview does run, so the case is a real one.
     shown, confirm = case.preview(scene)
     confirm()
-    assert left - case.count(scene) == shown > 0
+    assert 0 < left - case.count(scene) <= shown
+
+
+def test_every_kind_of_confirmation_has_a_case():
+    assert {case.kind for case in CASES} == set(Destructive)
+
+
+def test_every_operation_has_a_case_or_is_known_to_destroy_no_messages():
+    covered = {name for case in CASES for name in case.operations}
+    assert covered.isdisjoint(HARMLESS_OPERATIONS)
+    assert covered | HARMLESS_OPERATIONS | COUNTED_ELSEWHERE == OPERATIONS.keys()

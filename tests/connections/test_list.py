@@ -14,6 +14,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.api.conftest import api_of
 from tests.collect.conftest import Tick, register
+from tests.support.pages import Page
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.collected import wait_until
@@ -82,11 +83,10 @@ def test_it_finds_the_client_that_holds_most_and_closes_it_with_a_reason(
     assert [(one["client"], one["connections"]) for one in grouped] == [("order-api", 2)]
     key = f"c.{shop.pk}.{api.get(f'{path}&full=true')['items'][0]['id']}"
     asked = {"operation": "connection.close", "row": key}
-    question = client.post(path.replace("?", "/chosen?"), asked).content.decode()
-    assert "Close 1 connection?" in question
-    assert "stuck-worker" in question
-    sure = {"operation": "connection.close", "rows": key, "sure": "1", "reason": "holds all mails"}
-    assert "all done" in client.post(path.replace("?", "/chosen?"), sure, follow=True).content.decode()
+    question = Page(client.post(path.replace("?", "/chosen?"), asked))
+    assert "Close 1 connection?" in question.text
+    assert "stuck-worker" in question.text
+    assert "all done" in question.press("Close 1 connection", reason="holds all mails").text
     with pytest.raises(ConnectionClosedByBroker, match="holds all mails"):
         holder.process_data_events(60)
     assert all(one.is_open for one in others)

@@ -48,6 +48,7 @@ PARAMETER = {
     "name": "most",
     "value": {"pattern": "x", "definition": {"max-length": 5}, "apply-to": "queues", "priority": 1},
 }
+GLOBAL = {"name": "warren-test", "value": "text"}
 USER = {"name": "warren-mailer", "tags": "monitoring"}
 PERMISSION = {"user": "warren-mailer", "read": "^mails$"}
 TOPIC = {"user": "warren-mailer", "exchange": "amq.topic", "write": "^a"}
@@ -102,6 +103,10 @@ CASES = {
         {"component": "operator_policy", "name": "most"},
         "parameters/operator_policy/{vhost}/most",
         (("parameter.set", PARAMETER),),
+    ),
+    "global_parameter.set": Case({"name": "warren-test", "value": ["a", {}]}, "global-parameters/warren-test"),
+    "global_parameter.delete": Case(
+        {"name": "warren-test"}, "global-parameters/warren-test", (("global_parameter.set", GLOBAL),)
     ),
     "vhost.set": Case({"description": "Of a test", "tracing": True}, "vhosts/{vhost}"),
     "vhost.protect": Case({}, "vhosts/{vhost}"),
@@ -171,6 +176,7 @@ def test_each_works_is_written_down_and_can_be_undone(broker: TestBroker, vhost:
         for thing in LEFT:
             kind, _, rest = thing.rpartition("/")
             broker.api("DELETE", f"{kind}/{quote(vhost, safe='')}/{rest}", expect=(404,))
+        broker.api("DELETE", "global-parameters/warren-test", expect=(404,))
         if name == "vhost.unprotect":
             broker.api("DELETE", f"vhosts/{quote(vhost, safe='')}/deletion/protection")
 
@@ -178,8 +184,8 @@ def test_each_works_is_written_down_and_can_be_undone(broker: TestBroker, vhost:
 def _try(broker: TestBroker, admin: Api, viewer: Api, base: str, name: str, case: Case, vhost: str) -> None:
     operation = OPERATIONS[name]
     for first, values in case.first:
-        assert admin.status(f"{base}/{first}", "POST", {"vhost": vhost, **values}) == 200, (name, first)
-    values = {"vhost": vhost, **case.values} if "vhost" in {one.name for one in operation.fields} else case.values
+        assert admin.status(f"{base}/{first}", "POST", _in_vhost(first, values, vhost)) == 200, (name, first)
+    values = _in_vhost(name, case.values, vhost)
     connection = broker.connect(vhost, name="to be closed") if name == "connection.close" else None
     if "node" in {one.name for one in operation.fields}:
         values = {**values, "node": max(node["name"] for node in broker.api("GET", "nodes"))}
@@ -214,6 +220,10 @@ def _try(broker: TestBroker, admin: Api, viewer: Api, base: str, name: str, case
     assert told(broker, address) == before, name
     assert admin.status(f"{base}/undo", "POST", undo) == 409
     assert AuditEntry.objects.filter(action=f"{name}.undo", outcome="done").exists()
+
+
+def _in_vhost(name: str, values: Mapping[str, Any], vhost: str) -> Mapping[str, Any]:
+    return {"vhost": vhost, **values} if "vhost" in {one.name for one in OPERATIONS[name].fields} else values
 
 
 def _ready(broker: TestBroker, vhost: str, *, publish: bool = False) -> int:

@@ -61,7 +61,8 @@ def ready(connection: pika.BlockingConnection) -> int:
     return int(connection.channel().queue_declare("mails", passive=True).method.message_count)
 
 
-@all_cases("name", OPERATIONS)
+# The form of `vhost.unprotect` is for a protected vhost.
+@all_cases("name", OPERATIONS.keys() - {"vhost.unprotect"})
 def test_every_form_says_what_it_does_and_has_its_fields(shop: Broker, admin: Client, vhost: str, name: str) -> None:
     operation = OPERATIONS[name]
     page = form(admin, shop, name, **({"vhost": vhost} if any(f.name == "vhost" for f in operation.fields) else {}))
@@ -89,9 +90,9 @@ def test_an_exchange_is_declared_as_entered_and_undone(
     made = any_broker.api("GET", f"exchanges/{vhost}/refunds")
     assert (made["type"], made["durable"], made["auto_delete"], made["internal"]) == ("direct", True, False, True)
     assert made["arguments"] == {"alternate-exchange": "orders"}
-    assert "Undone: Exchange refunds was deleted." in page.press("Undo").text
+    assert "Removed exchange refunds." in page.press("Undo").text
     assert "refunds" not in names(any_broker, f"exchanges/{vhost}")
-    assert "This was undone already." in page.press("Undo").text
+    assert "This was already undone." in page.press("Undo").text
 
 
 @all_cases(
@@ -150,11 +151,12 @@ def test_a_purge_counts_the_messages_and_takes_the_typed_name(
     fill(amqp, 3)
     question = form(admin, shop, "queue.purge", vhost=vhost, name="mails")
     assert "Purge mails?" in question.text
-    assert "3 messages ready." in question.text
-    assert "The name that was typed is not mails. Nothing was changed." in question.press("Purge mails", typed="m").text
+    assert "Up to 3 messages will be deleted on shop." in question.text
+    question = question.press("Purge mails", typed="m")
+    assert "Type mails to confirm. Nothing was changed." in question.text
     assert ready(amqp) == 3
     done = question.press("Purge mails", typed="mails")
-    assert "Queue mails was purged." in done.text
+    assert "Queue mails was purged. This deleted 3 messages." in done.text
     assert "Undo" not in done.text
     assert ready(amqp) == 0
 
@@ -168,12 +170,12 @@ def test_a_delete_names_what_is_lost_and_undo_brings_the_bindings_back(
         channel.queue_bind("mails", "orders", key)
     fill(amqp, 1)
     question = form(admin, shop, "queue.delete", vhost=vhost, name="mails")
-    assert "1 message ready. No consumers. 6 bindings: orders (key" in question.text
-    assert ") and 2 more. You can undo this." in question.text
+    assert "1 ready, no consumers. 1 This also deletes 6 bindings: orders (key" in question.text
+    assert ") and 2 more. Undo restores the queue and its bindings, but not its messages." in question.text
     done = question.press("Delete mails", typed="mails")
     assert "Queue mails was deleted." in done.text
     assert names(any_broker, f"queues/{vhost}") == set()
-    assert "Undone: Queue mails was declared. 6 more steps followed." in done.press("Undo").text
+    assert "Restored queue mails and 6 bindings. The deleted messages were not restored." in done.press("Undo").text
     assert keys(any_broker, vhost) == bound
     assert ready(amqp) == 0
 
@@ -201,7 +203,7 @@ def test_deleting_a_policy_says_how_many_queues_lose_it(
     any_broker.api("PUT", f"policies/{vhost}/limits", {"pattern": "^mails$", "definition": {"max-length": 5}})
     wait_until(lambda: any_broker.api("GET", f"queues/{vhost}")[0].get("policy"), 90, "the queue has the policy")
     question = form(admin, shop, "policy.delete", vhost=vhost, name="limits")
-    assert "1 queue loses what it sets." in question.text
+    assert "It applies to 1 queue." in question.text
     assert "Policy limits was deleted." in question.press("Delete limits").text
     assert any_broker.api("GET", f"policies/{vhost}") == []
 
@@ -209,8 +211,8 @@ def test_deleting_a_policy_says_how_many_queues_lose_it(
 def test_a_viewer_gets_no_form_and_changes_nothing(shop: Broker, any_broker: TestBroker, vhost: str) -> None:
     viewer = signed_in(make_user("viewer", Role.VIEWER))
     page = form(viewer, shop, "queue.delete", vhost=vhost, name="mails")
-    assert "Delete a queue: this takes another role than you have here." in page.text
-    assert "messages ready" not in page.text
+    assert "Delete a queue: you don’t have permission for this here." in page.text
+    assert "will be deleted" not in page.text
     assert viewer.post(page.path, {"vhost": vhost, "name": "mails", "typed": "mails"}).status_code == 403
     assert names(any_broker, f"queues/{vhost}") == {"mails"}
 

@@ -14,12 +14,13 @@ from brokers.jobs.worker import Worker
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.acting import batch_operations
+from dashboard.acting import step_report
 from tests.collect.conftest import Tick, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.collected import wait_until
 from tests.support.dashboard_server import free_port
+from tests.support.pages import Page
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -128,15 +129,15 @@ def test_all_that_match_are_deleted_together_after_their_number_is_typed_and_com
     shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
 ) -> None:
     page = f"/brokers/{shop.pk}/queues/chosen?vhost={vhost}"
-    asked = admin.post(page, {"operation": "queue.delete", "all": "1"})
-    assert "Delete 2 queues?" in asked.content.decode()
-    sure = {"operation": "queue.delete", "rows": asked.context["chosen"].joined, "sure": "1"}
+    asked = Page(admin.post(page, {"operation": "queue.delete", "all": "1"}))
+    assert "Delete 2 queues?" in asked.text
     place = f"queues/{quote(vhost, safe='')}"
-    assert "This is not 2." in admin.post(page, {**sure, "typed": "3"}).content.decode()
+    asked = asked.press("Delete 2 queues", typed="3")
+    assert "Type 2 to confirm." in asked.text
     assert len(any_broker.api("GET", place)) == 2
-    assert "2 queues, all done." in admin.post(page, {**sure, "typed": "2"}, follow=True).content.decode()
+    assert "2 queues, all done." in asked.press("Delete 2 queues", typed="2").text
     assert any_broker.api("GET", place) == []
-    assert "2 were gone already." in admin.post(page, {**sure, "typed": "2"}, follow=True).content.decode()
+    assert "was already used" in asked.press("Delete 2 queues", typed="2").text
     entry = AuditEntry.objects.filter(action="queue.delete", outcome="done").earliest("pk")
     admin.post(f"/brokers/{shop.pk}/operations/{entry.pk}/undo")
     assert {one["name"] for one in any_broker.api("GET", place)} == {"orders.created", "mails"}
@@ -145,16 +146,15 @@ def test_all_that_match_are_deleted_together_after_their_number_is_typed_and_com
 def test_more_than_a_few_go_on_in_a_job_that_says_how_far_it_is_and_can_be_undone(
     shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(batch_operations, "AT_ONCE", 1)
+    monkeypatch.setattr(step_report, "AT_ONCE", 1)
     page = f"/brokers/{shop.pk}/queues/chosen?vhost={vhost}"
-    rows = admin.post(page, {"operation": "queue.delete", "all": "1"}).context["chosen"].joined
+    sure = {**Page(admin.post(page, {"operation": "queue.delete", "all": "1"})).fields("Delete 2 queues"), "typed": "2"}
     any_broker.api("DELETE", f"queues/{quote(vhost, safe='')}/mails")
-    sure = {"operation": "queue.delete", "rows": rows, "sure": "1", "typed": "2"}
     answer = admin.post(page, sure)
     assert "0 of 2" in admin.get(answer["Location"]).content.decode()
     assert worker.look() == 1
     wait_until(lambda: not Job.objects.get().is_live, 60, "the job ends")
-    assert "1 of 2 queues done. 1 was gone already." in admin.get(answer["Location"]).content.decode()
+    assert "1 of 2 queues done. 1 was already gone." in admin.get(answer["Location"]).content.decode()
     place = f"queues/{quote(vhost, safe='')}"
     assert any_broker.api("GET", place) == []
     entry = AuditEntry.objects.get(action="queue.delete", outcome="done")

@@ -17,6 +17,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
 from tests.api.conftest import api_of
 from tests.collect.conftest import Tick, register
+from tests.support.pages import Page
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.collected import wait_until
@@ -86,8 +87,8 @@ def test_the_list_shows_one_that_runs_and_restarts_it(
     wait_until(lambda: [one["state"] for one in api.get(page)["items"]] == ["running"], 60, "the shovel runs")
     told = client.get(page).content.decode()
     assert "Restart shovels…" in told
-    sure = {"operation": "shovel.restart", "all": "1", "sure": "1"}
-    assert "all done" in client.post(page.replace("?", "/chosen?"), sure, follow=True).content.decode()
+    question = Page(client.post(page.replace("?", "/chosen?"), {"operation": "shovel.restart", "all": "1"}))
+    assert "all done" in question.press("Restart 1 shovel or federation link").text
 
 
 @pytest.mark.django_db(transaction=True)

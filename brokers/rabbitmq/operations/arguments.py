@@ -6,8 +6,10 @@ Those that a type accepts without any effect are not in the table. Policies set 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
+
+from brokers.rabbitmq.policy import version_numbers
 
 CLASSIC, QUORUM, STREAM = "classic", "quorum", "stream"
 TYPES: Final = {
@@ -31,6 +33,7 @@ class Argument:
     choices: tuple[str, ...] = ()
     text: bool = False
     since: tuple[int, int] = (3, 10)
+    classic_since: tuple[int, int] = (3, 10)
 
     @property
     def key(self) -> str:
@@ -169,15 +172,27 @@ ARGUMENTS: Final = (
         group=_PLACE,
         types=(CLASSIC, QUORUM, STREAM),
         choices=("client-local", "balanced"),
+        classic_since=(4, 0),
     ),
 )
 
 
-def read_arguments(entered: Mapping[str, str], queue_type: str) -> tuple[dict[str, Any], dict[str, str]]:
+def arguments_for(version: str) -> list[Argument]:
+    """Return the arguments, each with the queue types that accept it in a version of RabbitMQ."""
+    numbers = version_numbers(version)
+    return [
+        replace(argument, types=tuple(kind for kind in argument.types if kind != CLASSIC))
+        if numbers and numbers < argument.classic_since
+        else argument
+        for argument in ARGUMENTS
+    ]
+
+
+def read_arguments(entered: Mapping[str, str], queue_type: str, version: str) -> tuple[dict[str, Any], dict[str, str]]:
     """Return what was entered for a type as a queue's arguments, and a sentence for each that can't be used."""
     arguments: dict[str, Any] = {"x-queue-type": queue_type}
     errors = {}
-    for argument in ARGUMENTS:
+    for argument in arguments_for(version):
         text = entered.get(argument.name, "").strip()
         if not text or queue_type not in argument.types:
             continue

@@ -12,11 +12,11 @@ from typing import Any, Final
 import msgspec
 
 from brokers.rabbitmq import refusals
-from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, RejectedError
 from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.management import Management, api_url, check_nameable
 from brokers.rabbitmq.operations.documents import document_of, patch
-from brokers.rabbitmq.operations.operation import Operation, Record, Step, Values, subject_of
+from brokers.rabbitmq.operations.operation import OLDEST_VERSION, Operation, Record, Step, Values, subject_of
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.operations.undo_steps import UndoPlan, plan_undo
 
@@ -74,6 +74,7 @@ class OperationCalls:
         """Read a step's object and build the request. Raises InvalidValuesError, and NotFoundError for a delete."""
         operation = OPERATIONS[step.operation]
         values = identify(step)
+        self._require_version(operation)
         record = self.record(operation, values)
         if record is None and operation.deletes:
             raise self._missing(operation, values)
@@ -131,7 +132,20 @@ class OperationCalls:
         operation = OPERATIONS[step.operation]
         return state_of(operation, self.record(operation, identify(step)))
 
+    def version(self) -> str:
+        """Return the broker's version of RabbitMQ."""
+        overview = self.read("overview", disable_stats="true", columns="rabbitmq_version") or {}
+        return str(overview.get("rabbitmq_version", ""))
+
+    def _require_version(self, operation: Operation) -> None:
+        if operation.since > OLDEST_VERSION and not operation.is_in(version := self.version()):
+            reason = f"this requires RabbitMQ {operation.since[0]}.{operation.since[1]} or later, not {version}"
+            raise RejectedError(self.client.endpoint.address, reason)
+
     def _missing(self, operation: Operation, values: Values) -> NotFoundError:
+        if operation.kind == "vhost":
+            sentence = f"Vhost {values['vhost']} is not protected."
+            return NotFoundError(ErrorKind.NOT_FOUND, sentence, "Nothing was changed.", status=404)
         what = operation.kind.replace("_", " ")
         where = f"in {values['vhost']} " if values.get("vhost") else ""
         place = values["node"] if "vhost" in values and "node" in values else self.client.endpoint.address

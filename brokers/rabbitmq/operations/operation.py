@@ -18,6 +18,7 @@ Record = Mapping[str, Any]
 Read = Callable[..., Any]
 # A name has at most 255 bytes.
 LONGEST_NAME: Final = 255
+OLDEST_VERSION: Final = (3, 10)
 
 
 class Right(StrEnum):
@@ -138,7 +139,7 @@ class Operation:
     loses_messages: bool = False
     # The plugin that it needs, and the first release that has it.
     plugin: str = ""
-    since: tuple[int, int] = (3, 10)
+    since: tuple[int, int] = OLDEST_VERSION
 
     @property
     def verb(self) -> str:

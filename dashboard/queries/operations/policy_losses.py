@@ -49,7 +49,7 @@ def count_policy_losses(counter: QueueCounter, vhost: str, edits: Sequence[Polic
     involved = (*policies.values(), *(edit.policy for edit in edits if edit.policy is not None))
     if all(RELEVANT_KEYS.isdisjoint(policy.keys) for policy in involved):
         return
-    version = (read("overview", disable_stats="true", columns="rabbitmq_version") or {}).get("rabbitmq_version", "")
+    version = counter.calls.version()
     queues = counter.queues(vhost)
     for name, limits in tightened_limits(vhost, queues.values(), policies, edits, version).items():
         messages, detail = _dropped(counter, queues[name], limits)
