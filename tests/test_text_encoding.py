@@ -9,8 +9,12 @@ import json
 import pytest
 import zstandard
 
+from brokers.alerts.channels.checks import authority_problem
+from brokers.rabbitmq import tls
+from brokers.rabbitmq.endpoint import Endpoint
 from brokers.text_encoding import MAX_DEPTH, FileError, decode_text, parse_json, read_json, split_lines
 from tests.support.cases import all_cases
+from tests.support.certificates import make_pair
 
 DOCUMENT = {"queues": [{"name": "größe \U0001f407 \ufffd", "arguments": {"x-max-length": 2**63, "ratio": 0.5}}]}
 ENCODINGS = [
@@ -81,3 +85,13 @@ def test_reading_continues_after_a_bad_line() -> None:
     assert next(lines) == (3, "3")
     with pytest.raises(FileError, match="Line 4 is longer than 10 characters"):
         next(lines)
+
+
+@all_cases("prefix", ["\ufeff", "# Issuer: Müller CA\r\n"])
+def test_a_pasted_certificate_can_have_a_bom_or_comments(prefix: str) -> None:
+    pair = make_pair("ca")
+    certificate, key = prefix + pair.cert_pem, prefix + pair.key_pem
+    endpoint = Endpoint("https://127.0.0.1", ca_pem=certificate, client_cert_pem=certificate, client_key_pem=key)
+    assert tls.context(endpoint).cert_store_stats()["x509"] == 1
+    assert authority_problem(certificate) == ""
+    assert authority_problem(certificate.replace("-----\n", "-----\n\u00a0", 1))

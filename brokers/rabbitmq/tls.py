@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 import tempfile
 from pathlib import Path
@@ -10,11 +11,24 @@ from brokers.rabbitmq.deadline_sockets import DeadlineSSLSocket
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BadEndpointError, ErrorKind, TLSError, clipped
 
+_PEM_BLOCK = re.compile(r"-----BEGIN .*?(?:-----END [A-Z0-9 ]+-----|\Z)", re.DOTALL)
+
+
+def pem_blocks(text: str) -> str:
+    """Return the PEM blocks of a pasted file without its BOM or comments, because OpenSSL accepts only ASCII.
+
+    Raises ValueError if there is text but no block, or a block isn't ASCII.
+    """
+    blocks = "".join(f"{block}\n" for block in _PEM_BLOCK.findall(text))
+    if (text and not blocks) or not blocks.isascii():
+        raise ValueError("invalid PEM")
+    return blocks
+
 
 def context(endpoint: Endpoint) -> ssl.SSLContext:
     """Return the context for calls to a broker. Raises BadEndpointError when certificate or key can't be used."""
     try:
-        ssl_context = ssl.create_default_context(cadata=endpoint.ca_pem or None)
+        ssl_context = ssl.create_default_context(cadata=pem_blocks(endpoint.ca_pem) or None)
     except (ssl.SSLError, ValueError) as error:
         raise _bad("The CA certificate", error) from None
     if endpoint.ca_pem and not ssl_context.cert_store_stats()["x509"]:
@@ -33,8 +47,8 @@ def _load_client_certificate(ssl_context: ssl.SSLContext, endpoint: Endpoint) ->
     with tempfile.TemporaryDirectory(prefix="warren-") as folder:
         pem = Path(folder) / "client.pem"
         pem.touch(mode=0o600)
-        pem.write_text(f"{endpoint.client_cert_pem.strip()}\n{endpoint.client_key_pem.strip()}\n")
         try:
+            pem.write_text(pem_blocks(endpoint.client_cert_pem) + pem_blocks(endpoint.client_key_pem))
             # A key with a passphrase would make OpenSSL ask the terminal.
             ssl_context.load_cert_chain(pem, password="")
         except (ssl.SSLError, ValueError, OSError) as error:

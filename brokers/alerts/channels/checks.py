@@ -6,6 +6,8 @@ import re
 import ssl
 from urllib.parse import SplitResult, urlsplit
 
+from brokers.rabbitmq.tls import pem_blocks
+
 _IN_A_URL = re.compile(r"[!-~]+")
 
 
@@ -28,7 +30,7 @@ def authority_problem(pem: str) -> str:
     if not pem:
         return ""
     try:
-        if ssl.create_default_context(cadata=pem).cert_store_stats()["x509"]:
+        if ssl.create_default_context(cadata=pem_blocks(pem)).cert_store_stats()["x509"]:
             return ""
     except (ssl.SSLError, ValueError):
         pass  # the sentence below says so

@@ -26,6 +26,7 @@ from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLS
 from brokers.rabbitmq.endpoint import address_of
 from brokers.rabbitmq.errors import clipped
 from brokers.rabbitmq.network_errors import explain
+from brokers.rabbitmq.tls import pem_blocks
 
 TOTAL_S = 10.0
 CONNECT_S = 5.0
@@ -91,7 +92,7 @@ def open_socket(host: str, port: int) -> socket.socket:
 
 def context(ca_pem: str = "") -> ssl.SSLContext:
     """Return the TLS context for receivers: certificates are always checked. Raises ssl.SSLError for a bad `ca_pem`."""
-    tls = ssl.create_default_context(cadata=ca_pem or None)
+    tls = ssl.create_default_context(cadata=pem_blocks(ca_pem) or None)
     tls.sslsocket_class = _TLSSocket
     return tls
 
