@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from django.http import QueryDict
@@ -12,10 +12,13 @@ from django.http import QueryDict
 from brokers.messages.death_history import with_deaths
 from brokers.messages.publish_checks import Rules, check_properties
 from brokers.messages.replay.outgoing import DROPPED_HEADERS
-from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.letter import Letter, LetterError, from_json, to_json
-from brokers.rabbitmq.amqp.properties import decode
+from brokers.rabbitmq.amqp.fields import CodecError, Table
+from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
+from brokers.rabbitmq.amqp.letter import Letter, LetterError
+from brokers.rabbitmq.amqp.properties import Properties, decode, encode
 from brokers.rabbitmq.deaths import came_from
+from brokers.text_encoding import FileError, parse_json
+from dashboard.acting.message_edits import apply_body_edit, as_displayed, describe_body, pack_original, unpack_original
 
 # Properties that the form offers beside the content type, with their labels and hints.
 PROPERTIES: Final = (
@@ -24,18 +27,26 @@ PROPERTIES: Final = (
     ("reply_to", "Reply to", ""),
     ("type", "Type", ""),
     ("app_id", "App ID", ""),
+    ("content_encoding", "Content encoding", ""),
+    ("timestamp", "Timestamp", "In seconds since 1970."),
     ("priority", "Priority", "0 to 255."),
     ("expiration", "Expiration", "In milliseconds."),
 )
 _LONGEST: Final = 255
 _PERSISTENT: Final = 2
+_NUMBERS: Final = frozenset({"priority", "timestamp"})
+# What a form without an original starts from.
+_NEW: Final = Letter(b"", b"", encode(Properties(delivery_mode=1)))
 # Headers and properties go in one AMQP frame, which RabbitMQ limits to 131,072 bytes unless it is set otherwise.
 _MOST_PROPERTIES: Final = 131_000
 
 
 @dataclass(frozen=True, slots=True)
 class EnteredMessage:
-    """The fields as text. `to`: queue or exchange. `properties` has those of PROPERTIES by their names."""
+    """The fields as text. `to`: queue or exchange. `properties` has those of PROPERTIES by their names.
+
+    `original` is the message being edited, from `pack_original`; empty for a new message.
+    """
 
     to: str = "queue"
     queue: str = ""
@@ -46,6 +57,20 @@ class EnteredMessage:
     persistent: bool = True
     headers: str = ""
     properties: Mapping[str, str] = field(default_factory=dict)
+    original: str = ""
+
+    @property
+    def fields(self) -> dict[str, str]:
+        """The text of every field that is a property."""
+        return {"content_type": self.content_type, **self.properties}
+
+    @property
+    def body_hint(self) -> str:
+        """What happens to the line endings of the original's body."""
+        try:
+            return describe_body(unpack_original(self.original).body.decode()) if self.original else ""
+        except (ValueError, CodecError):
+            return ""  # `check` reports it
 
     @property
     def one_queue(self) -> str:
@@ -81,68 +106,89 @@ def read(form: QueryDict, *, posted: bool) -> EnteredMessage:
         persistent="persistent" in form or not posted,
         headers=text("headers"),
         properties={name: text(name).strip() for name, _, _ in PROPERTIES},
+        original=text("original_message"),
     )
 
 
 def of_letter(letter: Letter) -> EnteredMessage | None:
-    """Return a form that sends a letter once more, to the queue in which it died; None where its body is no text.
+    """Return a form that publishes a copy of a message to the queue that dead-lettered it; None if it isn't text.
 
-    Left out are the headers that a replay leaves out too.
+    Headers that a replay leaves out are left out here too.
     """
     try:
-        message, headers = to_json(letter), decode(letter.properties).headers
-    except CodecError:
+        properties, body = decode(letter.properties), letter.body.decode()
+    except (CodecError, UnicodeDecodeError):
         return None
-    if message["body_encoding"] != "utf-8":
-        return None
-    origin = came_from(with_deaths(headers))
-    kept = {
-        # Text needs no type beside it.
-        name: value["value"] if value["type"] == "string" else value
-        for name, value in message["headers"].items()
-        if name.encode() not in DROPPED_HEADERS and not name.startswith("x-warren-")
-    }
-    properties = message["properties"]
-    return EnteredMessage(
+    origin = came_from(with_deaths(properties.headers))
+    headers = tuple(
+        (name, value)
+        for name, value in properties.headers or ()
+        if name not in DROPPED_HEADERS and not name.startswith(b"x-warren-")
+    )
+    if properties.headers:
+        properties = replace(properties, headers=headers or None)
+    return replace(
+        _show_properties(properties),
         to="exchange" if origin and not origin.queue else "queue",
         queue=origin.queue if origin else "",
         exchange=origin.exchange.decode(errors="replace") if origin else "",
         key=origin.routing_key.decode(errors="replace") if origin else "",
-        body=message["body"],
-        content_type=str(properties.get("content_type", "")),
-        persistent=properties.get("delivery_mode") == _PERSISTENT,
-        headers=json.dumps(kept, indent=2, ensure_ascii=False) if kept else "",
-        properties={name: str(properties.get(name, "")) for name, _, _ in PROPERTIES if name != "expiration"}
-        | {"expiration": ""},
+        body=as_displayed(body),
+        original=pack_original(replace(letter, properties=encode(properties))),
     )
 
 
+def _show_properties(properties: Properties) -> EnteredMessage:
+    """Return the fields for a message's properties, exactly as a browser submits them if nothing is changed."""
+
+    def text(name: str) -> str:
+        value = getattr(properties, name)
+        shown = value.decode(errors="replace") if isinstance(value, bytes) else "" if value is None else str(value)
+        return as_displayed(shown).replace("\n", "").strip()
+
+    headers = table_to_json(properties.headers or ())
+    if isinstance(headers, dict):
+        # Plain text needs no type beside it.
+        headers = {name: typed["value"] if _is_plain_text(typed) else typed for name, typed in headers.items()}
+    return EnteredMessage(
+        content_type=text("content_type"),
+        persistent=properties.delivery_mode == _PERSISTENT,
+        headers=json.dumps(headers, indent=2, ensure_ascii=False) if headers else "",
+        properties={name: text(name) for name, _, _ in PROPERTIES},
+    )
+
+
+def _is_plain_text(header: Mapping[str, Any]) -> bool:
+    return header["type"] == "string" and isinstance(header["value"], str)
+
+
 def check(entered: EnteredMessage) -> tuple[Letter, dict[str, str]]:
-    """Return the message, and a sentence for each field that can't be used."""
-    names = {"queue": entered.queue} if entered.to == "queue" else {"exchange": entered.exchange, "key": entered.key}
-    properties = {"content_type": entered.content_type, **entered.properties}
-    errors = {
-        name: f"This is longer than {_LONGEST} bytes."
-        for name, value in (names | properties).items()
-        if len(value.encode()) > _LONGEST
-    }
-    if entered.to == "queue" and not entered.queue:
-        errors["queue"] = "Enter the queue's name."
-    priority, expiration = properties.pop("priority", ""), properties.get("expiration", "")
-    if priority and not (_is_whole(priority) and int(priority) < 256):
-        errors["priority"] = "Enter a whole number from 0 to 255."
-    if expiration and not _is_whole(expiration):
-        errors["expiration"] = "Enter a whole number of milliseconds."
-    if errors:
-        properties, priority = {}, ""
-    fields: dict[str, Any] = {name: value for name, value in properties.items() if value}
-    fields["delivery_mode"] = 2 if entered.persistent else 1
-    if priority:
-        fields["priority"] = int(priority)
+    """Return the message, and an error message for each invalid field.
+
+    If the form edits a message, only the fields that the user changed replace the original's values.
+    """
     try:
-        letter = from_json({"properties": fields, "headers": _headers(entered.headers), "body": entered.body})
-    except (LetterError, CodecError) as error:
-        return Letter(b"", b""), errors | {"headers": str(error)}
+        original = unpack_original(entered.original) if entered.original else _NEW
+    except (ValueError, CodecError):
+        return _NEW, {"body": "The original message is damaged. Go back to the message and click Edit again."}
+    properties = decode(original.properties)
+    shown = _show_properties(properties)
+    changed = {name: text for name, text in entered.fields.items() if text != shown.fields[name]}
+    errors = _check_fields(entered, changed)
+    changes: dict[str, Any] = {
+        name: None if not text else int(text) if name in _NUMBERS else text.encode()
+        for name, text in changed.items()
+        if name not in errors
+    }
+    if entered.persistent != shown.persistent:
+        changes["delivery_mode"] = _PERSISTENT if entered.persistent else 1
+    try:
+        if entered.headers != shown.headers:
+            changes["headers"] = _read_headers(entered.headers)
+        body = apply_body_edit(original.body.decode(), entered.body).encode()
+        letter = Letter(b"", b"", encode(replace(properties, **changes)), body)
+    except (LetterError, CodecError, FileError) as error:
+        return _NEW, errors | {"headers": str(error)}
     if len(letter.properties) > _MOST_PROPERTIES:
         return letter, errors | {"headers": "Headers and properties have more than 128 KiB, which RabbitMQ refuses."}
     # What RabbitMQ would refuse whatever its version: all else has been checked.
@@ -150,31 +196,30 @@ def check(entered: EnteredMessage) -> tuple[Letter, dict[str, str]]:
     return letter, errors | ({"headers": refusal} if refusal else {})
 
 
-def _headers(text: str) -> dict[str, Any]:
-    """Read the headers. Raises LetterError."""
-    try:
-        value = json.loads(text, object_pairs_hook=_once) if text.strip() else {}
-    except json.JSONDecodeError as error:
-        raise LetterError(f"This is no JSON: {error.msg} in line {error.lineno}, character {error.colno}.") from error
-    except LetterError:
-        raise
-    except ValueError as error:
-        raise LetterError("This is no JSON that can be read: a number in it is too long.") from error
-    except RecursionError as error:
-        raise LetterError("This JSON is nested too deeply.") from error
-    if not isinstance(value, dict):
+def _check_fields(entered: EnteredMessage, changed: Mapping[str, str]) -> dict[str, str]:
+    names = {"queue": entered.queue} if entered.to == "queue" else {"exchange": entered.exchange, "key": entered.key}
+    errors = {
+        name: f"This is longer than {_LONGEST} bytes."
+        for name, value in {**names, **changed}.items()
+        if len(value.encode()) > _LONGEST
+    }
+    if entered.to == "queue" and not entered.queue:
+        errors["queue"] = "Enter the queue's name."
+    if (priority := changed.get("priority")) and not (_is_whole(priority) and int(priority) < 256):
+        errors["priority"] = "Enter a whole number from 0 to 255."
+    for name, unit in (("expiration", "milliseconds"), ("timestamp", "seconds since 1970")):
+        if changed.get(name) and not _is_whole(changed[name]):
+            errors[name] = f"Enter a whole number of {unit}."
+    return errors
+
+
+def _read_headers(text: str) -> Table | None:
+    """Raises FileError or LetterError."""
+    value = parse_json(text) if text.strip() else {}
+    # A list of objects is the form for headers with duplicate names.
+    if not isinstance(value, dict) and not (isinstance(value, list) and all(isinstance(one, dict) for one in value)):
         raise LetterError('Enter a JSON object, such as {"x-attempt": 3}.')
-    return value
-
-
-def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a JSON object. Raises LetterError where it has a name twice: one of the two values would be lost."""
-    members: dict[str, Any] = {}
-    for name, value in pairs:
-        if name in members:
-            raise LetterError(f"“{name}” is there twice. Remove one.")
-        members[name] = value
-    return members
+    return table_from_json(value, "headers") or None
 
 
 def _is_whole(text: str) -> bool:

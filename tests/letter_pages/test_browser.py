@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from urllib.parse import urlencode
 
+import pika
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -95,4 +96,28 @@ def test_the_form_that_publishes_keeps_what_was_typed(
         expect(page.get_by_text("Confirmed, and in at least one queue.")).to_be_visible()
         shop.wait("dead", count)
     assert shop.bodies("dead") == [b"one\ntwo"] * 2
+    shop.close()
+
+
+def test_edit_and_publish_without_a_change_keeps_the_bytes(
+    page: Page, dashboard_server: DashboardServer, any_broker: TestBroker, vhost: str
+) -> None:
+    shop = Shop(any_broker, vhost)
+    body = b"\r\nMSH|^~\\&|<LAB>\rPID|1  \r\n\n1;20\r"
+    sent = pika.BasicProperties(
+        content_encoding="utf-8", timestamp=1_790_000_000, correlation_id=" a\nb ", priority=0, headers={"k": "a\r\nb"}
+    )
+    shop.channel.basic_publish("", "dead", body, sent)
+    address = f"{dashboard_server.url}/brokers/{added(dashboard_server, any_broker, 'editing')}/dead-letters/queue?"
+    address += urlencode({"vhost": vhost, "name": "dead"})
+    sign_in_page(page, dashboard_server)
+    wait_for_dead_letter_queue(page, address)
+    page.goto(address)
+    page.get_by_role("button", name="Look at 1").click()
+    page.get_by_role("button", name="Edit…").first.click()
+    page.get_by_label("Queue", exact=True).fill("work")
+    page.get_by_role("button", name="Publish", exact=True).click()
+    expect(page.get_by_text("Confirmed, and in at least one queue.")).to_be_visible()
+    [(_, properties, published)] = shop.take("work")
+    assert (published, vars(properties)) == (body, vars(sent))
     shop.close()

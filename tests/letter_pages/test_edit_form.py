@@ -2,9 +2,27 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.letter import Letter
+from brokers.rabbitmq.amqp.properties import Properties, decode, encode
 from dashboard.acting.publish_form import check, of_letter
 from tests.letters.test_outgoing import letter
+from tests.support.cases import all_cases
+
+UNUSUAL = Properties(
+    content_type=b" text/csv ",
+    content_encoding=b"utf-8",
+    headers=((b"twice", Field("S", b"a\r\n")), (b"twice", Field("b", 2)), (b"\xff", Field("S", b"\xfe"))),
+    priority=0,
+    correlation_id=b"\x00\xff\n",
+    reply_to=b"",
+    expiration=b"+60000",
+    timestamp=1_790_000_000,
+    user_id=b"app",
+    cluster_id=b"c",
+)
 
 
 def test_it_goes_to_its_queue_without_the_broker_s_headers() -> None:
@@ -19,3 +37,31 @@ def test_it_goes_to_its_queue_without_the_broker_s_headers() -> None:
 
 def test_a_body_that_is_no_text_can_not_be_edited() -> None:
     assert of_letter(Letter(b"", b"", letter().properties, b"\xff\x00")) is None
+
+
+@all_cases("properties", [UNUSUAL, Properties(), Properties(headers=(), delivery_mode=2)])
+def test_only_changed_fields_replace_properties(properties: Properties) -> None:
+    form = of_letter(Letter(b"", b"", encode(properties), b"x"))
+    assert form is not None
+    form = replace(form, queue="work")
+    assert check(form) == (Letter(b"", b"", encode(properties), b"x"), {})
+    edited, errors = check(replace(form, properties={**form.properties, "type": "fixed", "timestamp": ""}))
+    assert (decode(edited.properties), errors) == (replace(properties, type=b"fixed", timestamp=None), {})
+
+
+@all_cases(
+    "original, typed, published",
+    [
+        (b"a\rb\r", None, b"a\rb\r"),
+        (b"\r\na\r\nb\nc\r\x00", None, b"\r\na\r\nb\nc\r\x00"),
+        (b"a\rb\r", "a\nB\nc\n", b"a\rB\rc\r"),
+        (b"a\nb\r\nc\r\n", "a\nB\nc\n", b"a\nB\r\nc\r\n"),
+        (b"a\r\na\r\n", "a\n", b"a\r\n"),
+        (b"a\r\nb", "", b""),
+        (b"a\nb", "a\nB", b"a\nB"),
+    ],
+)
+def test_the_body_keeps_its_line_endings(original: bytes, typed: str | None, published: bytes) -> None:
+    form = of_letter(Letter(b"", b"", body=original))
+    assert form is not None
+    assert check(form if typed is None else replace(form, body=typed))[0].body == published
