@@ -9,9 +9,11 @@ from enum import StrEnum
 from typing import Any
 from urllib.parse import unquote
 
+from brokers.rabbitmq.secrets import MASK
 from brokers.rabbitmq.structs import ApiStruct
 
 _QUOTED = re.compile(r'\\?"')
+_URI = re.compile(r'amqps?://(?:(?!>>)[^\s"])*')
 
 
 class LinkKind(StrEnum):
@@ -25,8 +27,13 @@ class LinkState(StrEnum):
     """What it does. A shovel or link that failed is started again by RabbitMQ after some seconds."""
 
     RUNNING = "running"
+    # Connected, and slowed down by flow control.
+    FLOW = "flow"
+    # Connected, and waiting for a resource alarm on its target to clear.
+    BLOCKED = "blocked"
     STARTING = "starting"
     FAILED = "failed"
+    UNKNOWN = "unknown"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +73,8 @@ class ShovelInfo(ApiStruct, frozen=True, kw_only=True):
     vhost: str = ""
     node: str | None = None
     state: str | None = None
+    # Some versions report `blocked` and `flow` only here, with the state `running`.
+    blocked_status: str | None = None
     reason: Any = None
     src_uri: str | None = None
     dest_uri: str | None = None
@@ -128,7 +137,7 @@ def _shovel(shovel: ShovelInfo, value: dict[str, Any]) -> Link:
         vhost=shovel.vhost,
         name=shovel.name,
         id=shovel.name,
-        state=_state(shovel.state),
+        state=_state((shovel.state == "running" and shovel.blocked_status) or shovel.state),
         reason=_plain(shovel.reason),
         source=source[1],
         target=target[1],
@@ -178,14 +187,15 @@ def federation_links(statuses: Iterable[FederationLinkInfo]) -> list[Link]:
 
 
 def _state(status: str | None) -> LinkState:
-    if status in {"running", "starting"}:
+    if status in {"running", "flow", "blocked", "starting"}:
         return LinkState(status)
-    return LinkState.FAILED
+    return LinkState.FAILED if status in {"terminated", "error", "shutdown"} else LinkState.UNKNOWN
 
 
 def _plain(reason: object) -> str:
-    """Return a reason without the quotes of Erlang's texts."""
-    return _QUOTED.sub("", str(reason or "")).strip("{}")
+    """Return a reason without credentials and without the quotes of Erlang's strings."""
+    text = _URI.sub(lambda uri: _elsewhere(uri[0]) or "this broker", str(reason or ""))
+    return _QUOTED.sub("", text).strip("{}")
 
 
 def _is_in(uri: str, vhost: str) -> bool:
@@ -196,6 +206,9 @@ def _is_in(uri: str, vhost: str) -> bool:
 
 def _elsewhere(uri: str | None) -> str:
     """Return an address without credentials and settings, empty where it is this broker."""
-    scheme, _, rest = (uri or "").partition("?")[0].partition("://")
+    before_query, _, query = (uri or "").partition("?")
+    scheme, _, rest = before_query.partition("://")
+    if "@" in query:  # the ? may be part of an unescaped password, so any part could be secret
+        return f"{scheme}://{MASK}"
     place = rest.rpartition("@")[2]
     return "" if not place or place.startswith("/") else f"{scheme}://{place}"

@@ -30,8 +30,16 @@ from dashboard.queries.while_watched import FIRST_PAINT_S, PATIENCE_S, Reading, 
 _KINDS = {LinkKind.SHOVEL: "shovel", LinkKind.FEDERATION: "federation link"}
 _STATES = {
     LinkState.RUNNING: (0, "Running", "ok"),
-    LinkState.STARTING: (1, "Starting", "notice"),
-    LinkState.FAILED: (2, "Failed", "critical"),
+    LinkState.FLOW: (1, "Flow control", "ok"),
+    LinkState.UNKNOWN: (2, "Unknown", "unknown"),
+    LinkState.STARTING: (3, "Starting", "notice"),
+    LinkState.BLOCKED: (4, "Blocked", "warning"),
+    LinkState.FAILED: (5, "Failed", "critical"),
+}
+_NOT_RUNNING = frozenset({LinkState.STARTING, LinkState.FAILED})
+_EXPLANATIONS = {
+    LinkState.FLOW: "its target is slowing it down",
+    LinkState.BLOCKED: "its target has a memory or disk alarm. It resumes when the alarm clears",
 }
 _HIDDEN_REASON = "People who see the whole broker are told why."
 
@@ -211,7 +219,7 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
             if search in f"{line.link.name}\n{line.link.source}\n{line.link.target}".casefold()
             and query.vhost in {"", line.link.vhost}
         ]
-        down = [index for index in kept if rows.lines[index].link.state is not LinkState.RUNNING]
+        down = [index for index in kept if rows.lines[index].link.state in _NOT_RUNNING]
         places = np.array(down if query.failed else kept, dtype=np.intp)
         order = self.order_by(query.sort_key) or _order(lambda _: 0)
         ties = [_order(lambda line: line.link.name.casefold())(rows)[places]]
@@ -234,7 +242,7 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
         LINKS.forget(broker_id)
 
     def row(self, line: LinkLine, *, several: bool) -> Row:
-        reason = f": {line.link.reason}" if line.link.reason else ""
+        reason = line.link.reason or _EXPLANATIONS.get(line.link.state, "")
         return Row(
             key=line.key,
             name=line.link.name,
@@ -242,7 +250,7 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
             vhost=line.link.vhost,
             broker=line.broker if several else "",
             edge="critical" if line.link.state is LinkState.FAILED else "",
-            note=f"{_KINDS[line.link.kind]}{reason}",
+            note=": ".join(filter(None, (_KINDS[line.link.kind], reason))),
         )
 
     def why_unknown(self, rows: LinkRows) -> str:

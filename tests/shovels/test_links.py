@@ -20,6 +20,7 @@ from tests.collect.conftest import Tick, register
 from tests.support.pages import Page
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
+from tests.support.cases import all_cases
 from tests.support.collected import wait_until
 
 VALUE = {
@@ -40,6 +41,41 @@ def test_a_shovel_that_failed_keeps_its_ends_and_shows_no_password() -> None:
     assert (one.state, one.reason) == (LinkState.FAILED, "failed to connect")
     assert (one.source, one.target, one.target_uri) == ("orders", "archive", "amqps://far/x")
     assert one.here == ("queue", "orders")
+
+
+@all_cases(
+    "state, blocked_status, expected",
+    [
+        ("blocked", "blocked", LinkState.BLOCKED),
+        ("running", "blocked", LinkState.BLOCKED),
+        ("flow", "flow", LinkState.FLOW),
+        ("running", None, LinkState.RUNNING),
+        ("terminated", "blocked", LinkState.FAILED),
+        ("a-future-state", None, LinkState.UNKNOWN),
+    ],
+)
+def test_only_a_terminated_shovel_has_failed(state: str, blocked_status: str | None, expected: LinkState) -> None:
+    [one] = shovels([ShovelInfo(name="move", vhost="/", state=state, blocked_status=blocked_status)], [])
+    assert one.state is expected
+
+
+@all_cases(
+    "uri",
+    [
+        "amqp://u:s3cret@far/x",
+        "amqp://u:s3cret?s3cret@far",
+        "amqp://u:a@s3cret/s3cret?s3cret@far",
+        "amqps://far?keyfile=k.pem&password=s3cret",
+        "amqps://u:s3cret@far?password=a@s3cret",
+    ],
+)
+def test_no_field_of_a_link_contains_a_password(uri: str) -> None:
+    reason = f'{{failed_to_connect,<<"{uri}">>}}'
+    failed = ShovelInfo(name="move", vhost="/", state="terminated", reason=reason)
+    links = shovels([failed], [ShovelParameter(name="move", vhost="/", value={**VALUE, "dest-uri": uri})])
+    links += federation_links([FederationLinkInfo(id="a", vhost="/", status="error", error=reason, uri=uri)])
+    assert len(links) == 2
+    assert "s3cret" not in repr(links)
 
 
 def test_a_shovel_that_is_declared_and_does_not_run_is_starting() -> None:
