@@ -68,7 +68,8 @@ class QueueLine:
 
     def api_figure(self, name: str) -> float:
         """Return a measure of the queue for programs: of a broker that is silent the last stocks alone."""
-        if self.part.fresh or name == "total":
+        # A consumer lag can't be interpreted without its source: it may be only a lower bound.
+        if self.part.fresh or name in {"total", "lag_source"}:
             return self.figure(name)
         spec = measure(Kind.QUEUE, name)
         return self.figure(name) if spec is not None and spec.form in _STOCKS else math.nan

@@ -23,6 +23,14 @@ def test_it_lists_dead_letter_queues_with_their_sources(shop: Broker) -> None:
     assert told["items"][2]["only_named"]
 
 
+def test_a_paused_broker_keeps_the_source_of_its_last_lag(shop: Broker) -> None:
+    Broker.objects.filter(pk=shop.pk).update(paused=True)
+    items = api_of(make_user("v", Role.VIEWER)).get(f"/brokers/{shop.pk}/dead-letters")["items"]
+    [queue] = [one for one in items if one["name"] == "old.graves"]
+    assert (queue["figures"]["time_lag"], queue["figures"]["lag_source"]) == (8 * 86_400, 3)
+    assert "lag_source" not in queue["unknown"]
+
+
 def test_it_tells_where_letters_get_lost(shop: Broker) -> None:
     told = api_of(make_user("v", Role.VIEWER)).get(f"/brokers/{shop.pk}/dead-letters")["lost"]
     assert [(one["name"], one["queues"], one["fault"]["code"]) for one in told] == [
