@@ -311,6 +311,8 @@ class Exchange(ApiStruct, frozen=True, kw_only=True):
     arguments: MaybeDict = None
     policy: str | None = None
     message_stats: MaybeStats = None
+    # Only for a delayed-message exchange, and only the messages on the node that answered.
+    messages_delayed: int | None = None
 
     @property
     def stats(self) -> MessageStats:

@@ -63,6 +63,8 @@ class ExchangeDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     internal: bool | None = None
     arguments: dict[str, Any] = {}
     policy: str | None = None
+    # Messages held by a delayed-message exchange on the node that answered.
+    messages_delayed: int | None = None
 
 
 class VhostDetail(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -15,10 +15,12 @@ from brokers.registry.details import ExchangeDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
+from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, Plain, Tag
 from dashboard.lists.listing import BrokerLine, Listing, Row
 from dashboard.lists.query import LONGEST, Chip, ListQuery, flag, text
 from dashboard.lists.selection import Selection, in_order, ranks_of
+from dashboard.queries.exchange.delayed import DELAYED_TYPE, ONE_NODE_ONLY, format_delayed, is_single_node
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.cell_keys import exchange_key
 from dashboard.queries.figures.facts import BrokerFacts
@@ -46,6 +48,16 @@ class ExchangeLine(BrokerLine):
     def at_ms(self) -> int | None:
         """The moment of its figures."""
         return self.facts.at_ms
+
+    @property
+    def delayed(self) -> int | None:
+        """Messages held by a delayed-message exchange. None if unknown, and for other types."""
+        return self.detail.messages_delayed if self.facts.fresh else None
+
+    @property
+    def delayed_complete(self) -> bool | None:
+        """Whether `delayed` covers the whole broker. None if there is no count."""
+        return None if self.delayed is None else is_single_node(self.facts.snapshot)
 
     def api_figure(self, measure: str) -> float:
         """Return a figure of it, NaN for *unknown*."""
@@ -103,6 +115,14 @@ def _rate(measure: str, head: str, says: str, css: str = "") -> Column[Lines, Ex
     )
 
 
+def _delayed(line: ExchangeLine) -> Cell:
+    if line.delayed is None:
+        return cell_of.count(math.nan, cell_of.why_unknown(line.facts)) if line.detail.type == DELAYED_TYPE else Cell()
+    complete = bool(line.delayed_complete)
+    text = format_delayed(line.delayed, complete=complete)
+    return Cell(text=text, exact="" if complete else ONE_NODE_ONLY, zero=complete and not line.delayed)
+
+
 def _features(line: ExchangeLine) -> Plain:
     tags = []
     if line.detail.durable is False:
@@ -148,6 +168,23 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
         value=lambda line: line.detail.policy,
         kind=str | None,
         css="p3",
+    ),
+    Column(
+        key="messages_delayed",
+        head="Delayed",
+        says="Messages held by a delayed-message exchange, read about once a minute",
+        css="num",
+        falls=True,
+        order=lambda lines: np.array([line.delayed for line in lines], dtype=np.float64),
+        cell=_delayed,
+        value=lambda line: line.delayed,
+        kind=int | None,
+    ),
+    Column(
+        key="messages_delayed_complete",
+        says="False on a cluster: RabbitMQ counts delayed messages on one node only, so the count is a lower bound.",
+        value=lambda line: line.delayed_complete,
+        kind=bool | None,
     ),
     _rate("publish_rate", "Published", "Messages published to it"),
     _rate("confirm_rate", "Confirmed", "Messages that RabbitMQ confirmed to publishers", "m0"),
@@ -228,6 +265,7 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
         """Return what no exchange has, and the rates that a version of RabbitMQ doesn't count."""
         has_value = {
             "features": any(_features(line).tags for line in rows),
+            "messages_delayed": any(line.detail.type == DELAYED_TYPE for line in rows),
             "policy": any(line.detail.policy for line in rows),
             **{name: any(not math.isnan(line.figures[name]) for line in rows) for name in _RATES[1:]},
         }

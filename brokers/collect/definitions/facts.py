@@ -132,6 +132,7 @@ def _exchange(exchange: Exchange) -> bytes:
             internal=exchange.internal,
             arguments=exchange.declared,
             policy=exchange.policy or None,
+            messages_delayed=exchange.messages_delayed,
         )
     )
 

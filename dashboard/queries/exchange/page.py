@@ -16,7 +16,9 @@ from brokers.rabbitmq.operations.lookups import binding_values
 from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
+from brokers.series.latest_snapshot import present
 from dashboard import formats
+from dashboard.queries.exchange.delayed import DELAYED_TYPE, ONE_NODE_ONLY, format_delayed, is_single_node
 from dashboard.queries.queue_page.definition import arguments_text, value_text
 from dashboard.queries.queues.addresses import exchange_url, queue_url
 
@@ -69,7 +71,7 @@ def ask(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool) -> Exch
     source = [binding for binding in source if binding["source"]]
     return ExchangePage(
         type=exchange.get("type", ""),
-        facts=tuple(_facts(exchange)),
+        facts=(*_facts(exchange), *_delayed(broker, exchange)),
         leads_to=tuple(_line(broker.pk, binding, "destination") for binding in source[:_SHOWN]),
         leads_more=max(0, len(source) - _SHOWN),
         fed_by=tuple(_line(broker.pk, binding, "source") for binding in destination[:_SHOWN]),
@@ -90,6 +92,15 @@ def _line(broker_id: int, binding: Mapping[str, Any], end: str) -> BindingLine:
         arguments=arguments_text(values["arguments"]),
         unbind_url=f"{reverse('pages:operation', args=[broker_id, 'binding.delete'])}?{urlencode(params)}",
     )
+
+
+def _delayed(broker: Broker, exchange: Mapping[str, Any]) -> list[tuple[str, str]]:
+    count = exchange.get("messages_delayed")
+    if not isinstance(count, int):
+        return [("Delayed messages", "unknown")] if exchange.get("type") == DELAYED_TYPE else []
+    complete = is_single_node(present(broker.pk))
+    text = format_delayed(count, complete=complete)
+    return [("Delayed messages", text if complete else f"{text}. {ONE_NODE_ONLY}")]
 
 
 def _facts(exchange: Mapping[str, Any]) -> list[tuple[str, str]]:

@@ -1,0 +1,43 @@
+"""Messages held by a delayed-message exchange. The test brokers lack the plugin, so its answers are recorded."""
+
+from __future__ import annotations
+
+from unittest import mock
+
+import msgspec
+import pytest
+
+from brokers.collect.definitions.ask import BrokerDefinitions
+from brokers.collect.definitions.facts import declarations_of
+from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.structs import Exchange
+from brokers.registry.details import ExchangeDetail
+from brokers.series.metrics import Kind
+from dashboard.accounts.models import Role
+from tests.api.conftest import api_of
+from tests.support.builders import Seen, append_snapshot, make_broker, make_user
+from tests.support.pages import Page, signed_in
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(
+    ("nodes", "count", "shown", "complete"), [(1, 1200, "1,200", True), (3, 0, "≥ 0", False), (1, None, "", None)]
+)
+def test_the_list_the_api_and_the_page_show_delayed_messages(
+    nodes: int, count: int | None, shown: str, complete: bool | None
+) -> None:
+    answer: dict[str, object] = {"name": "later", "vhost": "/", "type": "x-delayed-message", "durable": True}
+    answer |= {} if count is None else {"messages_delayed": count}
+    declared = BrokerDefinitions(exchanges=[msgspec.convert(answer, Exchange)])
+    [stored] = declarations_of(declared, {}).details[Kind.EXCHANGE].values()
+    detail = msgspec.json.decode(stored, type=ExchangeDetail)
+    broker, user = make_broker("shop"), make_user("v", Role.VIEWER)
+    append_snapshot(broker, {Kind.EXCHANGE: [Seen("/", "later", {}, detail)]}, whole={"nodes": nodes})
+
+    [item] = api_of(user).get(f"/brokers/{broker.pk}/exchanges")["items"]
+    assert (item["messages_delayed"], item["messages_delayed_complete"]) == (count, complete)
+    client = signed_in(user)
+    assert f"x-delayed-message {shown or '—'}" in Page.open(client, f"/brokers/{broker.pk}/exchanges").text
+    with mock.patch.object(OperationCalls, "read", side_effect=[answer, [], []]):
+        page = Page.open(client, f"/brokers/{broker.pk}/exchange", vhost="/", name="later")
+    assert f"Delayed messages {shown or 'unknown'}" in page.text
