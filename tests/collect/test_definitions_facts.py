@@ -61,12 +61,15 @@ def test_it_remembers_what_it_knew_while_bindings_are_not_told() -> None:
         ("live", ["a", "b", "c"], ["a", "b"], "running"),
         ("live", ["a", "b", "c"], ["c"], "minority"),
         ("live", ["a", "b", "c"], [], "down"),
+        ("down", ["a", "b", "c"], ["a", "b"], "running"),  # only the last leader is offline
+        ("down", ["a", "b", "c"], [], "down"),
+        ("down", None, None, "down"),
         ("crashed", ["a"], ["a"], "crashed"),
         ("minority", ["a", "b", "c"], ["a", "b"], "minority"),
         (None, None, None, None),
     ],
 )
-def test_a_queue_that_3_10_calls_live_is_what_its_members_make_of_it(
+def test_the_state_of_a_replicated_queue_follows_its_online_majority(
     state: str | None, members: list[str] | None, online: list[str] | None, told: str | None
 ) -> None:
     seen = Queue(name="orders", vhost="v", type="quorum", state=state, members=members, online=online)

@@ -13,6 +13,7 @@ from brokers.collect.frame.counter_source import Base, CounterSource
 from brokers.collect.frame.labels import LabelCache
 from brokers.registry.slots import Directory, KnownObject, ObjectName
 from brokers.series.metrics import METRICS, Kind
+from tests.support.cases import all_cases
 
 PROMETHEUS = CounterSource("prometheus", counters_exposed=True)
 MANAGEMENT = CounterSource("management", counters_exposed=False)
@@ -126,7 +127,7 @@ def test_what_lives_on_a_silent_node_is_unknown_and_stays_listed() -> None:
     assert again.frame.table(Kind.BROKER).value(0, "ready") == 15
 
 
-def test_queues_of_a_node_that_is_down_are_unknown_and_the_rest_still_adds_up() -> None:
+def test_queues_of_a_node_that_is_down_make_message_totals_unknown() -> None:
     labels = world([("/", "q0"), ("/", "q1")])
     whole = made(Scrape(1000, RUNNING, {"a": node({"q0": 5}, received=10), "b": node({"q1": 7}, received=20)}), labels)
     nodes = (NodeReport("a", running=True), NodeReport("b", running=False))
@@ -135,7 +136,37 @@ def test_queues_of_a_node_that_is_down_are_unknown_and_the_rest_still_adds_up() 
     assert down.table(Kind.QUEUE).slots.tolist() == [0, 1]
     assert math.isnan(down.table(Kind.QUEUE).value(1, "ready"))
     broker = down.table(Kind.BROKER)
-    assert (broker.value(0, "ready"), broker.value(0, "published"), broker.value(0, "nodes_running")) == (6, 32, 1)
+    assert math.isnan(broker.value(0, "ready"))
+    assert (broker.value(0, "published"), broker.value(0, "nodes_running")) == (32, 1)
+
+
+@all_cases(
+    "second_node, detail, incomplete",
+    [
+        (NodeReport("b", running=False), b'{"state":"running"}', True),
+        (NodeReport("b", running=True, uptime_s=10), b'{"state":"running"}', True),
+        (NodeReport("b", running=True), b'{"state":"crashed"}', True),
+        (NodeReport("b", running=True), b'{"state":"running"}', False),  # just declared or deleted
+        (NodeReport("b", running=False), b'{"type":"stream"}', False),
+    ],
+)
+def test_only_totals_with_an_unavailable_queue_are_unknown(
+    second_node: NodeReport, detail: bytes, incomplete: bool
+) -> None:
+    labels = world([("/", "q0"), ("other", "q1")], details={"q1": detail})
+    frame = made(Scrape(1000, (RUNNING[0], second_node), {"a": node({"q0": 6})}), labels).frame
+    assert frame.table(Kind.VHOST).value(0, "ready") == 6
+    for name in ("ready", "unacked"):
+        assert math.isnan(frame.table(Kind.VHOST).value(1, name)) is incomplete
+        assert math.isnan(frame.table(Kind.BROKER).value(0, name)) is incomplete
+
+
+def test_the_overview_does_not_replace_an_incomplete_total() -> None:
+    labels = world([("/", "q0"), ("/", "q1")])
+    queues = Figures([("/", "q0"), ("/", "q1")], {name: np.array([6, np.nan]) for name in ("ready", "unacked")})
+    nodes = (RUNNING[0], NodeReport("b", running=False))
+    frame = made(Scrape(1000, nodes, queues=queues, overview={"ready": 6}), labels, reading=MANAGEMENT).frame
+    assert math.isnan(frame.table(Kind.BROKER).value(0, "ready"))
 
 
 def test_a_queue_that_no_node_tells_of_is_gone() -> None:

@@ -12,6 +12,8 @@ from typing import Any
 import pika
 import pytest
 
+from brokers.alerts.evaluate import evaluate
+from brokers.alerts.models import Alert, Rule
 from brokers.collect import poll
 from brokers.collect.models import PollState
 from brokers.registry.models import Broker
@@ -163,7 +165,9 @@ def test_it_tells_the_same_by_management_alone(local_cluster: LocalCluster, tick
     assert of_vhost(row, frame, vhost, *counted) == [12, 6, 4]
 
 
-def test_it_adds_a_cluster_up_whose_queues_lead_on_different_nodes(local_cluster: LocalCluster, tick: Tick) -> None:
+def test_it_adds_a_cluster_up_whose_queues_lead_on_different_nodes(
+    local_cluster: LocalCluster, tick: Tick, read: Tick, monkeypatch: pytest.MonkeyPatch
+) -> None:
     broker = local_cluster.start(3)
     vhost = broker.make_vhost()
     row = register(broker)
@@ -187,6 +191,18 @@ def test_it_adds_a_cluster_up_whose_queues_lead_on_different_nodes(local_cluster
     assert sorted(nodes.column("leaders").tolist()) == [3, 3, 3]
     assert nodes.column("running").tolist() == [1, 1, 1]
 
+    read(row)
+    rules = [
+        Rule.objects.create(name=kind, kind=kind, measure="ready", above=ready - 1, changed_ms=0)
+        for kind in (Kind.VHOST.value, Kind.BROKER.value)
+    ]
+    tick(row)
+    evaluate(row.pk)
+    firing = list(Alert.objects.filter(rule__in=rules, ended_ms=None).values_list("pk", flat=True))
+    assert len(firing) == 2
+    # One known value below the threshold would now resolve an alert.
+    monkeypatch.setattr("brokers.alerts.condition.SETTLES_MS", 0)
+
     local_cluster.kill(3)
     lost = local_cluster.nodes[2].node
 
@@ -201,6 +217,14 @@ def test_it_adds_a_cluster_up_whose_queues_lead_on_different_nodes(local_cluster
     figures = queues_of(row, frame, vhost)
     assert math.isnan(figures["q2a"][0])
     assert figures["q0a"] == left["q0a"]
+    read(row)
+    tick(row)
+    frame = newest(row)
+    assert all(math.isnan(total) for total in of_vhost(row, frame, vhost, "ready", "unacked"))
+    assert math.isnan(frame.table(Kind.BROKER).value(0, "ready"))
+    assert f"unavailable while {lost} is down." in PollState.objects.get(broker=row).unknown["vhost.ready"]
+    evaluate(row.pk)
+    assert Alert.objects.filter(pk__in=firing, ended_ms=None).count() == 2
 
 
 def test_it_counts_once_what_each_node_of_a_broker_leads(broker: TestBroker, vhost: str, tick: Tick) -> None:

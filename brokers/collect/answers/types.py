@@ -15,7 +15,7 @@ from brokers.rabbitmq.errors import BrokerError
 Samples = tuple[list[bytes], NDArray[np.float64]]
 
 # Seconds that a node's virtual machine runs before all its listeners are open.
-_STARTING_S = 60
+STARTING_S = 60
 
 NO_SAMPLES: Samples = ([], np.empty(0))
 
@@ -50,7 +50,7 @@ class NodeReport:
     @property
     def just_started(self) -> bool:
         """It may not listen everywhere yet."""
-        return self.uptime_s < _STARTING_S
+        return self.uptime_s < STARTING_S
 
 
 @dataclass(frozen=True, slots=True)

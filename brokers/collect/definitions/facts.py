@@ -192,10 +192,16 @@ def _version(declared: BrokerDefinitions) -> str:
 
 
 def _state(queue: Queue) -> str | None:
-    """Return a queue's state. Without statistics 3.10 calls each `live`, whoever of its members is online."""
-    if queue.state != "live":
+    """Return a queue's state. A replicated queue is running if a majority of its replicas is online.
+
+    Without statistics, 3.10 reports every such queue as `live`. Later versions report `down` whenever the last recorded
+    leader is offline, although the majority elects a new one.
+    """
+    if queue.state not in {"live", "down"}:
         return queue.state
-    if not queue.members or queue.online is None or 2 * len(queue.online) > len(queue.members):
+    if not queue.members or queue.online is None:
+        return "running" if queue.state == "live" else queue.state
+    if 2 * len(queue.online) > len(queue.members):
         return "running"
     return "minority" if queue.online else "down"
 

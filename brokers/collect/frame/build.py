@@ -1,7 +1,8 @@
 """From a tick's answers to a snapshot: tables of broker, nodes, vhosts, exchanges and queues. Pure.
 
 What was not told is NaN. A node that should run and did not answer makes the snapshot incomplete: its queues stay in
-it, unknown, and every sum that it has a part in is unknown; nothing turns to zero.
+it, unknown, and every sum that it has a part in is unknown; nothing turns to zero. The same holds for the message
+totals that include a queue on a node that is known to be down.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from brokers.collect.frame.events import PolledBroker, PolledNode
 from brokers.collect.frame.labels import LabelCache
 from brokers.collect.frame.queues import figure_slots, head_timestamps, node_sum, queue_table
 from brokers.collect.frame.slot_positions import summed
+from brokers.collect.frame.unavailable import Unavailable, find_unavailable
 from brokers.collect.frame.vhosts import vhost_table
 from brokers.lag.queue_roles import roles_of
 from brokers.rabbitmq.capabilities import release_of
@@ -61,6 +63,7 @@ class BuiltSnapshot:
     contested: tuple[int, ...] = ()
     heads: Mapping[int, float] = field(default_factory=dict)
     missing: bool = False
+    unavailable: Unavailable | None = None
 
 
 def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource, version: str = "") -> BuiltSnapshot:
@@ -83,9 +86,10 @@ def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource
     parts = counters.remembering(_parts(scrape, reading, node_parts), base.parts)
     exchanges = exchange_table(scrape, labels, reading)
     restarted = _restarted(scrape, nodes, node_table, labels, base)
-    vhosts = vhost_table(scrape, labels, queues, exchanges, base, reading, parts, restarted)
+    unavailable = find_unavailable(queues.table, node_table, labels)
+    vhosts = vhost_table(scrape, labels, queues, exchanges, base, reading, parts, restarted, unavailable.slots)
     tables = {
-        Kind.BROKER: _broker_table(scrape, labels, nodes, vhosts, queues.table, base, parts, restarted),
+        Kind.BROKER: _broker_table(scrape, labels, nodes, vhosts, queues.table, base, parts, restarted, unavailable),
         Kind.NODE: node_table,
         Kind.VHOST: vhosts,
         Kind.EXCHANGE: exchanges,
@@ -96,7 +100,7 @@ def build(scrape: Scrape, labels: LabelCache, base: Base, reading: CounterSource
     facts = _facts(nodes, node_table, labels, version, scrape.at_ms, listed=scrape.nodes is not None)
     heads = head_timestamps(scrape, labels)
     labels.let_go(scrape.at_ms)
-    return BuiltSnapshot(frame, parts, facts, queues.contested, heads, queues.missing)
+    return BuiltSnapshot(frame, parts, facts, queues.contested, heads, queues.missing, unavailable)
 
 
 def _possible(
@@ -238,6 +242,7 @@ def _broker_table(
     base: Base,
     parts: Parts,
     restarted: frozenset[str],
+    unavailable: Unavailable,
 ) -> Table:
     row: dict[str, float] = dict.fromkeys(("ready", "unacked", "held_back", "consumers", "queues"), math.nan)
     if not scrape.told_nothing:  # the sum of no vhosts is zero only where somebody told of queues
@@ -257,8 +262,10 @@ def _broker_table(
         row["channels"] = _over_nodes(scrape, CHANNELS)
         row["unconfirmed"], row["unconfirmed_highest"] = _unconfirmed(scrape)
     from_overview = ["connections", "channels", "exchanges", "queues", "consumers"]
-    if not roles_of(labels.directory, queues.slots).streams.any():
-        from_overview += ["ready", "unacked"]  # it counts what streams hold, too, which waits for nobody
+    # The overview counts what streams hold, which is no backlog, and leaves out queues that are down.
+    outage = unavailable.down or (len(unavailable.slots) and not scrape.told_nothing)
+    if not outage and not roles_of(labels.directory, queues.slots).streams.any():
+        from_overview += ["ready", "unacked"]
     for name in from_overview:
         if math.isnan(row.get(name, math.nan)) and scrape.by_overview:
             row[name] = overview.get(name, math.nan)

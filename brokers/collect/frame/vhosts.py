@@ -23,7 +23,7 @@ from brokers.collect.frame.slot_positions import Placing, summed
 from brokers.lag.queue_roles import roles_of
 from brokers.registry.details import VhostDetail
 from brokers.series.codec import Table
-from brokers.series.metrics import Kind
+from brokers.series.metrics import STOCKS, Kind
 
 
 def vhost_table(
@@ -34,9 +34,13 @@ def vhost_table(
     base: Base,
     reading: CounterSource,
     parts: Parts,
-    restarted: frozenset[str] = frozenset(),
+    restarted: frozenset[str],
+    unavailable: NDArray[np.int64],
 ) -> Table:
-    """Return the table of the vhosts that are there, or in which a queue is. `restarted`: nodes, since the base."""
+    """Return the table of the vhosts that are there, or in which a queue is.
+
+    `restarted`: nodes, since the base. `unavailable`: slots of queues that make their vhost's message totals unknown.
+    """
     vhosts = labels.directory.by_slot.get(Kind.VHOST, {})
     placing = labels.placing
     home = labels.vhosts_of(placing.wide(queues.table.slots))
@@ -52,6 +56,9 @@ def vhost_table(
         if name in {"held_back", "consumers"} and name not in queues.table.columns:
             continue  # what is not asked for in this tick holds from the last one
         columns[name] = _added(slots, where, queues.table.column(name), scrape, placing)
+    if len(unavailable):
+        incomplete = np.isin(slots, home[np.isin(queues.table.slots, unavailable) & ~streams])
+        columns |= {name: np.where(incomplete, np.nan, columns[name]) for name in STOCKS if name in columns}
     if scrape.exposed is None:
         blind = np.array([_unreadable(vhosts[slot].detail) for slot in slots.tolist()], dtype=np.bool_)
         columns = {name: np.where(blind, np.nan, values) for name, values in columns.items()}
@@ -123,7 +130,7 @@ def _counted(
 def _added(
     slots: NDArray[np.int64], served: NDArray[np.int64], values: NDArray[np.float64], scrape: Scrape, placing: Placing
 ) -> NDArray[np.float64]:
-    """Add the queues of each vhost up, `served` by its slot; -1: on a node that is down, it can't be served."""
+    """Add the queues of each vhost up, `served` by its slot; -1 leaves a queue out."""
     if scrape.silent or scrape.told_nothing:
         return np.full(len(slots), np.nan)
     return summed(slots, [(served, values)], placing, unsaid=0.0)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from brokers.collect.answers.families import QUEUE_COUNTERS, VHOST_COUNTERS
 from brokers.series.codec import Frame
-from brokers.series.metrics import METRICS, Kind
+from brokers.series.metrics import METRICS, STOCKS, Kind
 
 NODES, OVERVIEW, QUEUES = "/api/nodes", "/api/overview", "/api/queues"
 EXCHANGES, VHOSTS = "/api/exchanges", "/api/vhosts"
@@ -42,12 +42,26 @@ def now(untold: Mapping[str, str], silent: Iterable[str], *, exposed: bool) -> d
         sentences |= dict.fromkeys(without(path, exposed=exposed), sentence)
     missing = tuple(silent)
     if missing:
-        who = missing[0] if len(missing) == 1 else f"{', '.join(missing[:-1])} and {missing[-1]}"
-        sentence = f"{who} didn't respond, so cluster totals are incomplete."
+        sentence = f"{_listed(missing)} didn't respond, so cluster totals are incomplete."
         sums = {f"{kind}.{metric.name}" for kind in (Kind.BROKER, Kind.VHOST) for metric in METRICS[kind]}
         unaffected = {f"{Kind.BROKER}.{name}" for name in ("vhosts", "exchanges", "nodes", "nodes_running")}
         sentences |= dict.fromkeys(sums - unaffected, sentence)
     return sentences
+
+
+def incomplete_totals(queues: int, down: Sequence[str], starting: Sequence[str]) -> dict[str, str]:
+    """Return why message totals are unknown if some queues are unavailable, and nodes are `down` or `starting`."""
+    if not queues:
+        return {}
+    cause = f"{queues:,} {'queue is' if queues == 1 else 'queues are'} unavailable"
+    if nodes := down or starting:
+        cause += f" while {_listed(nodes)} {'is' if len(nodes) == 1 else 'are'} {'down' if down else 'starting'}"
+    metrics = (f"{kind}.{name}" for kind in (Kind.BROKER, Kind.VHOST) for name in STOCKS)
+    return dict.fromkeys(metrics, f"Totals are incomplete: {cause}.")
+
+
+def _listed(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def by_size(frame: Frame) -> dict[str, str]:

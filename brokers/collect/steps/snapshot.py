@@ -43,7 +43,7 @@ def snapshot(tick: PollContext, responses: Responses) -> BuiltSnapshot:
     tick.consumers_changed = _consumers_changed(base.last, built.frame)
     facts = at_tick.TickFacts(reading.counters_exposed, built.heads, base.last, by_protocol(answers))
     built = replace(built, frame=_with_probe(broker.id, at_tick.add(broker.id, built.frame, labels.directory, facts)))
-    tick.unknown = _unknown(tick, responses) | reasons.by_size(built.frame) | untold(built.frame)
+    tick.unknown = _incomplete(built) | _unknown(tick, responses) | reasons.by_size(built.frame) | untold(built.frame)
     return built
 
 
@@ -76,6 +76,11 @@ def _consumers_changed(last: Frame | None, now: Frame) -> bool:
     table = now.table(Kind.QUEUE)
     earlier, consumers = aligned(last.table(Kind.QUEUE), table.slots, "consumers"), table.column("consumers")
     return bool((~np.isnan(earlier) & ~np.isnan(consumers) & (earlier != consumers)).any())
+
+
+def _incomplete(built: BuiltSnapshot) -> dict[str, str]:
+    found = built.unavailable
+    return reasons.incomplete_totals(len(found.slots), found.down, found.starting) if found else {}
 
 
 def _unknown(tick: PollContext, responses: Responses) -> dict[str, str]:

@@ -31,7 +31,9 @@ def node_notice(facts: BrokerFacts, problem: Problem, node: NodeFigures) -> Prob
     match problem.code:
         case Code.NODE_DOWN:
             running = f"{facts.nodes_running} of {len(facts.nodes)} nodes are running."
-            why = f"{running} Queues without a copy on another node are unavailable."
+            why = f"{running} Queues without a replica on another node are unavailable."
+            if math.isnan(facts.total("ready")):
+                why += " Message totals that include them are incomplete and shown as unknown."
             return notice("down", "Node down", "is down", why, "node_down")
         case Code.MEMORY_ALARM:
             used = "" if node.memory_share is None else f"{size} used, limit {limit}. "

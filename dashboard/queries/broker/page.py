@@ -332,6 +332,9 @@ def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
     key = vhost_key(facts.id, vhost.slot)
     why = "Warren has no access to this vhost." if vhost.readable is False else cell_of.why_unknown(facts)
 
+    def why_stock(name: str) -> str:
+        return why if vhost.readable is False else cell_of.why_total(facts, name)
+
     def rate(name: str, value: float, *, lost: bool = False) -> Cell:
         value = value if facts.fresh else math.nan
         reason = why_measure(Kind.VHOST, name, facts.unknown) or why
@@ -341,8 +344,8 @@ def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
     times, ready = facts.vhost_spark(vhost.slot, "ready")
     return {
         f"{key}.queues": cell_of.count(vhost.queues, why),
-        f"{key}.ready": cell_of.count(vhost.ready, why),
-        f"{key}.unacked": cell_of.count(vhost.unacked, why),
+        f"{key}.ready": cell_of.count(vhost.ready, why_stock("ready")),
+        f"{key}.unacked": cell_of.count(vhost.unacked, why_stock("unacked")),
         f"{key}.ready.spark": cell_of.spark(ready, times, floor=50),
         f"{key}.in": rate("publish_rate", vhost.publish_rate),
         f"{key}.confirm": rate("confirm_rate", vhost.confirm_rate),
