@@ -91,7 +91,7 @@ def _add_internal_exchanges(document: dict[str, Any], exchanges: list[Record], v
 def _add_vhost_settings(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:
     """Add tracing, which no version exports, and the metadata, which versions before 3.13 don't export."""
     for record in document.get("vhosts", ()) if vhost is None else [document]:
-        row = live.get(record.get("name", vhost), {})
+        row = live.get(vhost or record.get("name", ""), {})
         if not record.get("metadata") and isinstance(row.get("metadata"), dict):
             record["metadata"] = {key: value for key, value in row["metadata"].items() if value != "undefined"}
         if vhost is None and row.get("tracing") is True:
