@@ -55,12 +55,14 @@ def test_it_ends_where_no_letter_is_chosen(broker, vhost, shop):
 
 def test_a_twin_of_a_chosen_letter_stays(broker, vhost, shop):
     source = watched(broker)
-    shop.die([b"a", b"a", b"b"], lambda _: pika.BasicProperties(delivery_mode=2))
+    # Published directly: the broker's death headers have a time, so two messages that it dead-letters may differ.
+    for body in (b"a", b"a", b"b"):
+        shop.channel.basic_publish("", "dead", body, pika.BasicProperties(delivery_mode=2))
+    shop.wait("dead", 3)
     found = scan(source, vhost, "dead", 3, which=WantedLetters(keep=3), raise_limit=True).letters
-    if found[0].digest != found[1].digest:
-        pytest.skip("They died in different seconds.")
+    assert found[0].digest == found[1].digest
     chosen = ChosenLetters(digests=(found[0].digest, found[2].digest))
-    job = go_on(start(source, vhost, canary=1, select=chosen))
+    job = go_on(start(source, vhost, canary=1, select=chosen, target=Target("queue", queue="work")))
     assert job.state == "waiting"
     jobs.resume(job.pk)
     go_on(job)
