@@ -267,7 +267,8 @@ class Channel:
         elif number == f.CHANNEL_CLOSE:
             code = int.from_bytes(payload[4:6], "big")
             text = payload[7 : 7 + payload[6]].decode(errors="replace")
-            self.error = closed(code, text, self.connection.where, connection=False)
+            method = struct.unpack(">HH", payload[-4:])
+            self.error = closed(code, text, self.connection.where, connection=False, method=method)
             self.connection.write(f.method(self.number, f.CHANNEL_CLOSE_OK))
         elif number not in {f.TX_SELECT_OK, f.TX_COMMIT_OK}:  # nobody waits for these
             self.connection.answered(number, payload[4:])
