@@ -12,5 +12,9 @@ class MessagesError(Exception):
         self.remedy = remedy
 
 
+class DiskFullError(MessagesError):
+    """Warren's own disk is full. `sentence` says how far the operation got."""
+
+
 class ReplayError(MessagesError):
     """The replay can't go on. `sentence` says why, and what stays where."""

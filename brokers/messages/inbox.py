@@ -9,18 +9,19 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import reduce
 from operator import or_
 from typing import Any
 
-from django.db import transaction
+from django.db import DatabaseError, transaction
 from django.db.models import BinaryField, BooleanField, Func, Q, QuerySet, Value
 
+from brokers.disk_full import is_full
 from brokers.messages import facts, inbox_storage, look, queue_lock
 from brokers.messages.death_history import with_deaths
 from brokers.messages.durable_commits import durable
+from brokers.messages.errors import DiskFullError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import Guard, Method, QueueFacts, WayToLook
@@ -106,24 +107,44 @@ def put_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLett
     """Publish letters to their queue again, behind those that are in it; return how many it has now.
 
     What could not go back stays here with a note that says why. Raises QueueBusyError, QueueFullError where the broker
-    would drop letters to take these, and BrokerError where it is out of reach.
+    would drop letters to take these, DiskFullError, and BrokerError where it is out of reach.
     """
-    back = 0
+    count = _PutBackCount()
     try:
-        for _ in _letters_back(broker, vhost, queue, letters):
-            back += 1
+        _put_back(broker, vhost, queue, letters, count)
     except (BrokerError, queue_lock.QueueBusyError, QueueFullError) as error:
-        if back:
-            error.sentence += f" Before that, {back:,} letter{' was' if back == 1 else 's were'} put back."
+        if count.recorded:
+            error.sentence += (
+                f" Before that, {count.recorded:,} letter{' was' if count.recorded == 1 else 's were'} put back."
+            )
         raise
-    return back
+    except DatabaseError as error:
+        if not is_full(error):
+            raise
+        raise count.disk_full() from error
+    return count.recorded
 
 
-def _letters_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLetter]) -> Iterator[int]:
-    """Put letters back batch by batch, and yield the id of each that its queue has."""
+@dataclass(slots=True)
+class _PutBackCount:
+    """Messages that their queue has `confirmed`, and those of them whose rows have `recorded` it."""
+
+    confirmed: int = 0
+    recorded: int = 0
+
+    def disk_full(self) -> DiskFullError:
+        sentence = f"Warren's disk is full. Messages put back so far: {self.confirmed:,}."
+        if self.confirmed > self.recorded:
+            sentence += (
+                f" The last {self.confirmed - self.recorded:,} of them could not be removed from the archive, and will "
+                "be marked there as possible duplicates."
+            )
+        return DiskFullError(sentence, "Free disk space, then put back the others.")
+
+
+def _put_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLetter], count: _PutBackCount) -> None:
+    """Put letters back batch by batch."""
     last = 0
-    # Here again where another process took this one for dead.
-    out = InboxLetter.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
     with queue_lock.lock(broker, vhost, queue) as hold:
         here = letters.filter(broker=broker, vhost=vhost, queue=queue, place=Place.HERE).order_by("id")
         room = room_in(broker, vhost, queue)
@@ -138,22 +159,35 @@ def _letters_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[Inbo
                 # In one transaction, so that nobody else puts them back too.
                 hold.renew()
                 ours = inbox_storage.leaving(batch, None)
-            rows = [row for row in batch if row.pk in ours]
-            sent = [Letter(b"", b"", _going_back(row), bytes(row.body)) for row in rows]
-            unreported = {number: row.pk for number, row in enumerate(rows, 1)}
-            try:
-                for outcome in publish(broker, vhost, "", sent, key=queue):
-                    row = rows[outcome.number - 1]
-                    del unreported[outcome.number]
-                    if outcome.fate is not Fate.ROUTED:
-                        out.filter(pk=row.pk).update(place=Place.HERE, note=outcome.reason)
-                    elif out.filter(pk=row.pk).update(place=Place.PUT_BACK, **_EMPTIED):
-                        yield row.pk
-                    hold.beat()
-            except BrokerError:
-                # The others were never sent.
-                out.filter(pk__in=list(unreported.values())).update(place=Place.HERE)
-                raise
+            _publish_back(hold, vhost, queue, [row for row in batch if row.pk in ours], count)
+
+
+def _publish_back(
+    hold: queue_lock.QueueLock, vhost: str, queue: str, rows: list[InboxLetter], count: _PutBackCount
+) -> None:
+    """Publish one batch, and record each outcome in its row."""
+    # Here again where another process took this one for dead.
+    out = InboxLetter.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
+    sent = [Letter(b"", b"", _going_back(row), bytes(row.body)) for row in rows]
+    unreported = {number: row.pk for number, row in enumerate(rows, 1)}
+    outcomes = publish(hold.broker, vhost, "", sent, key=queue)
+    try:
+        for outcome in outcomes:
+            row = out.filter(pk=unreported.pop(outcome.number))
+            if outcome.fate is Fate.ROUTED:
+                count.confirmed += 1
+                count.recorded += row.update(place=Place.PUT_BACK, **_EMPTIED)
+            else:
+                row.update(place=Place.HERE, note=outcome.reason)
+            hold.beat()
+    except BrokerError:
+        # The others were never sent.
+        out.filter(pk__in=list(unreported.values())).update(place=Place.HERE)
+        raise
+    except DatabaseError:
+        # The rest of the batch is in flight.
+        count.confirmed += sum(outcome.fate is Fate.ROUTED for outcome in outcomes)
+        raise
 
 
 def _going_back(row: InboxLetter) -> bytes:
