@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from brokers.messages.look_plan import FeedingQueue, QueueFacts, delivery_limit
+from brokers.messages.look_plan import STOPPED_STATES, FeedingQueue, QueueFacts, delivery_limit
 from brokers.messages.vhost_policies import VhostPolicies, is_guard
 from brokers.rabbitmq.amqp.address import Address, locate
 from brokers.rabbitmq.capabilities import release_of
-from brokers.rabbitmq.errors import ForbiddenError, NoPermissionRowError, UnauthorisedError
+from brokers.rabbitmq.errors import ForbiddenError, NoPermissionRowError, NotFoundError, UnauthorisedError
 from brokers.rabbitmq.management import UNNAMEABLE, Management
 from brokers.rabbitmq.policy import in_effect
 from brokers.rabbitmq.refusals import missing
@@ -50,10 +50,10 @@ def read_queue(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueI
     management = Management(acting.endpoint, client=http_clients(broker).patient)
     overview = management.overview()
     try:
-        reported = _queue(management, vhost, queue)
+        reported = find_queue(management, vhost, queue)
     except (ForbiddenError, NoPermissionRowError, UnauthorisedError):
         management = Management(acting.endpoint, client=acting)
-        reported = _queue(management, vhost, queue)
+        reported = find_queue(management, vhost, queue)
     policies = VhostPolicies.read(management, vhost, _version(overview))
     record = policies.applied(reported)
     version = _cluster_version(broker, _version(overview))
@@ -115,9 +115,17 @@ def may_write_policies(broker: Broker) -> bool:
     return bool(tags_of(broker) & _WRITERS)
 
 
-def _queue(management: Management, vhost: str, name: str) -> Queue:
+def find_queue(management: Management, vhost: str, name: str) -> Queue:
+    """Return a queue, even one whose node is down. Raises BrokerError, NotFoundError if there is none."""
     if name not in UNNAMEABLE and vhost not in UNNAMEABLE:
-        return management.queue(vhost, name)
+        try:
+            return management.queue(vhost, name)
+        except NotFoundError:
+            # A classic queue whose node is down can be missing at its own URL, but is still listed [measured on 3.10].
+            listed = next((queue for queue in management.queue_definitions(vhost) if queue.name == name), None)
+            if listed is None or listed.state not in STOPPED_STATES:
+                raise
+            return listed
     # No address of the API leads to a queue of such a name.
     for queue in management.queues(vhost):
         if queue.name == name:

@@ -8,7 +8,7 @@ from brokers.jobs import kinds
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
-from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.spec import REPLAY, spec_of
 
 
 def register() -> None:
@@ -33,5 +33,8 @@ def _end(job: Job, **_: Any) -> None:
     if ledger.doubt_what_was_not_confirmed(job.pk):
         return_what_was_not_confirmed(job.pk)
         job.counts = {**job.counts, "in_doubt": ledger.counts(job.pk)[ledger.LetterOutcome.DOUBT]}
+        Job.objects.filter(pk=job.pk).update(counts=job.counts)
+    if spec_of(job.params).target.kind == "inbox" and (archived := ledger.count_archived(job.pk, job.progress)):
+        job.counts = {**job.counts, "to_inbox": archived}
         Job.objects.filter(pk=job.pk).update(counts=job.counts)
     doubt_decisions.finish(job)

@@ -21,6 +21,8 @@ from brokers.registry.models import Broker
 
 # The limits of a queue, and what they count.
 _COUNTED = {"max-length": "letters", "max-length-bytes": "bytes"}
+# The overflow modes that reject new messages, by queue type. A quorum queue treats any other as drop-head.
+_REJECTING = {"classic": ("reject-publish", "reject-publish-dlx"), "quorum": ("reject-publish",)}
 
 
 class QueueFullError(MessagesError):
@@ -29,14 +31,30 @@ class QueueFullError(MessagesError):
 
 def limits_of(queue: Queue) -> dict[str, int]:
     """Return the limits by name (`max-length`) over which a queue drops letters; none where it refuses new ones."""
-    arguments, policy, kind = queue.declared, queue.effective or {}, queue.type
-    settings = {name: in_effect(name, arguments, policy, kind) for name in (*_COUNTED, "overflow")}
-    overflow = settings.pop("overflow")
-    # A quorum queue takes `reject-publish-dlx` as drop-head. A classic one refuses a letter then, and dead-letters it.
-    dead_letters = kind == "quorum" or in_effect("dead-letter-exchange", arguments, policy, kind) is not None
-    if overflow == "reject-publish" or (overflow == "reject-publish-dlx" and not dead_letters):
+    if reject_limits(queue) and not dead_letters_rejected(queue):
         return {}
-    return {name: most for name, most in settings.items() if isinstance(most, int)}
+    return _limits(queue)
+
+
+def reject_limits(queue: Queue) -> dict[str, int]:
+    """Return the limits by name at which a queue rejects new messages; none if it drops old ones instead."""
+    if _setting(queue, "overflow") not in _REJECTING.get(queue.type or "classic", ()):
+        return {}
+    return _limits(queue)
+
+
+def dead_letters_rejected(queue: Queue) -> bool:
+    """Return whether a queue dead-letters the messages that it rejects when it is full."""
+    has_exchange = _setting(queue, "dead-letter-exchange") is not None
+    return has_exchange and bool(reject_limits(queue)) and _setting(queue, "overflow") == "reject-publish-dlx"
+
+
+def _limits(queue: Queue) -> dict[str, int]:
+    return {name: most for name in _COUNTED if isinstance(most := _setting(queue, name), int)}
+
+
+def _setting(queue: Queue, name: str) -> object:
+    return in_effect(name, queue.declared, queue.effective or {}, queue.type)
 
 
 def refusal(queue: str, limits: Mapping[str, int], current: Mapping[str, int], more: Mapping[str, int]) -> str:

@@ -27,12 +27,14 @@ from brokers.messages.replay import (
     run,
 )
 from brokers.messages.replay.ledger import LetterOutcome
+from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq import structs
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from brokers.topology.reading import Topology
 from tests.support.letters import go_on, start
 from tests.support.model_broker import KilledError, ModelBroker, Queue, wait
 
@@ -182,6 +184,7 @@ def model(monkeypatch):
         monkeypatch.setattr(module, "wait", wait)
     for module in (inbox_pass, queue_pass):
         monkeypatch.setattr(module, "refuse_alarm", lambda _: None)
+    monkeypatch.setattr(replay_pass, "read_routes", lambda *_: Routes(Topology({}, {}, ())))
     monkeypatch.setattr(replay_pass, "_impersonates", lambda _: False)
     monkeypatch.setattr(run, "_rest", lambda running, _: running.check())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)

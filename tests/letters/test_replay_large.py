@@ -20,7 +20,10 @@ def test_a_letter_that_went_alone_is_what_was_refused(letters, outcome):
     channel = SimpleNamespace(connection=None, error=None, publish=lambda *_: next(tags))
     out = SimpleNamespace(exchange=b"", routing_key=b"work", properties=b"")
     source = SimpleNamespace(letter=SimpleNamespace(body=b""))
-    flight, page = Flight(channel), Page(0, [PageLetter(source, None, out) for _ in range(letters)])
+    flight, page = (
+        Flight(channel, lambda _: LetterOutcome.REFUSED),
+        Page(0, [PageLetter(source, None, out) for _ in range(letters)]),
+    )
     flight.publish(page)
     channel.error = closed(406, "PRECONDITION_FAILED - message size 17 is larger than 16", "there", connection=False)
     flight.give_up()

@@ -95,6 +95,12 @@ class LocalCluster:
         """End node `number` (from 1) at once."""
         self._running[number - 1].stop(0.0)
 
+    def restart(self, number: int) -> None:
+        """Start a killed node again, and wait for it. Not node 1: its epmd serves all nodes."""
+        node = self._running[number - 1]
+        node.start(self.nodes[number - 1], with_epmd=False)
+        self._wait(len(self.nodes), node)
+
     def ctl(self, *arguments: str) -> str:
         """Run rabbitmqctl on the first node and return what it prints."""
         server = find_server()

@@ -12,12 +12,15 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.facts import acting_management
 from brokers.messages.identity import digest_of
 from brokers.messages.look_plan import Method
-from brokers.messages.queue_limits import limits_of, refusal
+from brokers.messages.queue_limits import limits_of, refusal, reject_limits
 from brokers.messages.replay.departures import Departures, departures, open_doubts
 from brokers.messages.replay.letter_filter import LetterFilter
 from brokers.messages.replay.outgoing import DROPPED_HEADERS, Outgoing, Preparer
 from brokers.messages.replay.queue_source import refusal_of
+from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.target_forecast import forecast_held_back
+from brokers.messages.unacked import held_by_consumers
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -37,6 +40,9 @@ _IN_INBOX = "It was moved to the inbox. Returning it to the queue would have des
 
 # So many queues with a limit are asked for.
 ASKED_AT_MOST = 20
+
+# Exchange, routing key and the queues that they reach.
+_WayKey = tuple[str, str, tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +78,7 @@ class DryRun:
     `lost_if_rejected`: why letters that the target queue's consumer rejects would be lost, and what to do; else empty.
     `full`: a sentence for each queue that would drop messages to take them. `size`: the mean of their bodies, in bytes.
     `died_in`: the queues in which the letters died; `gone`: those of them that are no longer there.
+    `held_by_consumers`: unacked messages, which are not part of `total` and can't be replayed.
     """
 
     total: int
@@ -87,6 +94,7 @@ class DryRun:
     duplicates: tuple[Duplicates, ...] = ()
     died_in: tuple[str, ...] = ()
     gone: tuple[str, ...] = ()
+    held_by_consumers: int = 0
 
 
 def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: str = "") -> DryRun:
@@ -96,7 +104,8 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
     limit goes to the inbox, as in each look.
     """
     max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.all else EXAMINED_AT_MOST
-    facts, plan = look.plan_look(broker, spec.vhost, spec.queue, max_count)
+    info, plan = look.prepare(broker, spec.vhost, spec.queue, max_count, raise_limit=False)
+    facts = info.facts
     total = facts.ready or 0
     refusal = refusal_of(plan, facts, spec.queue)
     if refusal:
@@ -122,8 +131,9 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
             Delivery(0, message.redelivered, letter.exchange, letter.routing_key, letter.properties, letter.body),
         )
 
-    look.look(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add)
-    report = forecast.result(total, *where)
+    counted = look.look(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add).facts
+    held = held_by_consumers(broker, spec.vhost, spec.queue, info.record, counted.ready, counted.consumers)
+    report = replace(forecast.result(total, *where), held_by_consumers=held)
     if not taken:
         return report
     return replace(report, examined=report.examined + taken, stay=(*report.stay, Stay(_IN_INBOX, taken)))
@@ -152,10 +162,11 @@ class _Forecast:
         self._spec, self._topology = spec, read_topology(*where)
         self._preparer = Preparer(spec.target, "dry", hold_after=spec.hold_after, impersonates=True)
         self._filter = LetterFilter(spec.select)
-        self._ways: Counter[tuple[str, str, tuple[str, ...]]] = Counter()
+        self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
         self._left_off: Counter[str] = Counter()
-        self._duplicates: Counter[str] = Counter()
+        # By way and queue.
+        self._duplicates: Counter[tuple[_WayKey, str]] = Counter()
         self._died_in: set[str] = set()
         self._gone: set[str] = set()
         self._examined = self._chosen = self._size = 0
@@ -177,7 +188,11 @@ class _Forecast:
 
     def result(self, total: int, broker: Broker, vhost: str) -> DryRun:
         """Return what was found; `total` letters are in the queue, if not more were read. Raises BrokerError."""
+        self._hold_back(broker, vhost)
         spec, topology, ways = self._spec, self._topology, self._ways
+        duplicates: Counter[str] = Counter()
+        for (way, queue), count in self._duplicates.items():
+            duplicates[queue] += min(count, ways[way])
         report = DryRun(
             max(total, self._examined),
             self._examined,
@@ -187,11 +202,22 @@ class _Forecast:
             left_off=tuple(sorted(self._left_off)),
             lost_if_rejected=_lost(ways, topology) if spec.target.kind in {"queue", "own_queue"} else "",
             size=self._size / max(1, self._chosen),
-            duplicates=tuple(Duplicates(*pair) for pair in self._duplicates.most_common(50)),
+            duplicates=tuple(Duplicates(*pair) for pair in (+duplicates).most_common(50)),
             died_in=tuple(sorted(self._died_in - {""})),
             gone=tuple(sorted(self._gone)),
         )
         return _with_room(report, spec, topology, broker, vhost)
+
+    def _hold_back(self, broker: Broker, vhost: str) -> None:
+        """Count the messages for queues that are down or full as staying. Raises BrokerError."""
+        routes = Routes(self._topology)
+        groups = {way: (routes.to(way[2]), count) for way, count in self._ways.items()}
+        for (way, reason), count in forecast_held_back(
+            broker, vhost, groups, self._size / max(1, self._chosen)
+        ).items():
+            self._ways[way] -= count
+            self._stays[reason] += count
+        self._ways = +self._ways
 
     def _route(self, letter: Delivery, outgoing: Outgoing) -> None:
         """Count the way that a letter would go."""
@@ -218,7 +244,7 @@ class _Forecast:
         self._ways[exchange, key, queues] += 1
         self._died_in.add(outgoing.died_in)
         if self._spec.target.kind == "origin" and outgoing.died_in:
-            self._duplicates.update(queue for queue in queues if queue != outgoing.died_in)
+            self._duplicates.update(((exchange, key, queues), queue) for queue in queues if queue != outgoing.died_in)
 
 
 def _lost(ways: Iterable[tuple[str, str, tuple[str, ...]]], topology: Topology) -> str:
@@ -283,6 +309,8 @@ def overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], s
             record = management.queue(vhost, name)
         except (ForbiddenError, NotFoundError):
             continue
+        if reject_limits(record):
+            continue  # It drops nothing, and `forecast_held_back` covers the copies that it would dead-letter.
         limits = limits_of(record)
         if not limits:
             continue

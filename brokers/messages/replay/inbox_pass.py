@@ -21,6 +21,7 @@ class InboxPass(ReplayPass):
         """Run one pass; tell whether all is done."""
         running, spec = self.running, self.spec
         refuse_alarm(self.target)
+        self._read_routes()
         here = InboxLetter.objects.filter(broker=self.source, vhost=spec.vhost, queue=spec.queue, place=Place.HERE)
         if "total" not in running.progress:
             summary = here.aggregate(count=Count("pk"), last=Max("pk"))

@@ -10,6 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import Any
 
 import msgspec
 from django.db import transaction
@@ -161,6 +162,14 @@ def counts(job_id: int) -> Counter[LetterOutcome]:
     for outcomes in LedgerPage.objects.filter(job_id=job_id).values_list("outcomes", flat=True).iterator():
         by_code.update(bytes(outcomes))
     return Counter({LetterOutcome(code): number for code, number in by_code.items()})
+
+
+def count_archived(job_id: int, progress: Mapping[str, Any]) -> int:
+    """Count the messages that an archive job stored: each is stored in the transaction that writes its ledger line.
+
+    Those that were stored only because of their delivery limit have no line, and are counted in the job's `progress`.
+    """
+    return counts(job_id)[LetterOutcome.DELETED] + int(progress.get("at_limit", 0))
 
 
 def doubt_what_was_not_confirmed(job_id: int) -> bool:

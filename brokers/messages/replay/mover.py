@@ -12,6 +12,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 from brokers.jobs.running_job import Reason, RunningJob, Stop
@@ -23,6 +24,7 @@ from brokers.messages.replay.outgoing import Preparer
 from brokers.messages.replay.pace import Pace
 from brokers.messages.replay.page import GONE, NOT_CHOSEN, NOT_SENT, LetterSource, Page, PageLetter, SourceLetter
 from brokers.messages.replay.page_publisher import Flight
+from brokers.messages.replay.target_gate import TargetGate
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import too_slow
 from brokers.rabbitmq.amqp.wire import wait
@@ -62,6 +64,7 @@ class Mover:
         running: RunningJob,
         source: LetterSource,
         flight: Flight,
+        gate: TargetGate,
         reading: Connection,
         preparer: Preparer,
         choice: tuple[LetterFilter, FormerKeys],
@@ -83,6 +86,7 @@ class Mover:
         # When the last letter was known to have arrived.
         self.sent_at: float | None = None
         self._connections = (reading, flight.connection)
+        self._gate = gate
         self._preparer = preparer
         self._filter, self._keys = choice
         self._departures = departures
@@ -107,8 +111,12 @@ class Mover:
             while not self._is_over:
                 self.running.check()
                 self.source.beat()
-                coming = self._next_letters()
+                coming, doubts = self._next_letters(), self._gate.doubts
                 self._await_confirms(beside=self._may_go_beside(coming))
+                if self._gate.doubts > doubts:
+                    # They were admitted before that nack.
+                    self._ready.extendleft(reversed(coming))
+                    coming = []
                 self._turn(coming)
                 if not self._pages:
                     wait(self._connections, 0.02)
@@ -159,12 +167,20 @@ class Mover:
                 break
             for letter in came:
                 self._take_up(letter)
+        return [self._ready.popleft() for _ in self._admitted(room)]
+
+    def _admitted(self, room: int) -> list[PageLetter]:
+        """Return the first messages that may go together. Raises BrokerError."""
         letters: list[PageLetter] = []
-        while self._ready and len(letters) < room:
-            if self._ready[0].is_large and letters:
+        for letter in islice(self._ready, room):
+            if letter.is_large and letters:
                 break
-            letters.append(self._ready.popleft())
-            if letters[-1].is_large:
+            if not self._gate.admit(letter, idle=not letters and not self._pages):
+                if self._gate.waits_for:
+                    self.running.save(progress={"waits_for": self._gate.waits_for})
+                break
+            letters.append(letter)
+            if letter.is_large:
                 break
         return letters
 

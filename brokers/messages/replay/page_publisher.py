@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.outgoing import Outgoing, key_of
@@ -14,9 +14,13 @@ _PRECONDITION_FAILED = 406
 
 
 class Flight:
-    """Publishes pages, one after the other. `proved`: the target has confirmed something."""
+    """Publishes pages, one after the other. `proved`: the target has confirmed something.
 
-    def __init__(self, channel: Channel) -> None:
+    `judge_nack` returns the outcome of a message that the target nacked.
+    """
+
+    def __init__(self, channel: Channel, judge_nack: Callable[[PageLetter], LetterOutcome]) -> None:
+        self._judge_nack = judge_nack
         self.channel = channel
         self.connection = channel.connection
         self.proved = False
@@ -77,7 +81,7 @@ class Flight:
             return
         self.proved = True
         if letter.outcome is LetterOutcome.INTENT:
-            letter.outcome = LetterOutcome.SENT if ok else LetterOutcome.REFUSED
+            letter.outcome = LetterOutcome.SENT if ok else self._judge_nack(letter)
 
 
 def _all_refused(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bool:

@@ -7,7 +7,7 @@ import time
 
 from brokers.jobs.running_job import RunningJob, Stop
 from brokers.leases import now_ms
-from brokers.messages import facts, look
+from brokers.messages import facts, look, unacked
 from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import dead_lettered_again, ledger
@@ -68,6 +68,7 @@ class QueuePass(ReplayPass):
         """Run one pass; tell whether all is done."""
         running, spec, job = self.running, self.spec, self.running.job
         refuse_alarm(self.target)
+        self._read_routes()
         passes, highest_count = int(running.progress.get("passes", 0)), ledger.highest_count(job.pk)
         self.note({"passes": passes + 1, "heard": running.progress.get("heard", 0)})
         source: QueueSource | None = None
@@ -97,12 +98,21 @@ class QueuePass(ReplayPass):
             self._broke_at = time.monotonic()
             raise
         finally:
-            to_inbox = 0 if source is None else source.hold.rescued + source.stored
             if self._missing and source is not None:
                 self._missing = max(0, self._missing - source.hold.rescued)
                 running.save(counts={"missing": self._missing})
-            if to_inbox:
-                running.save(counts={"to_inbox": running.counts.get("to_inbox", 0) + to_inbox})
+            self._count_archived(0 if source is None else source.hold.rescued + source.stored)
+
+    def _count_archived(self, at_limit: int) -> None:
+        """Update `to_inbox`. `at_limit`: messages that this pass stored because their return would destroy them."""
+        running = self.running
+        if self.spec.target.kind == "inbox":
+            running.save(progress={"at_limit": running.progress.get("at_limit", 0) + at_limit})
+            count = ledger.count_archived(running.job.pk, running.progress)
+        else:
+            count = running.counts.get("to_inbox", 0) + at_limit
+        if count:
+            running.save(counts={"to_inbox": count})
 
     def _pass(self, source: QueueSource, reading: Connection, publishing: Connection) -> bool:
         running, spec, job_id = self.running, self.spec, self.running.job.pk
@@ -111,7 +121,8 @@ class QueuePass(ReplayPass):
         if "there" not in running.progress:
             at_start = self._count_once_written(source, reading)
             total = at_start if spec.first is None or not spec.select.all else min(at_start, spec.first)
-            self.note({"total": total, "there": at_start, "counted_ms": now_ms()})
+            held = self._held_at_start(source, at_start)
+            self.note({"total": total, "there": at_start, "counted_ms": now_ms(), "held_at_start": held})
         at_start, total = running.progress["there"], running.progress["total"]
         written = sum(line.entry.note != CAME_AGAIN for line in ledger.lines(job_id))
         # With a choice, all that were there have to be read.
@@ -139,7 +150,8 @@ class QueuePass(ReplayPass):
             self._note_heard()
         if mover.too_long or at_once <= mover.taken < to_send:
             return not mover.examined
-        if source.read_count < to_read and self._has_more(source, reading):
+        has_enough = mover.taken >= to_send and not limits.reads_all
+        if not has_enough and source.read_count < to_read and self._has_more(source, reading):
             return False
         if mover.counts[LetterOutcome.SENT] and mover.sent_at is not None:
             came_back = dead_lettered_again.count(reading, source, spec.token, source.kept, mover.sent_at)
@@ -150,7 +162,29 @@ class QueuePass(ReplayPass):
         if canary and written + mover.taken >= spec.canary and spec.canary < min(total, spec.first or total):
             running.need_yes(dead_lettered_again.question(running.counts))
         self._copies = running.counts["total"] - total
-        return self._account_for(source, to_come - mover.examined if mover.taken < at_once else 0)
+        newly_held = max(0, self._count_held(source, reading) - running.progress.get("held_at_start", 0))
+        return self._account_for(source, to_come - mover.examined - newly_held if mover.taken < at_once else 0)
+
+    def _held_at_start(self, source: QueueSource, ready: int) -> int:
+        info = source.info
+        return unacked.held_by_consumers(
+            self.source, self.spec.vhost, source.queue, info.record, ready, info.facts.consumers
+        )
+
+    def _count_held(self, source: QueueSource, reading: Connection) -> int:
+        """Count and save how many messages consumers hold, now that the replay holds none."""
+        at_start, end = self.running.progress.get("held_at_start", 0), time.monotonic() + unacked.STATS_LAG_S
+        ready, consumers = look.count(reading, source.queue)
+        held = 0
+        while consumers or at_start:
+            held = unacked.unacked_in(facts.read_queue(self.source, self.spec.vhost, source.queue, 0).record, ready)
+            # A higher count may still include what the replay itself held.
+            if held <= at_start or time.monotonic() > end:
+                break
+            self._rest(_ASKED_AGAIN_AFTER_S / 2, reading)
+        if held:
+            self.running.save(counts={"held_by_consumers": held})
+        return held
 
     def _drive(
         self,

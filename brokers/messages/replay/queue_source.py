@@ -21,6 +21,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.wire import wait
 from brokers.rabbitmq.capabilities import release_of
+from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.registry.models import Broker
 
 # So long letters are read only to return them in order.
@@ -46,7 +47,7 @@ class QueueSource:
         self.info = info
         self.plan = plan
         self.hold = hold
-        # How many letters were read and how many of them went back, left the queue, or went to the inbox.
+        # How many letters were read and how many of them went back, left the queue, or were stored at their limit.
         self.read_count = self.kept = self.gone = self.stored = 0
         self._broker, self._vhost, self._by_whom = broker, vhost, by_whom
         self._highest_count = 0
@@ -124,7 +125,6 @@ class QueueSource:
                 self._broker, self._vhost, self.queue, [incoming.letter for incoming in leaving], self._by_whom
             )
             self._archived |= {id(incoming): row for incoming, row in zip(leaving, rows, strict=True)}
-            self.stored += len(rows)
         return letters
 
     def settle(self, page: Page) -> None:
@@ -133,7 +133,6 @@ class QueueSource:
         ids = [row.pk for row in rows if row is not None and not page.published]
         if ids:
             InboxLetter.objects.filter(pk__in=ids).delete()
-            self.stored -= len(ids)
 
     def forget(self, letters: Sequence[SourceLetter]) -> None:
         """Acknowledge letters."""
@@ -247,11 +246,18 @@ def lock_source(
     `highest_count`: no letter was returned more often, as far as the replay knows; None before the first. `archives`:
     letters that leave the queue are kept in the inbox.
 
-    Raises ReplayError where the queue can't be read, QueueBusyError and BrokerError.
+    Raises ReplayError where the queue can't be read, UnreachableError while it is down or starting, QueueBusyError
+    and BrokerError.
     """
     with queue_lock.lock(broker, vhost, queue, job_id=job_id) as hold:
         # What the plan stands on is read once nobody else can change the queue's letters.
         info = facts.read_queue(broker, vhost, queue, 1_000_000_000)
+        if info.facts.is_stopped:
+            raise UnreachableError(
+                ErrorKind.REFUSED_REQUEST,
+                f"{queue} is not running. RabbitMQ reports its state as {info.facts.state}.",
+                "Start the nodes that host it.",
+            )
         if () < release_of(info.facts.version) <= (4, 0):
             # Up to there no letter behind the first was returned more often.
             info = replace(info, facts=replace(info.facts, highest_count=highest_count))

@@ -20,12 +20,18 @@ from brokers.messages.replay.outgoing import Preparer
 from brokers.messages.replay.pace import Pace
 from brokers.messages.replay.page import LetterSource
 from brokers.messages.replay.page_publisher import Flight
+from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.target_gate import TargetGate, read_routes
+from brokers.messages.replay.target_probe import TargetProbe
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, UnreachableError
 from brokers.registry.models import Broker
+from brokers.topology.reading import Topology
 
 logger = logging.getLogger(__name__)
+
+BROKER_REMOVED = "The broker was removed from Warren. The messages that were not sent are still in their queue."
 
 
 class ReplayPass:
@@ -41,6 +47,20 @@ class ReplayPass:
         # A broker that fails between two letters has the whole patience of the replay again.
         self.moved_at = time.monotonic()
         self._name = f"Warren: replay {running.job.pk}"
+        self._routes = Routes(Topology({}, {}, ()))
+
+    def reload_brokers(self) -> None:
+        """Read the brokers' rows again: polling records there which node answers. Raises ReplayError."""
+        try:
+            self.source.refresh_from_db()
+            self.target.refresh_from_db()
+        except Broker.DoesNotExist:
+            raise ReplayError(BROKER_REMOVED) from None
+
+    def _read_routes(self) -> None:
+        """Read the target's routes. That can take seconds, so it happens before any message is held."""
+        if self.spec.target.publishes:
+            self._routes = read_routes(self.target, self.target_vhost)
 
     def why_missing(self) -> str:
         """Say how many letters nobody can account for, and what is known of them; empty where there is none."""
@@ -64,14 +84,16 @@ class ReplayPass:
         publisher = publishing.channel()
         publisher.confirm()
         letter_filter, keys, extra = self._read_ledger()
+        gate = TargetGate(self._routes, TargetProbe(self.target, self.target_vhost, publishing))
 
         def save() -> None:
-            running.save(counts=self._counts(mover, total + extra), progress={"waits_for": ""})
+            running.save(counts=self._counts(mover, total + extra), progress={"waits_for": gate.waits_for})
 
         mover = Mover(
             running,
             source,
-            Flight(publisher),
+            Flight(publisher, gate.judge_nack),
+            gate,
             connections[0],
             Preparer(spec.target, spec.token, hold_after=spec.hold_after, impersonates=_impersonates(self.target)),
             (letter_filter, keys),
@@ -86,7 +108,10 @@ class ReplayPass:
         finally:
             if mover.sent_at is not None or mover.too_long:
                 self.moved_at = time.monotonic()
-            running.save(counts=self._counts(mover, total + extra))
+            flags = {"nacked": gate.doubts, "target_unavailable": gate.has_held_back}
+            running.save(
+                counts=self._counts(mover, total + extra), progress={name: True for name in flags if flags[name]}
+            )
         return mover
 
     def _read_ledger(self) -> tuple[LetterFilter, FormerKeys, int]:

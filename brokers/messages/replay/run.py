@@ -17,7 +17,9 @@ from brokers.messages.replay.inbox_source import return_what_was_not_confirmed
 from brokers.messages.replay.ledger import LetterOutcome
 from brokers.messages.replay.pace import Pace
 from brokers.messages.replay.queue_pass import QueuePass, left_in
+from brokers.messages.replay.replay_pass import BROKER_REMOVED
 from brokers.messages.replay.spec import spec_of
+from brokers.messages.unacked import describe_held
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
 from brokers.registry.connections import amqp_address
@@ -37,9 +39,7 @@ def run(running: RunningJob) -> None:
     source = running.job.broker
     target = source if spec.target.broker_id is None else Broker.objects.filter(pk=spec.target.broker_id).first()
     if source is None or target is None:
-        raise ReplayError(
-            "The broker was removed from Warren. The letters that were not sent are still in their queue."
-        )
+        raise ReplayError(BROKER_REMOVED)
     with durable():
         kind = InboxPass if spec.inbox else QueuePass
         _run(running, kind(running, spec, source, target, Pace(running.job.pk, spec.rate)))
@@ -56,11 +56,13 @@ def _run(running: RunningJob, one_pass: InboxPass | QueuePass) -> None:
         try:
             while not one_pass.pace.allowed():
                 _rest(running, 0.1)
+            one_pass.reload_brokers()
             if broke_off:
                 _recognise(running, one_pass)
                 broke_off = False
             if one_pass.run():
-                running.sentence = result(running.counts) + one_pass.why_missing() + _doubts_gone(running, one_pass)
+                sentence = result(running.counts) + one_pass.why_missing() + _doubts_gone(running, one_pass)
+                running.sentence = " ".join([sentence, *_notes(running)])
                 return
             rest_s = 0.5
         except ForbiddenError:
@@ -81,6 +83,16 @@ def _run(running: RunningJob, one_pass: InboxPass | QueuePass) -> None:
             logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.sentence)
             _rest(running, rest_s)
             rest_s = min(rest_s * 2, _LONGEST_REST_S)
+
+
+def _notes(running: RunningJob) -> list[str]:
+    """Explain what the counts don't. No target is named: not every user who sees the replay may see its target."""
+    notes = [describe_held(running.counts.get("held_by_consumers", 0))]
+    if running.progress.get("nacked"):
+        notes.append("RabbitMQ rejected messages that may still have reached a queue.")
+    elif running.progress.get("target_unavailable"):
+        notes.append("A target queue was full or down.")
+    return [note for note in notes if note]
 
 
 def _doubts_gone(running: RunningJob, one_pass: InboxPass | QueuePass) -> str:

@@ -13,6 +13,7 @@ from brokers.messages.look_plan import Method, QueueFacts, WayToLook
 from brokers.messages.look_plan import plan as plan_of
 from brokers.messages.look_words import words
 from brokers.messages.streams import Start
+from brokers.messages.unacked import HOW_TO_FREE, describe_held, held_by_consumers
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -32,6 +33,7 @@ class LookCallout:
 
     `ready` is None where the broker didn't tell it. `counts`: choices of how many to read, with their words.
     `stream`: reading can begin at any offset or time. `unasked`: the broker can't be asked, and the title says why.
+    `held`: messages that its `consumers` hold, which can't be read.
     """
 
     tone: str
@@ -45,6 +47,13 @@ class LookCallout:
     counts: tuple[tuple[int, str], ...] = ()
     stream: bool = False
     unasked: bool = False
+    held: int = 0
+    consumers: int = 0
+
+    @property
+    def held_note(self) -> str:
+        """The note on messages that consumers hold, empty if there are none."""
+        return f"{describe_held(self.held)} Warren can't read them. {HOW_TO_FREE}" if self.held else ""
 
     @property
     def off(self) -> tuple[str, ...]:
@@ -78,22 +87,26 @@ def look_callout(
         )
         return LookCallout("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
     facts = info.facts
-    if plan.method not in {Method.REFUSE, Method.OFFSET}:
-        ready = _ready(broker, vhost, queue, info)
-        if ready is not None:
-            facts = replace(facts, ready=ready)
-            plan = plan_of(facts)
-    return of_plan(facts, plan, queue, missing, letters=letters)
+    if plan.method in {Method.REFUSE, Method.OFFSET}:
+        return of_plan(facts, plan, queue, missing, letters=letters)
+    ready, consumers = _count(broker, vhost, queue, info)
+    if ready is None:
+        consumers = facts.consumers
+    else:
+        facts = replace(facts, ready=ready)
+        plan = plan_of(facts)
+    held = held_by_consumers(broker, vhost, queue, info.record, ready, consumers)
+    return replace(of_plan(facts, plan, queue, missing, letters=letters), held=held, consumers=consumers)
 
 
-def _ready(broker: Broker, vhost: str, queue: str, info: QueueInfo) -> int | None:
-    """Count the letters now: the management API is some seconds late, also after letters were taken."""
+def _count(broker: Broker, vhost: str, queue: str, info: QueueInfo) -> tuple[int | None, int]:
+    """Count ready messages and consumers now: the management API is some seconds late."""
     try:
         with connect(address_of(broker, vhost, info), "Warren: count letters", timeout=_COUNT_WITHIN_S) as connection:
-            return count(connection, queue)[0]
+            return count(connection, queue)
     except BrokerError as error:
         logger.info("The letters of %s are not counted: %s", queue, error.sentence)
-        return None
+        return None, 0
 
 
 def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *, letters: bool = True) -> LookCallout:
@@ -101,7 +114,7 @@ def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *
     wording = words(plan, facts, queue, letters=letters)
     look_off = take_off = missing
     if not missing and facts.ready == 0:
-        look_off = take_off = "The queue is empty."
+        look_off = take_off = "No messages are ready."
     elif not missing:
         look_off, take_off = _off(plan, facts)
     return LookCallout(

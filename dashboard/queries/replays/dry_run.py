@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.unacked import describe_held
 from dashboard import formats
 from dashboard.queries.letters.nouns import LETTERS, Nouns
 from dashboard.queries.wording import number_of
@@ -77,6 +78,12 @@ class DryRunSummary(msgspec.Struct, frozen=True):
     duplicates: tuple[Duplicates, ...] = ()
     died_in: tuple[str, ...] = ()
     gone: tuple[str, ...] = ()
+    held_by_consumers: int = 0
+
+    @property
+    def held_note(self) -> str:
+        """The note on messages that consumers hold, empty if there are none."""
+        return describe_held(self.held_by_consumers)
 
     @property
     def read_all(self) -> bool:
@@ -100,7 +107,14 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         """Return it for somebody who may not see where the letters go: the counts alone."""
         stays = tuple(Stay("", stay.count) for stay in self.stays)
         return DryRunSummary(
-            self.at_ms, self.total, self.examined, self.go, self.stay, stays=stays, left_off=self.left_off
+            self.at_ms,
+            self.total,
+            self.examined,
+            self.go,
+            self.stay,
+            stays=stays,
+            left_off=self.left_off,
+            held_by_consumers=self.held_by_consumers,
         )
 
     def plan(
@@ -171,6 +185,7 @@ def summarize(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> DryRu
         duplicates=tuple(Duplicates(duplicate.queue, duplicate.count) for duplicate in dry_run.duplicates[:_NAMED]),
         died_in=dry_run.died_in[:_NAMED],
         gone=dry_run.gone[:_NAMED],
+        held_by_consumers=dry_run.held_by_consumers,
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from brokers.jobs.models import JobState
 from brokers.messages.replay.ledger import LetterOutcome
+from brokers.messages.unacked import describe_held
 from dashboard import formats
 from dashboard.queries.replays.dry_run import counted
 from dashboard.queries.replays.progress import Progress
@@ -95,9 +96,11 @@ def remainder(replay: Replay, progress: Progress) -> str:
     left = replay.job.counts.get("left")
     if not isinstance(left, int):
         return ""
-    stored = replay.count("to_inbox")
+    archives = replay.spec.target.kind == "inbox"
+    stored = replay.job.progress.get("at_limit", 0) if archives else replay.count("to_inbox")
     more = f" {counted(stored)} went to the inbox: returning them would have destroyed them." if stored else ""
-    return f"{counted(left)} {'remains' if left == 1 else 'remain'} in {place}.{more}"
+    held = describe_held(replay.count("held_by_consumers"))
+    return f"{counted(left)} {'remains' if left == 1 else 'remain'} in {place}.{more} {held}".strip()
 
 
 def tiles(progress: Progress, came_back: int, *, archives: bool = False) -> list[Tile]:
