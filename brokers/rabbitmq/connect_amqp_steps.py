@@ -1,7 +1,7 @@
-"""The part of *Test connection* that concerns acting: AMQP, the user that signs in there, and what it may do.
+"""The AMQP part of the connection test: the listener, the user that signs in there, and its permissions.
 
-Nothing is read and nothing is published. Permissions are tried on a queue and an exchange that don't exist: RabbitMQ
-checks them first, so that *not found* means *allowed* [measured on 3.10, 4.0 and 4.3].
+Nothing is read, published or deleted. Permissions are tested on names that don't exist: RabbitMQ checks permissions
+first, so *not found* means *allowed* [measured on 3.10, 4.0 and 4.3].
 """
 
 from __future__ import annotations
@@ -14,89 +14,97 @@ from dataclasses import replace
 
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import Address, locate
+from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict, VhostRights
+from brokers.rabbitmq.amqp.verification import STATISTICS_WAIT_S
+from brokers.rabbitmq.connect_features import Granted, features_step
+from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict
 from brokers.rabbitmq.deadline_sockets import resolve
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, NotFoundError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, NotFoundError, clipped
+from brokers.rabbitmq.permission_levels import CONFIGURE_PREFIXES, Need
 from brokers.rabbitmq.structs import Overview
 
 _NAME = "Warren: connection test"
-# Vhosts that are tried, and seconds that one may take.
 _MOST_VHOSTS = 20
-_VHOST_S = 3.0
+# No further vhost is tested after this many seconds.
+_VHOSTS_S = 6.0
+_RESOLVE_S = 3.0
 # What to do about failures that `failures` explains for the management API.
 _REMEDIES = {
-    ErrorKind.REFUSED: "Check the address: AMQP's port is 5672 unless it was changed, 5671 with TLS.",
-    ErrorKind.TLS_NOT_SPOKEN: "Enter the address with amqp://, or the port of the TLS listener (5671).",
+    ErrorKind.REFUSED: "Check the AMQP URL: the port is 5672 unless it was changed, 5671 with TLS.",
+    ErrorKind.TLS_NOT_SPOKEN: "Enter the URL with amqp://, or the port of the TLS listener (5671).",
 }
 
 
-def acting_steps(
+def amqp_steps(
     endpoint: Endpoint,
     overview: Overview,
     vhosts: Sequence[str],
-    tags: Callable[[], frozenset[str]],
+    tags_of: Callable[[Endpoint], frozenset[str]],
     left: Callable[[float], float],
 ) -> Iterator[CheckStep]:
-    """Yield the steps of the acting user, else of the watching one, of which nothing but watching is expected.
+    """Yield the steps of the management user, or of the monitoring user if there is none.
 
-    `tags` asks for the acting user's tags; `left` gives the seconds for the next step. Both raise BrokerError.
+    `tags_of` queries a user's tags; `left` returns the seconds for the next step. Both raise BrokerError.
     """
-    acting = bool(endpoint.acting_username)
     address = locate(endpoint, lambda: overview, vhosts[0])
     try:
-        rights = {vhosts[0]: _allowed(address, left(_VHOST_S))}
+        by_vhost = _test_vhosts(address, vhosts, left)
     except BrokerError as error:
         if error.kind is not ErrorKind.UNAUTHORISED:
             yield CheckStep("AMQP", Verdict.CRITICAL, error.sentence, _REMEDIES.get(error.kind, error.remedy))
             return
-        yield _reached(address, left(_VHOST_S))
-        yield CheckStep("Acting user", Verdict.CRITICAL, error.sentence, error.remedy)
+        yield _reached(address, left(_RESOLVE_S), verified=False)
+        yield CheckStep("Management user", Verdict.CRITICAL, error.sentence, error.remedy)
         return
-    yield _reached(address, left(_VHOST_S))
-    if acting:
-        yield verdicts.acting_user_step(address.username, tags())
-    ends_at = time.monotonic() + left(2 * _VHOST_S)
-
-    def try_vhost(vhost: str) -> VhostRights | None:
-        seconds = ends_at - time.monotonic()
-        return _allowed(replace(address, vhost=vhost), seconds) if seconds > 0 else None
-
-    with ThreadPoolExecutor(4, thread_name_prefix="acting") as pool:
-        others = vhosts[1:_MOST_VHOSTS]
-        answers = zip(others, pool.map(try_vhost, others), strict=True)
-        rights |= {vhost: answer for vhost, answer in answers if answer is not None}
-    yield verdicts.acting_rights_step(address.username, len(vhosts), rights, acting=acting)
+    verified = any(needs is not None for needs in by_vhost.values())
+    yield _reached(address, left(_RESOLVE_S), verified=verified)
+    if endpoint.acting_username:
+        yield CheckStep("Management user", Verdict.OK, f"{clipped(address.username, 80)} signed in.")
+    permissions = {vhost: needs or frozenset() for vhost, needs in by_vhost.items()}
+    tags = tags_of(endpoint), tags_of(endpoint.as_acting())
+    yield features_step(Granted(endpoint.acting_username, *tags, permissions, len(vhosts)))
 
 
-def _reached(listener: Address, seconds: float) -> CheckStep:
+def _reached(listener: Address, seconds: float, *, verified: bool) -> CheckStep:
     numbers = [str(address[0]) for _, address in resolve(listener.host, listener.port, seconds)]
-    return verdicts.amqp_step(listener.where, numbers, tls=listener.tls is not None)
+    return verdicts.amqp_step(listener.where, numbers, tls=listener.tls is not None, verified=verified)
 
 
-def _allowed(address: Address, seconds: float) -> VhostRights:
-    """Try what the user may do in a vhost. Raises BrokerError where it can't sign in, or can't reach the broker."""
+def _test_vhosts(
+    address: Address, vhosts: Sequence[str], left: Callable[[float], float]
+) -> dict[str, frozenset[Need] | None]:
+    """Return the user's permissions in the vhosts that were tested; None if it can't open one. Raises BrokerError."""
+    ends_at = time.monotonic() + left(_VHOSTS_S)
+    # One first, so that a wrong password fails only once.
+    found = {vhosts[0]: _permissions(address, left(STATISTICS_WAIT_S))}
+
+    def test(vhost: str) -> dict[str, frozenset[Need] | None]:
+        if time.monotonic() >= ends_at:
+            return {}
+        return {vhost: _permissions(replace(address, vhost=vhost), left(STATISTICS_WAIT_S))}
+
+    with ThreadPoolExecutor(4, thread_name_prefix="amqp-test") as pool:
+        for result in pool.map(test, vhosts[1:_MOST_VHOSTS]):
+            found |= result
+    return found
+
+
+def _permissions(address: Address, seconds: float) -> frozenset[Need] | None:
     try:
         with connect(address, _NAME, seconds) as connection:
-            reads = _is_permitted(lambda: connection.channel().get(_absent()))
-            return VhostRights(reads=reads, publishes=_publishes(connection))
+            return frozenset(need for need in (Need.READ, Need.WRITE, *CONFIGURE_PREFIXES) if _has(connection, need))
     except BrokerError as error:
         if error.kind is ErrorKind.NO_PERMISSION_ROW:
-            return VhostRights(reads=False, publishes=False)
+            return None
         raise
 
 
-def _publishes(connection: Connection) -> bool:
-    channel = connection.channel()
-    channel.publish(_absent(), b"", b"\x00\x00", b"")
-    # The answer to the next call tells what became of the message.
-    return _is_permitted(channel.confirm)
-
-
-def _is_permitted(call: Callable[[], object]) -> bool:
+def _has(connection: Connection, need: Need) -> bool:
+    absent = (CONFIGURE_PREFIXES.get(need, CONFIGURE_PREFIXES[Need.CONFIGURE]) + secrets.token_hex(16)).encode()
     try:
-        call()
+        _attempt(connection.channel(), need, absent)
     except NotFoundError:
         return True
     except ForbiddenError:
@@ -104,6 +112,12 @@ def _is_permitted(call: Callable[[], object]) -> bool:
     return True
 
 
-def _absent() -> bytes:
-    """Return a name that nothing has on any broker."""
-    return b"warren.connection-test." + secrets.token_hex(8).encode()
+def _attempt(channel: Channel, need: Need, absent: bytes) -> None:
+    if need is Need.READ:
+        channel.get(absent)
+    elif need is Need.WRITE:
+        channel.publish(absent, b"", b"\x00\x00", b"")
+        # A publish has no reply. The next call raises its error.
+        channel.confirm()
+    else:
+        channel.delete(absent, only_empty=True)

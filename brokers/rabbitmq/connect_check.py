@@ -18,7 +18,7 @@ from urllib3.exceptions import ConnectTimeoutError
 
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.capabilities import Capabilities, capabilities
-from brokers.rabbitmq.connect_amqp_steps import acting_steps
+from brokers.rabbitmq.connect_amqp_steps import amqp_steps
 from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict
 from brokers.rabbitmq.deadline_sockets import CALL, Address, connect, resolve
 from brokers.rabbitmq.endpoint import Endpoint
@@ -199,15 +199,15 @@ class _Run:
             # Most of what people have is there.
             vhosts.sort(key=lambda name: name != "/")
             if vhosts:
-                for step in acting_steps(self.endpoint, self.overview, vhosts, self.acting_tags, self.left):
+                for step in amqp_steps(self.endpoint, self.overview, vhosts, self.tags_of, self.left):
                     yield step if needed else verdicts.optional(step)
         except BrokerError as error:
             step = CheckStep("AMQP", Verdict.CRITICAL, error.sentence, error.remedy)
             yield step if needed else verdicts.optional(step)
 
-    def acting_tags(self) -> frozenset[str]:
+    def tags_of(self, endpoint: Endpoint) -> frozenset[str]:
         try:
-            return self.ask(Management.whoami, self.endpoint.as_acting()).tag_set
+            return self.ask(Management.whoami, endpoint).tag_set
         except ForbiddenError:
             return frozenset()  # a user without any tag can't even ask who it is
 

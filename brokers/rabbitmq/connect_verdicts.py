@@ -28,6 +28,15 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class FeatureCheck:
+    """Whether a feature works in all tested vhosts (ok), in some (warning) or in none (idle), and what is missing."""
+
+    name: str
+    verdict: Verdict
+    missing: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class CheckStep:
     """One step: what was found, what to do about it, and commands for a shell on the broker. `seconds` it took."""
 
@@ -39,14 +48,7 @@ class CheckStep:
     seconds: float = 0.0
     # What kind of failure ended the check here.
     kind: ErrorKind | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class VhostRights:
-    """What a user may do with every queue, or exchange, of a vhost."""
-
-    reads: bool
-    publishes: bool
+    features: tuple[FeatureCheck, ...] = ()
 
 
 def name_step(host: str, addresses: Sequence[str]) -> CheckStep:
@@ -214,78 +216,27 @@ def prometheus_steps(
             yield CheckStep(_prometheus_of(node), Verdict.CRITICAL, sentence, "Add its Prometheus address.")
 
 
-def amqp_step(where: str, addresses: Sequence[str], *, tls: bool) -> CheckStep:
-    """Say by which listener messages are read and published."""
+def amqp_step(where: str, addresses: Sequence[str], *, tls: bool, verified: bool) -> CheckStep:
+    """Report the listener for messages. `verified`: the management API showed a connection to it."""
+    broker = "It is the same broker." if verified else "No vhost could be opened, so the broker is not verified."
     if tls:
-        return CheckStep("AMQP", Verdict.OK, f"{where} speaks AMQP with TLS.")
+        return CheckStep("AMQP", Verdict.OK, f"{where} speaks AMQP with TLS. {broker}")
     if all(is_loopback(address) for address in addresses):
-        return CheckStep("AMQP", Verdict.OK, f"{where} speaks AMQP; nothing leaves this machine.")
+        return CheckStep("AMQP", Verdict.OK, f"{where} speaks AMQP; nothing leaves this machine. {broker}")
     return CheckStep(
         "AMQP",
         Verdict.WARNING,
-        f"{where} speaks AMQP without TLS: user, password and messages cross the network in the clear.",
-        "Enter the TLS listener's address with amqps:// (port 5671 unless it was changed), "
-        "or keep it so where the network between is your own.",
+        f"{where} speaks AMQP without TLS: user, password and messages cross the network in the clear. {broker}",
+        "Enter the TLS listener's URL with amqps:// (port 5671 unless it was changed), "
+        "or keep it so if the network in between is your own.",
     )
-
-
-def acting_user_step(username: str, tags: frozenset[str]) -> CheckStep:
-    """Judge the tags of the acting user, which signed in."""
-    if tags & {"policymaker", "administrator"}:
-        return CheckStep("Acting user", Verdict.OK, f"{clipped(username, 80)} signed in.")
-    return CheckStep(
-        "Acting user",
-        Verdict.WARNING,
-        f"{clipped(username, 80)} signed in, and lacks the tag policymaker. With it Warren sets a policy "
-        "that protects dead letters while somebody looks at them.",
-        "Give it the tag. The command replaces the user's tags.",
-        (set_tags_command(username, {*tags, "policymaker"}),),
-    )
-
-
-def acting_rights_step(username: str, vhosts: int, rights: Mapping[str, VhostRights], *, acting: bool) -> CheckStep:
-    """Judge where a user may read and publish; `rights` has the vhosts that were tried.
-
-    `acting`: it was entered for that. Of a watching user nothing of it is expected.
-    """
-    user = clipped(username, 80) or "The user"
-    closed = [vhost for vhost, may in rights.items() if not (may.reads and may.publishes)]
-    if not closed:
-        many = "its one vhost" if vhosts == 1 else f"all {vhosts} vhosts"
-        many = many if len(rights) == vhosts else f"{len(rights)} of {vhosts} vhosts that were tried"
-        sentence = f"{user} may read every queue and publish to every exchange in {many}."
-        return CheckStep("Acting rights", Verdict.OK, sentence)
-    if not acting:
-        sentence = f"{user} watches, and may not read and publish everywhere."
-        return CheckStep(
-            "Acting rights", Verdict.IDLE, sentence, "To look at messages and replay them, enter an acting user."
-        )
-    names = ", ".join(quoted(vhost, 60) for vhost in closed[:5]) + (" and more" if len(closed) > 5 else "")
-    where = f"{len(closed)} of {len(rights)} vhosts" if len(rights) > 1 else "its one vhost"
-    lacks = "read every queue and publish to every exchange"
-    if all(rights[vhost].reads for vhost in closed):
-        lacks = "publish to every exchange"
-    elif all(rights[vhost].publishes for vhost in closed):
-        lacks = "read every queue"
-    return CheckStep(
-        "Acting rights",
-        Verdict.WARNING,
-        f"{user} may not {lacks} in {where}: {names}.",
-        "Give it the permissions. The command replaces those that it has in the vhost.",
-        tuple(act_command(vhost, username) for vhost in closed),
-    )
-
-
-def act_command(vhost: str, username: str) -> str:
-    """Return the command that lets a user read, publish, and declare Warren's own queues in a vhost."""
-    return grant_command(vhost, username).removesuffix("'' '' ''") + "'^warren[.]safety[.]' '.*' '.*'"
 
 
 def optional(step: CheckStep) -> CheckStep:
     """Return a step of acting for a broker without an acting user: nothing is wrong where it fails."""
     if step.verdict in {Verdict.OK, Verdict.IDLE}:
         return step
-    return replace(step, verdict=Verdict.IDLE, sentence=f"{step.sentence} Watching works without.")
+    return replace(step, verdict=Verdict.IDLE, sentence=f"{step.sentence} Monitoring works without AMQP.")
 
 
 def who(user: Whoami) -> str:

@@ -170,9 +170,9 @@ def quoted(name: str, limit: int = 120) -> str:
     return f"“{clipped(name, limit)}”"
 
 
-def grant_command(vhost: str, username: str) -> str:
-    """Return the command that lets a watching user look into a vhost without giving it any right there."""
-    return f"rabbitmqctl set_permissions -p {_shell(vhost)} {_shell(username or 'USER')} '' '' ''"
+def grant_command(vhost: str, username: str, patterns: Iterable[str] = ("", "", "")) -> str:
+    """Return the command that sets configure, write and read. By default it only makes the vhost visible."""
+    return f"rabbitmqctl set_permissions -p {' '.join(map(_shell, (vhost, username or 'USER', *patterns)))}"
 
 
 def set_tags_command(username: str, tags: Iterable[str]) -> str:

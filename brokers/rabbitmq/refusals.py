@@ -9,9 +9,11 @@ from http import HTTPStatus
 
 import msgspec
 
+from brokers.rabbitmq.access_refusals import access_refused, missing_row_hint
 from brokers.rabbitmq.decoding import MalformedError, decode_one
 from brokers.rabbitmq.endpoint import Endpoint, address_of
 from brokers.rabbitmq.errors import (
+    GRANT_LEVEL,
     AnswerError,
     ErrorKind,
     ForbiddenError,
@@ -42,7 +44,7 @@ def refusal(answer: Answer, endpoint: Endpoint, *, missing_tag: str = "managemen
     who = endpoint.username or ("the token" if endpoint.token else "nobody")
     status = answer.status
     if status == HTTPStatus.UNAUTHORIZED:
-        return _unauthorised(where, who, reason, endpoint)
+        return access_refused(answer.url, reason, endpoint) or _unauthorised(where, who, reason, endpoint)
     if status == HTTPStatus.FORBIDDEN:
         return ForbiddenError(
             f"{who} may not ask {where} for that{_because(reason)}.",
@@ -61,7 +63,8 @@ def refusal(answer: Answer, endpoint: Endpoint, *, missing_tag: str = "managemen
         return NotFoundError(
             ErrorKind.NOT_FOUND,
             f"{where} does not have that{_because(reason)} (404).",
-            "It may have been deleted meanwhile, or this version does not offer it.",
+            "It may have been deleted meanwhile, or this version does not offer it."
+            + missing_row_hint(answer.url, endpoint),
             status=status,
         )
     if status >= 500:
@@ -183,6 +186,13 @@ def _unauthorised(where: str, who: str, reason: str, endpoint: Endpoint) -> Answ
             f"{who} signed in to {where}, and may not ask for that without the tag {tag}.",
             f"Give the user the tag {tag}: rabbitmqctl set_user_tags {endpoint.username or 'USER'} {tag}",
             missing_tag=tag,
+            status=401,
+        )
+    if "not authorised to access" in lowered or lowered.startswith("access refused"):
+        return ForbiddenError(
+            f"{who} signed in to {where}, but lacks a permission for this request.",
+            GRANT_LEVEL,
+            missing_tag="",
             status=401,
         )
     if "loopback" in lowered or "can only log in via localhost" in lowered:

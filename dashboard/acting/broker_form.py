@@ -36,7 +36,7 @@ _MISSING = {
     "password": "Enter the user's password.",
     "token": "Enter the token.",
     "prometheus_password": "Enter the Prometheus password.",
-    "acting_password": "Enter the password of the user for messages.",
+    "acting_password": "Enter the management user's password.",
 }
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from brokers.rabbitmq import connect_check
 from brokers.rabbitmq.connect_check import CheckStep
+from brokers.rabbitmq.connect_verdicts import FeatureCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.settings import BrokerInput, endpoint
@@ -47,6 +48,7 @@ class StepReport:
     commands: str = ""
     took: str = ""
     kind: ErrorKind | None = None
+    features: tuple[FeatureCheck, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,4 +125,6 @@ def _report(step: CheckStep) -> StepReport:
     milliseconds = f"{step.seconds * 1000:,.0f} ms" if step.seconds >= 0.001 else "under 1 ms"
     took = "" if step.verdict is connect_check.Verdict.IDLE else milliseconds
     commands = "\n".join(step.commands)
-    return StepReport(step.name, step.verdict.value, step.sentence, step.remedy, commands, took, step.kind)
+    return StepReport(
+        step.name, step.verdict.value, step.sentence, step.remedy, commands, took, step.kind, step.features
+    )

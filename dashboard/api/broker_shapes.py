@@ -147,6 +147,14 @@ class BrokerNew(BrokerChange):
     """A broker to add."""
 
 
+class FeatureStatus(Schema):
+    """Whether the broker users' permissions enable a feature."""
+
+    name: str
+    verdict: str = Field(description="ok: in all tested vhosts; warning: in some; idle: in none.")
+    missing: str
+
+
 class Step(Schema):
     """One step of a connection check."""
 
@@ -162,6 +170,7 @@ class Tested(Schema):
 
     ok: bool
     steps: list[Step]
+    features: list[FeatureStatus] = Field(description="Empty if the test ended before the step `Features`.")
 
 
 def item(facts: BrokerFacts) -> BrokerItem:
@@ -209,6 +218,11 @@ def steps(checks: Sequence[StepReport]) -> Tested:
                 commands=step.commands.splitlines(),
             )
             for step in checks
+        ],
+        features=[
+            FeatureStatus(name=feature.name, verdict=feature.verdict.value, missing=feature.missing)
+            for step in checks
+            for feature in step.features
         ],
     )
 

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import locate
-from brokers.rabbitmq.connect_amqp_steps import acting_steps
+from brokers.rabbitmq.connect_amqp_steps import amqp_steps
 from brokers.rabbitmq.connect_check import CheckStep, Verdict, check
-from brokers.rabbitmq.connect_verdicts import VhostRights
+from brokers.rabbitmq.connect_features import Granted, features_step
+from brokers.rabbitmq.connect_verdicts import FeatureCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.permission_levels import VHOST_NEEDS
 from brokers.rabbitmq.structs import Listener, Overview
 from tests.support.brokers import TestBroker
 
@@ -39,53 +42,46 @@ def steps(place: Endpoint) -> dict[str, CheckStep]:
     return {step.name: step for step in check(place)}
 
 
-@pytest.mark.parametrize(
-    ("write", "read", "said"),
-    [
-        ("", "", "read every queue and publish to every exchange"),
-        (".*", "", "read every queue"),
-        ("", ".*", "publish to every exchange"),
-        (".*", "^orders", "read every queue"),
-    ],
-)
-def test_it_names_what_the_acting_user_lacks(
-    broker: TestBroker, place: Endpoint, vhost: str, write: str, read: str, said: str
-) -> None:
-    user = place.acting_username
-    broker.api("PUT", f"permissions/{vhost}/{user}", {"configure": "", "write": write, "read": read})
-    overview = Management(place).overview()
-    # Of this vhost alone: others on the broker belong to other tests.
-    tried = acting_steps(place, overview, [vhost], lambda: frozenset({"monitoring"}), lambda most: most)
-    found = {step.name: step for step in tried}
-    assert found["AMQP"].verdict is Verdict.OK
-    assert found["Acting user"].commands == (f"rabbitmqctl set_user_tags {user} monitoring policymaker",)
-    assert found["Acting rights"].verdict is Verdict.WARNING
-    assert found["Acting rights"].sentence == f"{user} may not {said} in its one vhost: “{vhost}”."
-    assert found["Acting rights"].commands == (
-        f"rabbitmqctl set_permissions -p {vhost} {user} '^warren[.]safety[.]' '.*' '.*'",
-    )
+def test_features_follow_the_management_users_permissions(broker: TestBroker, place: Endpoint, vhost: str) -> None:
+    user, overview = place.acting_username, Management(place).overview()
+    for patterns, feature, missing in (
+        (("", "", ""), "Replay", "read on all queues, write on all exchanges"),
+        (("", ".*", "^orders"), "Replay", "read on all queues"),
+        (("", "", ".*"), "Publish", "write on all exchanges"),
+        ((r"^warren\.safety\.", ".*", ".*"), "Flow probe", "configure on warren.probe.*"),
+    ):
+        permissions = dict(zip(("configure", "write", "read"), patterns, strict=True))
+        broker.api("PUT", f"permissions/{vhost}/{user}", permissions)
+        # Of this vhost alone: others on the broker belong to other tests.
+        amqp, _, step = amqp_steps(place, overview, [vhost], lambda _: frozenset({"monitoring"}), lambda most: most)
+        assert (amqp.verdict, step.verdict) == (Verdict.OK, Verdict.WARNING)
+        assert "It is the same broker" in amqp.sentence
+        assert FeatureCheck(feature, Verdict.IDLE, f"Needs {missing} in vhost “{vhost}”.") in step.features
+        assert step.commands == (
+            f"rabbitmqctl set_user_tags {user} monitoring policymaker",
+            rf"rabbitmqctl set_permissions -p {vhost} {user} '^warren\.' '.*' '.*'",
+        )
 
 
 def test_an_administrator_needs_no_acting_user(broker: TestBroker) -> None:
     found = steps(Endpoint(broker.management, username=broker.username, password=broker.password))
     assert found["AMQP"].verdict is Verdict.OK
-    assert "Acting user" not in found
-    # Other tests' vhosts come and go on the broker.
-    assert found["Acting rights"].verdict in {Verdict.OK, Verdict.IDLE}
+    assert "Management user" not in found
+    assert FeatureCheck("Close connections", Verdict.OK) in found["Features"].features
 
 
 def test_it_expects_nothing_of_a_user_that_only_watches(broker: TestBroker, place: Endpoint) -> None:
     watching = Endpoint(broker.management, username=place.acting_username, password=place.acting_password)
-    found = steps(watching)["Acting rights"]
+    found = steps(watching)["Features"]
     assert (found.verdict, found.commands) == (Verdict.IDLE, ())
-    assert "enter an acting user" in found.remedy
+    assert "enter a management user" in found.remedy
 
 
 def test_it_tells_a_wrong_password_from_a_wrong_address(any_broker: TestBroker, place: Endpoint) -> None:
     found = steps(replace(place, acting_password="wrong"))
     assert found["AMQP"].verdict is Verdict.OK
-    assert found["Acting user"].verdict is Verdict.CRITICAL
-    assert "sign in" in found["Acting user"].sentence
+    assert found["Management user"].verdict is Verdict.CRITICAL
+    assert "sign in" in found["Management user"].sentence
     port = any_broker.management.rpartition(":")[2]
     for address, words in {
         "amqp://127.0.0.1:9": "refuses connections",
@@ -96,7 +92,7 @@ def test_it_tells_a_wrong_password_from_a_wrong_address(any_broker: TestBroker, 
         assert found["AMQP"].verdict is Verdict.CRITICAL
         assert words in found["AMQP"].sentence
         assert "management" not in found["AMQP"].remedy
-        assert "Acting user" not in found
+        assert "Management user" not in found
 
 
 def test_no_password_leaves_tls_for_a_listener_that_nobody_entered() -> None:
@@ -113,12 +109,15 @@ def test_no_password_leaves_tls_for_a_listener_that_nobody_entered() -> None:
 
 
 def test_it_warns_of_amqp_in_the_clear() -> None:
-    assert verdicts.amqp_step("rabbit:5672", ["10.0.0.7"], tls=False).verdict is Verdict.WARNING
-    assert verdicts.amqp_step("rabbit:5672", ["127.0.0.1", "::1"], tls=False).verdict is Verdict.OK
-    assert verdicts.amqp_step("rabbit:5671", ["10.0.0.7"], tls=True).verdict is Verdict.OK
+    step = partial(verdicts.amqp_step, "rabbit:5672", verified=True)
+    assert step(["10.0.0.7"], tls=False).verdict is Verdict.WARNING
+    assert step(["127.0.0.1", "::1"], tls=False).verdict is Verdict.OK
+    assert step(["10.0.0.7"], tls=True).verdict is Verdict.OK
 
 
-def test_it_says_how_many_vhosts_were_tried() -> None:
-    found = {f"v{number}": VhostRights(reads=True, publishes=True) for number in range(20)}
-    said = verdicts.acting_rights_step("mover", 45, found, acting=True).sentence
-    assert "in 20 of 45 vhosts that were tried" in said
+def test_a_feature_can_work_in_only_some_tested_vhosts() -> None:
+    tags = frozenset({"administrator"})
+    step = features_step(Granted("mover", tags, tags, {"open": VHOST_NEEDS, "closed": frozenset()}, 45))
+    assert "Tested in 2 of 45 vhosts" in step.sentence
+    assert FeatureCheck("Publish", Verdict.WARNING, "Needs write on all exchanges in vhost “closed”.") in step.features
+    assert [command.split()[1:4] for command in step.commands] == [["set_permissions", "-p", "closed"]]

@@ -66,8 +66,8 @@ def changed(path: str, behaviour: Behaviour) -> dict[str, CheckStep]:
 def test_it_goes_through_all_steps_of_a_real_broker(broker: TestBroker, watcher: tuple[str, str], vhost: str) -> None:
     found = steps(Endpoint(broker.management, username=watcher[0], password=watcher[1]))
     node = broker.nodes[0]["name"]
-    assert list(found) == [*ORDER[:-2], f"Prometheus of {node}", "AMQP", "Acting rights"]
-    assert {name for name, step in found.items() if step.verdict is not Verdict.OK} <= {"Rights", "Acting rights"}
+    assert list(found) == [*ORDER[:-2], f"Prometheus of {node}", "AMQP", "Features"]
+    assert {name for name, step in found.items() if step.verdict is not Verdict.OK} <= {"Rights", "Features"}
     assert f"RabbitMQ {broker.version}." in found["Plugins"].sentence
     assert "It answers at http://127.0.0.1:" in found[f"Prometheus of {node}"].sentence
     # Other tests' vhosts stand on the broker too, and the watcher has a row in `/` and in this test's only.
@@ -123,7 +123,7 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
     found = checked(well, listening)
     assert {name for name, step in found.items() if step.verdict is not Verdict.OK} == {"AMQP"}
     assert found["AMQP"].verdict is Verdict.IDLE
-    assert "does not listen for AMQP now. Watching works without." in found["AMQP"].sentence
+    assert "does not listen for AMQP now. Monitoring works without AMQP." in found["AMQP"].sentence
     assert found["Rights"].sentence == "watch has the tag monitoring and looks into its one vhost."
 
 
