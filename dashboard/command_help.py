@@ -20,6 +20,7 @@ COMMANDS: Final = {
     },
     "Messages, rules and access": {
         "route": "say where a message would go",
+        "definitions": "export, compare or import a broker's definitions",
         "load": "send many messages through a broker, and say how long they take",
         "messages": "look at the messages of a queue, export them, or publish some",
         "replay": "send dead letters back to work",

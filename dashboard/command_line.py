@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from tempfile import TemporaryDirectory
+from typing import NoReturn
 
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
@@ -44,10 +45,18 @@ def main() -> None:
         missing = f"You may not read {error.filename}. Run this as the user that Warren runs as."
     if missing:
         # Before the settings make a folder and a key in it.
-        sys.exit(missing)
+        _fail(arguments[0], missing)
     try:
         execute_from_command_line(sys.argv)
     except ImproperlyConfigured as error:
-        sys.exit(_NO_DRIVER if "psycopg" in str(error) else str(error))
+        _fail(arguments[0], _NO_DRIVER if "psycopg" in str(error) else str(error))
     except KeyboardInterrupt:
         sys.exit(130)  # as the shell has it for Ctrl-C
+
+
+def _fail(command: str, message: str) -> NoReturn:
+    if command != "definitions":
+        sys.exit(message)
+    # For this command, exit status 1 means drift.
+    sys.stderr.write(f"{message}\n")
+    sys.exit(2)

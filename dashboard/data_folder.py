@@ -22,6 +22,7 @@ _NEED_DATABASE = frozenset(
         "first_admin",
         "doctor",
         "rules",
+        "definitions",
         "replay",
         "messages",
         "access",

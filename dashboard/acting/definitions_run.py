@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from brokers.rabbitmq.definitions.comparison import Difference, Status, compare
 from brokers.rabbitmq.definitions.import_calls import send_records
-from brokers.rabbitmq.definitions.import_plan import Batch, plan_import
-from brokers.rabbitmq.definitions.sections import VHOSTS
+from brokers.rabbitmq.definitions.import_plan import Batch, plan_import, restore_user_steps
+from brokers.rabbitmq.definitions.sections import USERS, VHOSTS
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, RejectedError, clipped
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.secrets import hide_secrets
@@ -63,16 +63,24 @@ class ImportRun:
         return True
 
     def _send(self, batch: Batch) -> None:
+        # Each batch has two positions in the undo log: one for undo steps recorded here, and one for the runner's.
+        runner, position, first = self.runner, 2 * self.position, batch.differences[0]
         if batch.step is None:
-            self.runner.record_undo(self.position, batch.label, batch.undo_steps())
-            for difference, error in send_records(self.runner.calls.client, batch.differences):
+            runner.record_undo(position, batch.label, batch.undo_steps())
+            for difference, error in send_records(runner.calls.client, batch.differences):
                 self._reject(difference, error)
-            self.runner.finish(self.position)
+            runner.finish(position)
             return
+        # The operation that deletes a user has no undo of its own.
+        deletes_user = first.section is USERS
+        if deletes_user:
+            runner.record_undo(position, batch.label, restore_user_steps(runner.calls.read, first.subject))
         try:
-            self.runner.run(self.position, batch.step)
+            runner.run(position + 1, batch.step)
         except (RejectedError, NotFoundError, InvalidValuesError) as error:
-            self._reject(batch.differences[0], error)
+            self._reject(first, error)
+        if deletes_user:
+            runner.finish(position)
 
     def _reject(self, difference: Difference, error: Exception) -> None:
         self.errors[difference.key] = self._explain(error)

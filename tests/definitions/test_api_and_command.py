@@ -16,6 +16,7 @@ from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.topology.models import DefinitionsUpload
 from dashboard.accounts.models import Role
 from dashboard.acting import definitions_import, definitions_run
+from tests.accounts.test_commands import manage
 from tests.api.conftest import api_of
 from tests.definitions.conftest import post, queue_names, run_jobs, with_queues
 from tests.support.builders import make_user
@@ -52,6 +53,7 @@ def test_bad_requests_change_nothing(shop, api, any_broker, vhost):
     assert queue_names(any_broker, vhost) == []
 
 
+@pytest.mark.slow
 def test_a_job_reports_progress_resumes_and_can_be_canceled(shop, api, any_broker, vhost, monkeypatch):
     monkeypatch.setattr(definitions_import, "MAX_INLINE", 1)
     monkeypatch.setattr(import_plan, "_CHUNK_SIZE", 1)
@@ -121,3 +123,10 @@ def test_exit_status_tells_drift_from_an_error(shop, any_broker, vhost, tmp_path
     path.write_text(json.dumps(with_queues("a", durable=False)))
     status, output = command("import", "shop", path, *scope)
     assert (status, output.splitlines()[:2]) == (1, [f"! queue a in {vhost}", "    durable: true → false"])
+
+
+@pytest.mark.slow
+def test_a_wrong_data_folder_is_an_error_and_not_drift(tmp_path):
+    ended = manage(tmp_path / "mistyped", "definitions", "diff", "shop", "definitions.json")
+    assert ended.returncode == 2
+    assert "There is no database" in ended.stderr

@@ -64,6 +64,11 @@ def changes(section: str, in_file: dict[str, Any], on_broker: dict[str, Any]) ->
         ("users", {**USER, "limits": {"max-channels": 1}}, {**USER, "limits": {"max-channels": 1}}),
         ("users", {"name": "app", "tags": "a,b"}, {**USER, "password_hash": hash_password("")}),
         ("vhosts", {"name": "v", "tags": "b,a"}, {"name": "v", "metadata": {"tags": ["a", "b"], "description": ""}}),
+        (
+            "vhosts",
+            {"name": "v", "description": "a", "metadata": {"description": "b"}},
+            {"name": "v", "description": "b"},
+        ),
         ("vhosts", {"name": "v"}, {"name": "v", "metadata": {"default_queue_type": "classic"}}),
         ("vhosts", {"name": "v", "metadata": {"default_queue_type": "classic"}}, {"name": "v"}),
     ],
@@ -194,6 +199,7 @@ def test_secrets_are_hidden_on_both_sides():
     assert text.count("hidden part differs") == 3
 
 
+@pytest.mark.slow
 def test_ten_thousand_differences_fit_a_form_and_a_selection_is_bound_to_them():
     file = {"vhosts": VHOSTS, "exchanges": [EXCHANGE], **with_queues(*map(str, range(10_000)), vhost="/")}
     comparison = against(file)

@@ -7,6 +7,9 @@ from typing import Any
 import pytest
 
 from brokers.topology import definition_copies
+from dashboard.accounts.audit import by_command
+from dashboard.acting import definitions, definitions_import, undo
+from dashboard.confirmations.contract import Consent
 from tests.definitions.conftest import (
     PASSWORD,
     Namespace,
@@ -58,6 +61,7 @@ def test_a_whole_broker_file_gives_the_same_broker(broker, namespace, api):
         assert not any(entry["problem"] for entry in again["left_out"])
 
 
+@pytest.mark.slow
 def test_changed_users_vhosts_and_parameters_are_imported_and_undone(broker, namespace, api):
     shop, prefix = watched(broker), namespace.prefix
     file = whole_broker_file(broker, prefix)
@@ -91,14 +95,37 @@ def test_changed_users_vhosts_and_parameters_are_imported_and_undone(broker, nam
     assert namespace.own(after) == namespace.own(before)
 
 
+@pytest.mark.slow
+def test_deleted_objects_of_every_kind_come_back_with_undo(broker, namespace):
+    shop, actor = watched(broker), by_command()
+    broker.api("POST", "definitions", whole_broker_file(broker, namespace.prefix))
+    before = broker_state(namespace)
+    comparison = definitions.diff(actor, shop, "", {"users": []})
+    # Permissions aren't selected: RabbitMQ deletes them with their user.
+    selected = [
+        row
+        for row in comparison.differences
+        if row.can_apply and namespace.own([row.subject]) and "permission" not in row.section.kind
+    ]
+    result = definitions_import.start_import(actor, shop, "", selected, Consent(expected_messages=0))
+    assert (result.applied, result.failures) == (len(selected), [])
+    emptied = broker_state(namespace)
+    assert not any(emptied[name] for name in ("users", "queues", "bindings", "policies", "parameters"))
+    undo.undo(actor, shop, result.entry_id)
+    assert broker_state(namespace) == before
+
+
 def test_rejected_records_are_named_and_the_rest_is_imported(broker, namespace, api):
     shop, vhost = watched(broker), broker.make_vhost(namespace.prefix)
+    broker.api("PUT", f"queues/{vhost}/a", {"durable": True})
     file = with_queues("a", "b", "c", "d", "e")
     file["queues"][1]["arguments"] = {"x-max-length": "many"}
     file["bindings"] = [{"source": "amq.topic", "destination": name} for name in "ab"]
     file["policies"] = [
         {"name": "ha", "pattern": "^x", "definition": {"ha-mode": "all"}},
         {"name": "typo", "pattern": "^x", "definition": {"max-lenght": 1}},
+        {"name": "text", "pattern": ".*", "definition": {"max-length": "many"}},
+        {"name": "glob", "pattern": "*", "definition": {"max-length": 1}},
         {"name": "ttl", "pattern": "^x", "definition": {"message-ttl": 1}},
     ]
     response = post(api, shop, "import", file, vhost=vhost)
@@ -109,10 +136,12 @@ def test_rejected_records_are_named_and_the_rest_is_imported(broker, namespace, 
     # RabbitMQ 3.10 skips the binding and reports success.
     assert [text.partition(":")[0] for text in result["failures"]] == [
         "policy typo",
+        "policy text",
+        "policy glob",
         "queue b",
         "binding amq.topic → b",
     ]
-    assert "x-max-length" in result["failures"][1]
+    assert "x-max-length" in result["failures"][3]
     assert queue_names(broker, vhost) == ["a", "c", "d", "e"]
     assert len(broker.api("GET", f"policies/{vhost}")) == 1 + mirrors
 

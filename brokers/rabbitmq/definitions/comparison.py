@@ -214,7 +214,11 @@ class _Comparer:
         return record
 
     def _expected_vhost(self, record: Record, current: Record | None) -> Record:
-        settings = vhost_settings(record)
+        # Versions that can protect a vhost apply its metadata last, over the top-level keys.
+        overrides = {
+            key: value for key, value in record["metadata"].items() if key in ("description", "tags") and value
+        }
+        settings = vhost_settings(record | overrides if self.version >= _PROTECTS_VHOSTS else record)
         if self.version and self.version < _PROTECTS_VHOSTS and settings.pop("protected_from_deletion", None):
             what = f"deletion protection of vhost {record['name']}"
             self.result.left_out.append(LeftOut(what, f"RabbitMQ {self.current.version} doesn’t have this feature."))

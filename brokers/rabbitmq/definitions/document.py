@@ -218,6 +218,7 @@ def _add(definitions: Definitions, section: Section, raw: Mapping[str, Any]) -> 
 def _check(section: Section, record: Record) -> None:
     if section is VHOSTS:
         vhost_tags(record)
+        vhost_tags({"metadata": record["metadata"]})
         if not isinstance(record.get("tracing", False), bool):
             raise InvalidRecordError("“tracing” must be true or false.")
     elif section is BINDINGS and record["destination_type"] not in ("queue", "exchange"):

@@ -28,7 +28,8 @@ def export_definitions(client: Client, vhost: str | None) -> dict[str, Any]:
     RabbitMQ's own import accepts the result. Lists are sorted, so that equal definitions give equal files.
     """
     scope = [] if vhost is None else [vhost]
-    vhosts = _get(client, ["vhosts"], list[Record], columns=_VHOST_COLUMNS, disable_stats="true")
+    vhosts = _get(client, ["vhosts"], list[Record | list[Any]], columns=_VHOST_COLUMNS, disable_stats="true")
+    # A vhost that is being deleted is listed without its name.
     live = {row["name"]: row for row in vhosts if "name" in row}
     if vhost is not None and vhost not in live:
         raise NotFoundError(ErrorKind.NOT_FOUND, f"There is no vhost {quoted(vhost)}.", "Create it first.", status=404)

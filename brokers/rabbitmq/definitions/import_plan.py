@@ -1,4 +1,4 @@
-"""The calls that resolve a list of differences, and the steps that undo them. Pure.
+"""The calls that resolve a list of differences, and the steps that undo them.
 
 Records go to RabbitMQ's own import endpoint in chunks. Policy changes and deletions can destroy messages, so each of
 them is a step of its own, which the step runner counts and checks.
@@ -14,15 +14,17 @@ from typing import Any, Final
 from brokers.rabbitmq.definitions.comparison import Difference, Status
 from brokers.rabbitmq.definitions.sections import (
     PARAMETERS,
+    PERMISSIONS,
     POLICIES,
     SECTIONS,
+    TOPIC_PERMISSIONS,
     USERS,
     VHOSTS,
     Record,
     Section,
 )
 from brokers.rabbitmq.definitions.settings import settings_of, vhost_tags
-from brokers.rabbitmq.operations.operation import Step
+from brokers.rabbitmq.operations.operation import Read, Step
 
 # Records per call. Creating a vhost or starting a shovel takes much longer than the rest.
 _CHUNK_SIZES: Final = {VHOSTS: 20, PARAMETERS: 50}
@@ -69,6 +71,14 @@ def plan_import(differences: Sequence[Difference]) -> list[Batch]:
         )
     )
     return batches + [Batch((extra,), _delete_step(extra.section, extra.subject)) for extra in extras]
+
+
+def restore_user_steps(read: Read, user: Record) -> list[Step]:
+    """Return the steps that restore a user with the permissions that RabbitMQ deletes along with it."""
+    steps = [_set_step(USERS, user)]
+    for section, path in ((PERMISSIONS, "permissions"), (TOPIC_PERMISSIONS, "topic-permissions")):
+        steps += [_set_step(section, row) for row in read("users", user["name"], path) or ()]
+    return steps
 
 
 def describe_undo(differences: Sequence[Difference]) -> str:
