@@ -18,6 +18,7 @@ from dashboard.acting import undo as undoing
 from dashboard.acting.outcome_checks import OutcomePendingError
 from dashboard.api.auth import actor, rights
 from dashboard.api.confirmation import CONFIRMATION_FIELDS, Confirmable, PreviewOut
+from dashboard.api.openapi import problem_answer
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import refuse_unknown
 from dashboard.confirmations.preview import Preview
@@ -113,6 +114,7 @@ def _add(operation: Operation) -> None:
         operation_id=operation.name.replace(".", "_"),
         summary=operation.title,
         description=f"{operation.says} Requires {_RIGHTS[operation.right]}.{more}{lasting}",
+        openapi_extra={"responses": {504: problem_answer(504)}},
         tags=["operations"],
     )(view)
 

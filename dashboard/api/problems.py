@@ -30,6 +30,7 @@ SENTENCES: dict[int, str] = {
     429: "Too many requests; wait for as long as Retry-After says.",
     500: "Warren failed at this. Its log says why.",
     503: "Warren can't answer now.",
+    504: "Outcome unknown: the broker did not respond, but it may still make the change.",
 }
 
 

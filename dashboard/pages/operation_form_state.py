@@ -95,7 +95,9 @@ class FormState:
         if initial is None:
             entered = [f.name for f in fields if posted.get(f.name, "") not in {"", forms.default_text(f)}]
             self.texts = {**stored, **{name: posted[name] for name in entered}}
-            raise ActRefusedError("This already exists. The form now shows its settings and your entries. Save again to change it.")
+            raise ActRefusedError(
+                "This already exists. The form now shows its settings and your entries. Save again to change it."
+            )
         untouched = [f.name for f in fields if forms.is_same_text(f, posted.get(f.name, ""), initial.get(f.name, ""))]
         self.texts = {**posted, **{name: stored[name] for name in untouched if name in stored}}
         return forms.edited_values(self.operation, posted, initial, stored)

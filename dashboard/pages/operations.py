@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import json
-from contextlib import suppress
-from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Any
 from urllib.parse import urlencode, urlsplit
 
-import msgspec
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
@@ -21,22 +16,20 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers import leases
 from brokers.jobs.models import Job
-from brokers.rabbitmq.operations.documents import keys_without_field
-from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
+from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, ActRefusedError, by_request
+from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
-from dashboard.acting.operation_form import fields_shown
-from dashboard.pages.operation_form_state import FormState
 from dashboard.acting import operations as acting
 from dashboard.acting import undo as undoing
+from dashboard.acting.operation_form import fields_shown
 from dashboard.acting.outcome_checks import OutcomePendingError
 from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.pages.confirmation import Prompt, confirmation_page, consent_of, prompt_for
+from dashboard.pages.confirmation import confirmation_page, consent_of, prompt_for
+from dashboard.pages.operation_form_state import FormState
 from dashboard.pages.responses import local_path
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.operations.effects import describe_undo

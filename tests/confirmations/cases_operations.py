@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from functools import partial
-
 from urllib.parse import quote, urlsplit
 
 import pika
@@ -211,7 +210,9 @@ CASES = [
         preview=by_token("connection.close", name=lambda _: CLIENT.name),
         operations=("connection.close",),
     ),
-    client_case("delete a user", preview=by_token("user.delete", name=lambda _: CLIENT.user), operations=("user.delete",)),
+    client_case(
+        "delete a user", preview=by_token("user.delete", name=lambda _: CLIENT.user), operations=("user.delete",)
+    ),
     Case("bulk delete", BULK, partial(bulk, operation="queue.delete", button="Delete 1 queue"), prepare=poll),
     Case("bulk purge in a job", BULK, bulk_job, prepare=poll),
     policy_case("undo a raised limit", UNDO, undo_page, prepare=raise_a_limit),

@@ -14,10 +14,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.api.conftest import api_of
 from tests.collect.conftest import Tick, register
-from tests.support.pages import Page
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.collected import wait_until
+from tests.support.pages import Page
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Connect = Callable[[str], pika.BlockingConnection]

@@ -1,13 +1,25 @@
 """Somebody else acts between an operation and its preview or its undoing."""
 
+import hashlib
+import io
+import json
+from datetime import timedelta
+
 import pytest
+from cryptography.fernet import Fernet
+from django.core.management import call_command
+from django.utils import timezone
 
 from brokers.rabbitmq.operations.table import OPERATIONS
+from dashboard.accounts import undo_log
 from dashboard.accounts.audit import ActRefusedError, by_command
+from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.acting import operations
 from dashboard.acting.undo import undo
 from dashboard.confirmations.contract import UNCHECKED
+from tests.support.builders import make_user
 from tests.support.letters import watched
+from tests.support.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -41,3 +53,89 @@ def test_undo_keeps_an_exchange_that_a_colleague_has_bound(broker, vhost):
     broker.api("POST", f"bindings/{vhost}/e/dlx/e/amq.fanout", {})
     with pytest.raises(ActRefusedError, match="has new bindings"):
         undo(by_command(), shop, done.entry_id)
+
+
+def test_form_keeps_a_colleagues_change_and_reports_a_conflict(any_broker, vhost):
+    path, policy = f"policies/{vhost}/limits", {"pattern": "^a", "priority": 1, "definition": {"max-length": 5}}
+    any_broker.api("PUT", path, policy)
+    client, base = signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{watched(any_broker).pk}"
+    form = Page.open(client, f"{base}/operations/policy.set", vhost=vhost, name="limits")
+    policy_page = Page.open(client, f"{base}/policies", vhost=vhost, policy="limits")
+    any_broker.api("PUT", path, {**policy, "pattern": "^theirs"})
+    assert "Someone has changed this policy since you opened it" in policy_page.press("Save", priority="3").text
+    assert "Someone has changed this to ^theirs." in form.press("Set a policy", pattern="^mine").text
+    form.press("Set a policy", priority="2")
+    blank = Page.open(client, f"{base}/operations/policy.set", vhost=vhost)
+    assert (
+        "This already exists."
+        in blank.press("Set a policy", name="limits", pattern="x", definition='{"expires": 1}').text
+    )
+    stored = any_broker.api("GET", path)
+    assert {key: stored[key] for key in policy} == {**policy, "pattern": "^theirs", "priority": 2}
+
+
+def test_undo_keeps_the_queue_type_after_the_vhosts_default_has_changed(broker, vhost, amqp):
+    shop = watched(broker)
+    amqp.channel().queue_declare("mails", durable=True)
+    done = operations.run(by_command(), shop, OPERATIONS["queue.delete"], {"vhost": vhost, "name": "mails"}, UNCHECKED)
+    broker.api("PUT", f"vhosts/{vhost}", {"default_queue_type": "quorum"})
+    undo(by_command(), shop, done.entry_id)
+    assert broker.api("GET", f"queues/{vhost}/mails?disable_stats=true")["type"] == "classic"
+
+
+def test_confirmation_says_what_undo_cannot_restore(broker, vhost, amqp):
+    shop, channel = watched(broker), amqp.channel()
+    generated = channel.queue_declare("", durable=True).method.queue
+    channel.queue_declare("mails", durable=True)
+    channel.queue_bind("mails", "amq.headers", arguments={"id": b"\xff"})
+
+    def undo_of(name):
+        return operations.preview(by_command(), shop, OPERATIONS["queue.delete"], {"vhost": vhost, "name": name}).undo
+
+    assert undo_of(generated) == "This can’t be undone. Only RabbitMQ can create names that start with amq."
+    assert "The binding from amq.headers to mails is not restored." in undo_of("mails")
+
+
+def test_entry_of_a_released_version_can_still_be_undone(any_broker, vhost):
+    """The intent is as 5bc6b26d stored it after changing a policy's priority from 1 to 2."""
+    shop, path = watched(any_broker), f"policies/{vhost}/limits"
+    old = {
+        "vhost": vhost,
+        "name": "limits",
+        "pattern": "^a",
+        "apply_to": "all",
+        "priority": 1,
+        "definition": {"expires": 9},
+    }
+    result = hashlib.sha256(json.dumps([{**old, "priority": 2}], sort_keys=True).encode()).hexdigest()
+    intent = {"undo": [{"operation": "policy.set", "values": old}], "result": result}
+    entry = AuditEntry.objects.create(action="policy.set", broker=shop, vhost=vhost, intent=intent, outcome="done")
+    any_broker.api("PUT", path, {"pattern": "^a", "priority": 3, "definition": {"expires": 9}})
+    with pytest.raises(ActRefusedError, match="Someone has changed this since"):
+        undo(by_command(), shop, entry.pk)
+    any_broker.api("PUT", path, {"pattern": "^a", "priority": 2, "definition": {"expires": 9}})
+    undo(by_command(), shop, entry.pk)
+    assert any_broker.api("GET", path)["priority"] == 1
+
+
+def test_undo_steps_are_encrypted_survive_key_rotation_and_expire(any_broker, vhost, settings):
+    shop, name = watched(any_broker), f"uri-{vhost}"
+    any_broker.api("PUT", f"global-parameters/{name}", {"value": "amqps://far?password=KEY-PASSPHRASE"})
+    try:
+        setter = OPERATIONS["global_parameter.set"]
+        done = operations.run(
+            by_command(), shop, setter, {"name": name, "value": "amqps://far?password=NEW-PASSPHRASE"}
+        )
+        assert "PASSPHRASE" not in str([*AuditEntry.objects.values(), *AuditStep.objects.values()])
+        new_key = Fernet.generate_key().decode()
+        settings.WARREN_SECRET_KEYS = [new_key, *settings.WARREN_SECRET_KEYS]
+        call_command("rotate_keys", stdout=io.StringIO())
+        settings.WARREN_SECRET_KEYS = [new_key]
+        shop.refresh_from_db()
+        undo(by_command(), shop, done.entry_id)
+        assert any_broker.api("GET", f"global-parameters/{name}")["value"].endswith("KEY-PASSPHRASE")
+    finally:
+        any_broker.api("DELETE", f"global-parameters/{name}")
+    AuditStep.objects.filter(entry=done.entry_id).update(created_at=timezone.now() - timedelta(days=31))
+    undo_log.delete_expired()
+    assert [row.entry.action for row in AuditStep.objects.all()] == ["global_parameter.set.undo"]

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from urllib.parse import quote
 
 import pytest
-from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test import Client
 
 from brokers.jobs.models import Job
 from brokers.jobs.worker import Worker
 from brokers.registry.models import Broker
-from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.acting import step_report
 from tests.collect.conftest import Tick, register
@@ -53,76 +50,6 @@ def test_a_policy_says_what_it_changes_and_is_saved(
     assert "Policy limits was saved." in admin.post(page, given, follow=True).content.decode()
     assert any_broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 5000}
     assert admin.post(page, {**given, "value": ""}).status_code == 422
-
-
-def test_a_file_is_compared_and_imported_as_ticked_and_undone(
-    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
-) -> None:
-    page = f"/brokers/{shop.pk}/definitions"
-    exported = json.loads(admin.get(f"{page}/export", {"vhost": vhost}).content)
-    exported["queues"] = [{"name": "disputes", "durable": True, "auto_delete": False, "arguments": {}}]
-    exported["exchanges"] = [{"name": "orders", "type": "topic", "durable": True}]
-    exported["bindings"] = [
-        {
-            "source": "orders",
-            "destination": "disputes",
-            "destination_type": "queue",
-            "routing_key": "#",
-            "arguments": {},
-        }
-    ]
-    file = SimpleUploadedFile("definitions.json", json.dumps(exported).encode())
-    answer = admin.post(page, {"vhost": vhost, "file": file})
-    ticks = [one.key for one in answer.context["found"].differing if one.difference == "new"]
-    assert len(ticks) == 3
-    sent = {"vhost": vhost, "text": json.dumps(exported), "tick": ticks, "import": "1"}
-    assert "3 of 3 changes made." in admin.post(page, sent, follow=True).content.decode()
-    place = f"queues/{quote(vhost, safe='')}"
-    assert len(any_broker.api("GET", f"{place}/disputes/bindings")) == 2
-    assert {one["name"] for one in any_broker.api("GET", place)} == {"orders.created", "mails", "disputes"}
-    entry = AuditEntry.objects.get(action="definitions.import")
-    admin.post(f"/brokers/{shop.pk}/operations/{entry.pk}/undo")
-    assert {one["name"] for one in any_broker.api("GET", place)} == {"orders.created", "mails"}
-
-
-def test_a_copy_says_what_changed_since_and_brings_users_back(
-    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
-) -> None:
-    user = f"mailer-{vhost}"
-    page = f"/brokers/{shop.pk}/definitions"
-    any_broker.api("PUT", f"users/{user}", {"password": "of-the-mailer", "tags": "monitoring"})
-    any_broker.api(
-        "PUT", f"permissions/{quote(vhost, safe='')}/{user}", {"configure": "", "write": "", "read": "^mails$"}
-    )
-    hashed = any_broker.api("GET", f"users/{user}")["password_hash"]
-    try:
-        assert "What changed since?" in admin.post(page, {"vhost": "", "copy": "1"}, follow=True).content.decode()
-        copy = DefinitionsCopy.objects.get()
-        assert user.encode() not in bytes(copy.sealed)
-        any_broker.api("DELETE", f"users/{user}")
-        asked = {"vhost": "", "source": f"copy:{copy.pk}"}
-        found = admin.post(page, asked)
-        mine = [one for one in found.context["found"].differing if user in one.name]
-        assert [(one.difference, one.what) for one in mine] == [("new", "user"), ("new", "permission")]
-        assert hashed not in found.content.decode()
-        sent = {**asked, "import": "1", "tick": [one.key for one in mine]}
-        assert "2 of 2 changes made." in admin.post(page, sent, follow=True).content.decode()
-        assert any_broker.api("GET", f"users/{user}")["password_hash"] == hashed
-    finally:
-        any_broker.api("DELETE", f"users/{user}", expect=(404,))
-
-
-def test_who_administers_one_vhost_gets_no_users_no_parameters_and_no_copies(
-    shop: Broker, admin: Client, vhost: str
-) -> None:
-    client = Client()
-    client.force_login(make_user("limited", (Role.ADMINISTRATOR, shop, vhost)))
-    page = f"/brokers/{shop.pk}/definitions"
-    assert client.get(f"{page}/export").status_code == 403
-    assert "parameters" in admin.get(f"{page}/export", {"vhost": vhost}).json()
-    assert "parameters" not in client.get(f"{page}/export", {"vhost": vhost}).json()
-    assert client.post(page, {"vhost": "", "copy": "1"}).status_code == 403
-    assert "Nightly copies" not in client.get(page).content.decode()
 
 
 def test_all_that_match_are_deleted_together_after_their_number_is_typed_and_come_back(

@@ -17,11 +17,11 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
 from tests.api.conftest import api_of
 from tests.collect.conftest import Tick, register
-from tests.support.pages import Page
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.collected import wait_until
+from tests.support.pages import Page
 
 VALUE = {
     "src-queue": "orders",

@@ -64,7 +64,8 @@ class Page:
 class _Form:
     def __init__(self, action: str) -> None:
         self.action = action
-        self.fields: dict[str, str] = {}
+        # A name that occurs more than once has a list.
+        self.fields: dict[str, Any] = {}
 
 
 class _Parser(HTMLParser):
@@ -84,7 +85,9 @@ class _Parser(HTMLParser):
         if tag == "form":
             self._form = _Form(given.get("action", ""))
         elif tag == "input" and _is_sent(given):
-            self._form.fields[given["name"]] = given.get("value", "")
+            fields, name, value = self._form.fields, given["name"], given.get("value", "")
+            earlier = fields.get(name, [])
+            fields[name] = [*([earlier] if isinstance(earlier, str) else earlier), value] if name in fields else value
 
     def handle_endtag(self, tag: str) -> None:
         given, start = self._begun.get(tag, ({}, len(self.words)))

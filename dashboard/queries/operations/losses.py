@@ -135,8 +135,7 @@ def _queues_of_connections(counter: QueueCounter, vhost: str, connections: Colle
         consuming[consumer["queue"]["name"]].append((consumer.get("channel_details") or {}).get("connection_name", ""))
     for queue in temporary:
         if queue.get("exclusive"):
-            owner = counter.statistics(vhost).get(queue["name"], {}).get("owner_pid_details") or {}
-            if owner.get("name") in connections:
+            if counter.owner(vhost, queue["name"]) in connections:
                 yield _deletion(counter, queue, "This exclusive queue is deleted with its connection.")
         elif _all_among(consuming[queue["name"]], connections):
             yield _deletion(counter, queue, "This auto-delete queue is deleted with its last consumer.")

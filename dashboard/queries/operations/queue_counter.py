@@ -23,7 +23,7 @@ from brokers.registry.models import Broker
 # RabbitMQ's default interval, and a little more.
 STATISTICS_INTERVAL_S: Final = 5.5
 _TOTALS: Final = {"disable_stats": "true", "enable_queue_totals": "true"}
-_COLUMNS: Final = "name,consumers,messages,messages_ready,message_bytes_ready,owner_pid_details"
+_COLUMNS: Final = "name,consumers,messages,messages_ready,message_bytes_ready"
 # A vhost's list is reused for this many times as long as it took, so that a large bulk action stays linear.
 _REUSE_FACTOR: Final = 10
 
@@ -54,6 +54,7 @@ class QueueCounter:
         self.calls = OperationCalls(acting_client(broker))
         self._statistics_due = time.monotonic() + STATISTICS_INTERVAL_S if patient else 0.0
         self._lists: dict[tuple[str, str], tuple[float, Any]] = {}
+        self._owners: dict[tuple[str, str], str] = {}
         self._connection: Connection | None = None
         self._channel: Channel | None = None
         self._vhost: str | None = None
@@ -87,6 +88,13 @@ class QueueCounter:
     def consumers(self, vhost: str) -> list[Record]:
         """Return a vhost's consumers."""
         return list(self._reuse("consumers", vhost, lambda: self.monitor_read("consumers", vhost) or ()))
+
+    def owner(self, vhost: str, name: str) -> str:
+        """Return the connection that owns an exclusive queue, or "" if RabbitMQ has not reported it yet."""
+        if not self._owners.get((vhost, name)):
+            record = self.monitor_read("queues", vhost, name, columns="owner_pid_details") or {}
+            self._owners[vhost, name] = (record.get("owner_pid_details") or {}).get("name", "")
+        return self._owners[vhost, name]
 
     def queue(self, vhost: str, name: str) -> Record | None:
         """Return a queue with its totals, or None if it doesn't exist."""

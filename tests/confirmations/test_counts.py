@@ -1,0 +1,149 @@
+"""What a preview counts, on a real broker, and what a confirmation covers."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from django.utils import timezone
+
+from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.operations.operation import Step
+from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import by_command
+from dashboard.accounts.models import Role
+from dashboard.acting import operations
+from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, issue_token
+from dashboard.confirmations.models import Confirmation
+from dashboard.queries.operations.losses import count_losses
+from tests.api.conftest import api_of
+from tests.support.builders import make_user
+from tests.support.collected import wait_until
+from tests.support.dashboard_server import free_port
+from tests.support.letters import watched
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db(transaction=True)
+DELETE = OPERATIONS["queue.delete"]
+
+
+def fill(amqp, name, count, **arguments):
+    channel = amqp.channel()
+    channel.confirm_delivery()
+    channel.queue_declare(
+        name, durable=True, arguments={key.replace("_", "-"): value for key, value in arguments.items()}
+    )
+    for _ in range(count):
+        channel.basic_publish("", name, b"0123456789")
+    return channel
+
+
+def policy_losses(shop, vhost, definition):
+    step = Step("policy.set", {"vhost": vhost, "name": "cap", "pattern": ".*", "definition": definition})
+    return {loss.name: loss.messages for loss in count_losses(shop, [step])}
+
+
+def test_policy_preview_matches_what_rabbitmq_drops(broker, vhost, amqp):
+    shop, channel = watched(broker), fill(amqp, "classic", 20)
+    fill(amqp, "quorum", 20, x_queue_type="quorum")
+    fill(amqp, "small", 3)
+    fill(amqp, "capped", 20, x_max_length=4)
+    assert policy_losses(shop, vhost, {"message-ttl": 1}) == {}
+    assert policy_losses(shop, vhost, {"max-length": 5}) == {"classic": 15, "quorum": 15}
+    consumer = amqp.channel()
+    consumer.basic_qos(prefetch_count=1)
+    consumer.basic_consume("small", lambda *_: None)
+    assert policy_losses(shop, vhost, {"expires": 60_000}) == {"classic": 20, "quorum": 20, "capped": 4}
+    definition = {"max-length": 5, "overflow": "reject-publish"}
+    assert policy_losses(shop, vhost, definition) == {"classic": 15}
+
+    def ready(name):
+        return channel.queue_declare(name, passive=True).method.message_count
+
+    broker.api("PUT", f"policies/{vhost}/cap", {"pattern": ".*", "definition": definition})
+    wait_until(lambda: ready("classic") == 5, 20, "the classic queue is cut")
+    assert (ready("quorum"), ready("capped")) == (20, 4)
+
+
+def test_unacked_messages_count_even_without_amqp(broker, vhost, amqp):
+    shop, channel = watched(broker), fill(amqp, "orders", 10)
+    fill(amqp, "quorum", 4, x_queue_type="quorum")
+    for _ in range(3):
+        channel.basic_get("orders")
+    [loss] = operations.preview(by_command(), shop, DELETE, {"vhost": vhost, "name": "orders"}).losses
+    assert (loss.messages, loss.detail) == (10, "7 ready, 3 unacked, no consumers.")
+    Broker.objects.update(amqp_urls=f"amqp://127.0.0.1:{free_port()}", revision=shop.revision + 1)
+    shop.refresh_from_db()
+    assert operations.preview(by_command(), shop, DELETE, {"vhost": vhost, "name": "orders"}).messages == 10
+    [loss] = operations.preview(by_command(), shop, DELETE, {"vhost": vhost, "name": "quorum"}).losses
+    assert loss.messages in {4, None} or "last statistics" in loss.detail
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_messages_that_a_consumer_has_just_received_are_not_deleted(broker, vhost, amqp, kind):
+    shop, queue = watched(broker), {"vhost": vhost, "name": "orders"}
+    channel = fill(amqp, "orders", 0, x_queue_type=kind)
+    channel.basic_consume("orders", lambda *_: None)
+    token = issue_token(by_command(), operations.preview(by_command(), shop, DELETE, queue))
+    for _ in range(5):
+        channel.basic_publish("", "orders", b"held")
+    with pytest.raises(ConfirmationRequiredError, match="would now lose 5 messages"):
+        operations.run(by_command(), shop, DELETE, queue, Consent(token))
+
+
+def test_unknown_is_never_zero(any_broker, vhost, amqp, monkeypatch):
+    """The records are as RabbitMQ returns them for a queue whose node is down, and with the delayed-message plugin."""
+    shop, read = watched(any_broker), OperationCalls.read
+    records = {
+        ("queues", vhost, "down"): {"vhost": vhost, "name": "down", "type": "classic", "state": "down"},
+        ("exchanges", vhost, "later"): {"name": "later", "type": "x-delayed-message", "messages_delayed": 7},
+    }
+    monkeypatch.setattr(
+        OperationCalls, "read", lambda calls, *path, **query: records.get(path) or read(calls, *path, **query)
+    )
+    steps = [
+        Step("queue.delete", {"vhost": vhost, "name": "down"}),
+        Step("exchange.delete", {"vhost": vhost, "name": "later"}),
+    ]
+    held = 7 if len(any_broker.api("GET", "nodes")) == 1 else None
+    assert [(loss.name, loss.messages) for loss in count_losses(shop, steps)] == [("down", None), ("later", held)]
+
+
+def test_growing_queue_is_purged_only_after_the_user_includes_new_messages(any_broker, vhost, amqp):
+    shop, channel = watched(any_broker), fill(amqp, "orders", 2)
+    url = f"/brokers/{shop.pk}/operations/queue.purge"
+    page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), url, vhost=vhost, name="orders")
+    assert "in the meantime" not in page.text
+    channel.basic_publish("", "orders", b"new")
+    page = page.press("Purge orders", typed="orders")
+    assert "orders would now lose 3 messages, but only 2 were confirmed." in page.text
+    assert "Also delete messages that arrive in the meantime" in page.text
+    channel.basic_publish("", "orders", b"newer")
+    assert "This deleted 4 messages." in page.press("Purge orders", typed="orders", include_new="1").text
+
+
+def test_token_is_only_for_its_user_request_broker_and_hour(any_broker, vhost, amqp):
+    shop, twin, channel = watched(any_broker), watched(any_broker), fill(amqp, "orders", 2)
+    fill(amqp, "mails", 1)
+    root, other = (api_of(make_user(name, Role.ADMINISTRATOR)) for name in ("root", "other"))
+
+    def purge(api=root, broker=shop, **body):
+        return api.call(
+            "POST", f"/brokers/{broker.pk}/operations/queue.purge", {"vhost": vhost, "name": "orders", **body}
+        )
+
+    def token():
+        return purge(dry_run=True).json()["preview"]["confirmation"]
+
+    assert purge(api=other, confirmation=token()).status_code == 409
+    assert purge(broker=twin, confirmation=token()).status_code == 409
+    assert purge(name="mails", confirmation=token()).status_code == 409
+    old = token()
+    Confirmation.objects.update(expires_at=timezone.now() - timedelta(seconds=1))
+    assert purge(confirmation=old).status_code == 409
+    assert purge(if_empty=True).status_code == 422
+    assert channel.queue_declare("orders", passive=True).method.message_count == 2
+    # A released call has neither a token nor a count.
+    assert purge().json()["deleted_messages"] == 2
