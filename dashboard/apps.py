@@ -40,8 +40,12 @@ class DashboardConfig(AppConfig):
         importlib.import_module("dashboard.notifying.removal")
         # A table beside those of the app's own module of models.
         importlib.import_module("brokers.access.accepted_risks")
+        register = importlib.import_module("brokers.jobs.kinds").register
         for kind, module in _JOB_MODULES.items():
-            importlib.import_module("brokers.jobs.kinds").register(kind, partial(_run_job, module))
+            register(kind, partial(_run_job, module))
+        access = importlib.import_module("brokers.access.jobs")
+        run_plan = partial(_run_job, "dashboard.acting.access_confirmation")
+        register(access.KIND, run_plan, longest_step_s=access.LONGEST_STEP_S)
 
 
 def _run_job(module: str, running: RunningJob) -> None:

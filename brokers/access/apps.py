@@ -10,7 +10,7 @@ class AccessConfig(AppConfig):
     label = "access"
 
     def ready(self) -> None:
-        """Register what this package runs as jobs, and follow the readings of definitions."""
+        """Follow the readings of definitions."""
         from brokers.access import jobs  # noqa: PLC0415 - models are there only now
 
         jobs.register()

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from brokers import leases
 from brokers.access.models import Plan, PlanState
-from brokers.jobs import kinds
+from brokers.access.records import Key
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
@@ -16,7 +17,7 @@ KIND = "access.apply"
 # A broker that restarts is waited for.
 PATIENCE_S = 300.0
 # One call may take a minute: the broker starts a vhost on all its nodes first.
-_LONGEST_STEP_S = 180
+LONGEST_STEP_S = 180
 
 
 class StoppedError(Exception):
@@ -28,8 +29,7 @@ class StoppedError(Exception):
 
 
 def register() -> None:
-    """Let workers apply plans, and read access after definitions."""
-    kinds.register(KIND, apply, longest_step_s=_LONGEST_STEP_S)
+    """Read access after definitions. The dashboard registers the job, since it checks confirmations."""
     definitions_read.connect(_follow, weak=False, dispatch_uid="access")
 
 
@@ -39,21 +39,28 @@ def _follow(broker_id: int, **_: Any) -> None:
     follow(broker_id)
 
 
-def queue(plan: Plan, by_whom: str) -> Job:
-    """Queue a job that applies the rest of a plan. Call it in a transaction, which also gives the plan's lease back."""
+def queue(plan: Plan, by_whom: str, allowance: Any) -> Job:
+    """Queue a job that applies the rest of a plan. Call it in a transaction, which also gives the plan's lease back.
+
+    `allowance` is JSON: the messages that its deletions may destroy.
+    """
     title = f"Changes of access on {plan.broker.name}, plan {plan.pk}"
     job = jobs.create(
-        KIND, title=title, source=f"{KIND} {plan.pk}", broker=plan.broker, params={"plan": plan.pk}, by_whom=by_whom
+        KIND,
+        title=title,
+        source=f"{KIND} {plan.pk}",
+        broker=plan.broker,
+        params={"plan": plan.pk, "allowance": allowance},
+        by_whom=by_whom,
     )
     Plan.objects.filter(pk=plan.pk).update(job=job)
     return job
 
 
-def apply(running: RunningJob) -> None:
-    """Apply the rest of a plan."""
+def apply(running: RunningJob, plan: Plan, before_delete: Callable[[Key], None]) -> None:
+    """Apply the rest of a plan. See `plan_runner.run` for `before_delete`."""
     from brokers.access.plans import plan_runner  # noqa: PLC0415 - only workers of jobs need it
 
-    plan = Plan.objects.select_related("broker").get(pk=running.params["plan"])
     total = plan.steps.count()
 
     def check(done: int) -> None:
@@ -62,7 +69,7 @@ def apply(running: RunningJob) -> None:
 
     lease = plan_runner.take_over(plan)
     try:
-        result = plan_runner.run(plan, lease, patience_s=PATIENCE_S, check=check)
+        result = plan_runner.run(plan, lease, before_delete, patience_s=PATIENCE_S, check=check)
     except BaseException:
         lease.release(ended_ms=leases.now_ms())
         raise

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from django.db import transaction
@@ -15,16 +16,17 @@ from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import PlanError
-from brokers.access.plans.plan_storage import make, preview_in, step_in
+from brokers.access.plans.plan_storage import make, step_in
 from brokers.access.plans.rollback import undo as plan_undo
-from brokers.access.plans.warnings import new_administrators
-from brokers.access.records import RecordKind
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.permissions.findings import FindingSeverity
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, act
 from dashboard.accounts.guards import require
 from dashboard.accounts.rights import Role
+from dashboard.acting.access_confirmation import check_deletion, preview_plan
+from dashboard.confirmations.allowance import Allowance
+from dashboard.confirmations.contract import Consent, authorize
+from dashboard.confirmations.preview import Preview
 from dashboard.queries.access import permission_cache
 from dashboard.queries.access_edits.words import counted, worded
 
@@ -32,12 +34,6 @@ from dashboard.queries.access_edits.words import counted, worded
 AT_ONCE: Final = 25
 # So many changes stand in the audit trail with their values; the plan has all of them.
 _IN_TRAIL: Final = 500
-# Warnings after which nobody may be able to repair the rest by Warren.
-_LOCKS_OUT: Final = frozenset({"own_user", "last_administrator"})
-
-
-class UnconfirmedError(ActRefusedError):
-    """The plan deletes something or locks somebody out, and was not confirmed; nothing was changed."""
 
 
 @dataclass
@@ -66,27 +62,11 @@ def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
         return make(broker, edits, actor.who)
 
 
-def confirmation(plan: Plan, *, on_page: bool = False) -> str:
-    """Return the name to type before a plan is applied; empty where it deletes nothing and locks nobody out.
-
-    On pages, making somebody an administrator is confirmed too. Programs did that before without a question.
-    """
-    gone = [
-        step.key.user or step.key.vhost
-        for step in map(
-            step_in, plan.steps.filter(kind__in=[RecordKind.USER, RecordKind.VHOST], after__isnull=True)[:2]
-        )
-    ]
-    if len(gone) == 1:
-        return gone[0]
-    locks = any(
-        warning.code in _LOCKS_OUT and warning.severity is FindingSeverity.CRITICAL
-        for warning in preview_in(plan).warnings
-    )
-    if gone or locks:
-        return plan.broker.name
-    users = plan.steps.filter(kind=RecordKind.USER) if on_page else ()
-    return next(iter(new_administrators(map(step_in, users))), "")
+def preview(actor: Actor, plan: Plan) -> Preview:
+    """Count the messages that applying a plan would delete. Raises RefusedError (403) and ActRefusedError."""
+    require(actor.rights, Role.ADMINISTRATOR, plan.broker)
+    with _as_refusal():
+        return preview_plan(plan)
 
 
 def gets_password(plan: Plan) -> str:
@@ -98,21 +78,17 @@ def gets_password(plan: Plan) -> str:
 def apply(
     actor: Actor,
     plan: Plan,
-    confirmed: str | None = "",
+    consent: Consent,
     *,
     in_background: bool = True,
-    on_page: bool = False,
     password: str = "",
 ) -> AppliedPlan:
     """Apply a plan, or go on with one that stopped. Long ones go on in a job, unless `in_background` is False.
 
-    `confirmed` is the name that was typed; None where nobody is to be asked. `password`: see `gets_password`.
+    `password`: see `gets_password`.
 
-    Raises RefusedError (403), UnconfirmedError, and ActRefusedError where the plan is stale or the broker is away.
+    Raises RefusedError (403), ConfirmationRequiredError, and ActRefusedError for a stale plan or a broker error.
     """
-    expected = confirmation(plan, on_page=on_page)
-    if expected and confirmed is not None and confirmed.strip() != expected.strip():
-        raise UnconfirmedError(f"This change needs a confirmation. Type {expected} to confirm. Nothing changed.")
     if password and not gets_password(plan):
         raise ActRefusedError("A password can be chosen for one user at a time. Nothing changed.")
     applied = AppliedPlan(plan)
@@ -126,19 +102,29 @@ def apply(
             intent=_intent(plan),
         ) as done:
             with _as_refusal():
+                allowance = Allowance(unlimited=True)
+                if consent.is_checked:
+                    allowance = authorize(actor, preview_plan(plan, patient=True), consent)
+                done.note(**allowance.for_audit())
                 lease = plan_runner.claim(plan, actor.who)
             calls = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE)
             long = in_background and calls.count() > AT_ONCE
             try:
                 # Only whoever asked can be shown passwords, so these steps are never left to a job.
-                result = plan_runner.run(plan, lease, passwords_only=long, password=password)
+                result = plan_runner.run(
+                    plan,
+                    lease,
+                    partial(check_deletion, plan.broker, allowance),
+                    passwords_only=long,
+                    password=password,
+                )
             except BrokerError as error:
                 lease.release(ended_ms=leases.now_ms())
                 raise _StoppedError(str(error)) from error
             applied.passwords = result.passwords
             if long and not result.problem:
                 with transaction.atomic():
-                    job = jobs.queue(plan, actor.who)
+                    job = jobs.queue(plan, actor.who, allowance.as_json())
                     lease.release()
                     done.goes_on_in(job)
                 plan.refresh_from_db()

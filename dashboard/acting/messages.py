@@ -1,4 +1,4 @@
-"""What people do with the messages of a queue: look, take, export, put back, discard, publish, purge.
+"""What people do with the messages of a queue: look, take, export, put back, publish.
 
 Pages, API and command line share these functions. Each is one entry in the audit trail, and what RabbitMQ or the look
 plan refuses, or a broker that fails, raises ActRefusedError with a sentence.
@@ -29,10 +29,8 @@ from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay.replay_job import source_of
 from brokers.messages.spool import Spool
 from brokers.messages.streams import Start
-from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.letter import Letter
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.connections import amqp_address
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Act, Actor, ActRefusedError, act
 from dashboard.accounts.guards import require_power
@@ -169,21 +167,6 @@ def publish(
         # They are not told the broker's own sentence.
         raise ActRefusedError(f"{error}{_before(counts)}") from error.__cause__
     return counts
-
-
-def purge(actor: Actor, broker: Broker, vhost: str, queue: str, typed: str) -> int:
-    """Delete all letters that are ready in a queue; return how many. Takes the power to purge.
-
-    `typed` is the queue's name as the person wrote it: another one is refused.
-    """
-    with _act(actor, "purge", Power.PURGE, broker, vhost, queue) as done:
-        if typed != queue:
-            raise ActRefusedError(f"The name that was typed is not {queue}, so nothing was deleted.")
-        refuse_while_replayed(broker, vhost, queue)
-        with connect(amqp_address(broker, vhost), "Warren: purge") as connection:
-            gone = connection.channel().purge(queue.encode())
-        done.sentence = f"{_letters(gone)} deleted."
-    return gone
 
 
 def refuse_while_replayed(broker: Broker, vhost: str, queue: str) -> None:

@@ -12,10 +12,13 @@ from brokers.access.plans.edits import EditError, edits_of
 from dashboard.accounts.guards import broker_for, plan_or_404
 from dashboard.accounts.rights import Role
 from dashboard.acting import access as acting
+from dashboard.acting.access_confirmation import name_to_confirm
 from dashboard.api.access_shapes import Confirmation, PlanGiven, PlanItem, plan_item
 from dashboard.api.auth import actor, rights
+from dashboard.api.confirmation import PreviewOut
+from dashboard.api.message_shapes import Previewed
 from dashboard.api.problems import ProblemError
-from dashboard.api.shapes import refuse_unknown
+from dashboard.api.shapes import plain, refuse_unknown
 
 router = Router(tags=["access"])
 
@@ -47,18 +50,30 @@ def get_access_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanI
 
 
 @router.post(
-    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/apply", response=PlanItem, summary="Apply a plan of access"
+    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/apply",
+    response=PlanItem | Previewed,
+    summary="Apply a plan of access",
 )
-def apply_access_plan(request: HttpRequest, broker_id: int, plan_id: int, body: Confirmation | None = None) -> PlanItem:
+def apply_access_plan(
+    request: HttpRequest, broker_id: int, plan_id: int, body: Confirmation | None = None
+) -> HttpResponse:
     """Make the plan's changes, or go on with those that are not made yet. Takes an administrator of the broker.
 
     A long plan goes on in the background: ask for it until its state is no longer `applying`. New passwords are in this
-    answer alone. 409 where the broker changed since the plan was made, or where `confirm` is missing.
+    answer alone. 409 where the broker changed since the plan was made, or where `confirm` is missing. A dry run counts
+    the messages in the vhosts that the plan deletes.
     """
     refuse_unknown(request)
     plan = _plan(request, broker_id, plan_id, Role.ADMINISTRATOR)
-    applied = acting.apply(actor(request), plan, body.confirm if body else "")
-    return plan_item(applied.plan, applied.passwords)
+    user, body = actor(request), body or Confirmation(confirm="")
+    if body.dry_run:
+        return plain(Previewed(preview=PreviewOut.of(user, acting.preview(user, plan))).model_dump(mode="json"))
+    name = name_to_confirm(plan)
+    if name and body.confirm.strip() != name.strip():
+        raise ProblemError(409, f"This change needs a confirmation. Send {name} as `confirm`. Nothing changed.")
+    applied = acting.apply(user, plan, body.consent())
+    # Not left to Ninja: trying the other response schema would put the passwords into a debug log.
+    return plain(plan_item(applied.plan, applied.passwords).model_dump(mode="json"))
 
 
 @router.post(

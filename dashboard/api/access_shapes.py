@@ -11,7 +11,8 @@ from brokers.access.models import Plan, PlanState
 from brokers.access.plans.edits import OPERATIONS
 from brokers.access.plans.plan_runner import current_state
 from brokers.access.plans.plan_storage import MOST_EFFECTS, preview_in
-from dashboard.acting.access import confirmation
+from dashboard.acting.access_confirmation import name_to_confirm
+from dashboard.api.confirmation import Confirmable
 from dashboard.api.shapes import Moment, StrictSchema, Text, moment
 
 RecordKind = Literal["vhost", "user", "vhost_limits", "user_limits", "permissions", "topic_permissions"]
@@ -46,7 +47,7 @@ class PlanGiven(StrictSchema):
     edits: list[EditGiven]
 
 
-class Confirmation(StrictSchema):
+class Confirmation(Confirmable):
     """What `confirm` of the plan asks for."""
 
     confirm: Text = Field("", description="The name that the plan's `confirm` tells; needed where that is not null.")
@@ -141,7 +142,7 @@ def plan_item(plan: Plan, passwords: dict[str, str] | None = None) -> PlanItem:
         broker_id=plan.broker_id,
         state=current_state(plan),
         sentence=plan.sentence,
-        confirm=confirmation(plan) or None,
+        confirm=name_to_confirm(plan) or None,
         undo_of=plan.undo_of_id,
         made_by=plan.made_by,
         made_at=moment(plan.made_ms) or "",

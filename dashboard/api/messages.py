@@ -19,11 +19,12 @@ from brokers.messages.streams import BadStartError, start_of
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.letter import Letter, LetterError, from_json
 from brokers.rabbitmq.errors import NotFoundError
+from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.guards import broker_or_404, check_vhost, require_power
 from dashboard.accounts.rights import Power
-from dashboard.acting import archive
+from dashboard.acting import archive, operations
 from dashboard.acting import messages as acting
 from dashboard.api import message_shapes as shapes
 from dashboard.api.auth import actor, rights
@@ -94,13 +95,24 @@ def take_messages(request: HttpRequest, broker_id: int, vhost: str, name: str, b
     return shapes.Taken(ids=taken.ids, again=taken.again, doubtful=taken.doubtful, fewer=taken.fewer)
 
 
-@router.delete(f"{_QUEUE}/messages", response=shapes.Deleted, summary="Purge a queue")
-def purge_queue(request: HttpRequest, broker_id: int, vhost: str, name: str, confirm: str = "") -> shapes.Deleted:
-    """Delete all messages that are ready in a queue. Takes the power to purge, and the queue's name as `confirm`."""
-    refuse_unknown(request, "confirm")
+@router.delete(f"{_QUEUE}/messages", response=shapes.Deleted | shapes.Previewed, summary="Purge a queue")
+def purge_queue(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.PurgeQuery]
+) -> shapes.Deleted | shapes.Previewed:
+    """Delete all ready messages of a queue. Requires the permission to purge, and the queue's name as `confirm`."""
+    refuse_unknown(request, shapes.PurgeQuery)
     broker, place, queue = _place(request, broker_id, vhost, name)
+    user, purge, values = actor(request), OPERATIONS["queue.purge"], {"vhost": place, "name": queue}
     with _missing_as_404():
-        return shapes.Deleted(deleted=acting.purge(actor(request), broker, place, queue, confirm))
+        if query.dry_run:
+            return shapes.Previewed(preview=PreviewOut.of(user, operations.preview(user, broker, purge, values)))
+        if query.confirm != queue:
+            require_power(user.rights, Power.PURGE, broker, place)
+            raise ProblemError(409, f"The name that was typed is not {queue}, so nothing was deleted.")
+        deleted = operations.run(user, broker, purge, values, query.consent()).deleted
+    if deleted is None:
+        raise ProblemError(503, "The queue was purged, but RabbitMQ did not report how many messages it deleted.")
+    return shapes.Deleted(deleted=deleted)
 
 
 @router.post(f"{_QUEUE}/publish", response=shapes.Published, summary="Publish to a queue")

@@ -1,29 +1,23 @@
 """The tools that change something: only with a token that allows it, and each says first what it would do.
 
-What it said has a code. Only with that does it act, within some minutes, and on no more than it said.
+That preview has a code (`dashboard.confirmations`). The code works once, and covers no more than the preview showed.
 """
 
 from __future__ import annotations
 
-import json
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
 from django.urls import reverse
-from django.utils.crypto import constant_time_compare, salted_hmac
 
 from brokers.jobs.services import JobError
 from brokers.messages.replay.spec import ChosenLetters
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.registry.connections import http_clients
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
-from dashboard.accounts.guards import RefusedError, require_power
-from dashboard.accounts.rights import Power
+from dashboard.accounts.guards import RefusedError
 from dashboard.acting import operations, replays
 from dashboard.acting.failures import explain
 from dashboard.acting.replay_confirmation import preview_replay
@@ -32,8 +26,6 @@ from dashboard.assistants.caller import CALLER, Caller, NoAnswerError, as_data
 from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, issue_token
 from dashboard.confirmations.preview import describe_messages
 
-# A code is good for so long, and up to twice that.
-_GOOD_S: Final = 600
 _SWITCHED_OFF = (
     "This token may only read. Its person can make one that lets an assistant replay and purge: in the account menu "
     "under API tokens, or with `warren mcp --may-act`."
@@ -48,21 +40,12 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
     """
     asker, row = _acting(broker, vhost)
     with _refusals(asker, row):
-        require_power(asker.rights, Power.PURGE, row, vhost)
-        clients = http_clients(row)
-        ready = Management(clients.endpoint, client=clients.management).queue(vhost, queue).messages_ready or 0
-        announced, _, code = confirm.partition("-")
-        what = ("purge", row.pk, vhost, queue)
+        purge, values = OPERATIONS["queue.purge"], {"vhost": vhost, "name": queue}
         if not confirm:
-            ask = f"Ask your person. To delete them, repeat the call with confirm={ready}-{_code(asker, *what, ready)}."
-            return as_data([f"Nothing was deleted yet. Messages ready in {queue}: {ready}.", ask])
-        if not announced.isdecimal() or not _agreed(asker, code, *what, int(announced)):
-            raise NoAnswerError(_WRONG_CODE)
-        if ready > int(announced):
-            raise NoAnswerError(
-                f"Nothing was deleted. Messages ready now: {ready}, not {announced}. Call without `confirm`."
-            )
-        done = operations.run(asker.actor, row, OPERATIONS["queue.purge"], {"vhost": vhost, "name": queue})
+            preview = operations.preview(asker.actor, row, purge, values)
+            ask = f"Ask your user. To delete them, repeat the call with confirm={issue_token(asker.actor, preview)}."
+            return as_data([f"Nothing was deleted yet from {queue}. {preview.summary}", *preview.notes, ask])
+        done = operations.run(asker.actor, row, purge, values, Consent(confirm))
     return as_data([done.sentence])
 
 
@@ -95,7 +78,6 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
 
 
 ACTING: Final[tuple[Callable[..., str], ...]] = (purge_queue, replay_messages)
-_WRONG_CODE = "Nothing was changed: `confirm` is not the code of this call, or older than ten minutes. Call without it."
 
 
 def _acting(broker: str, vhost: str) -> tuple[Caller, Broker]:
@@ -119,13 +101,3 @@ def _refusals(asker: Caller, broker: Broker) -> Iterator[None]:
         raise NoAnswerError(error.sentence) from error
     except BrokerError as error:
         raise NoAnswerError(explain(asker.rights, broker, error)) from error
-
-
-def _code(asker: Caller, *what: object, earlier: int = 0) -> str:
-    period = int(time.time()) // _GOOD_S - earlier
-    text = json.dumps([asker.rights.user_id, period, *what])
-    return salted_hmac("dashboard.assistants.acting", text, algorithm="sha256").hexdigest()[:12]
-
-
-def _agreed(asker: Caller, code: str, *what: object) -> bool:
-    return any(constant_time_compare(code, _code(asker, *what, earlier=earlier)) for earlier in (0, 1))

@@ -15,8 +15,9 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.access.models import Plan
+from brokers.access.models import Plan, PlanState
 from brokers.access.plans.edits import OPERATIONS, EditError, edits_of
+from brokers.access.plans.plan_runner import current_state
 from brokers.access.plans.plan_storage import edits_in
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -24,6 +25,8 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_for, plan_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import access as acting
+from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.pages.confirmation import consent_of, prompt_for
 from dashboard.queries.access_edits.edit import GROUPS, edit_of, form, read_problem, values_in_form, values_now
 from dashboard.queries.access_edits.history import history_page
 from dashboard.queries.access_edits.plan import plan_page
@@ -102,7 +105,9 @@ def apply(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
     plan = plan_or_404(broker, plan_id)
     try:
         password = request.POST.get("password", "")
-        applied = acting.apply(by_request(request), plan, request.POST.get("name", ""), on_page=True, password=password)
+        applied = acting.apply(by_request(request), plan, consent_of(request), password=password)
+    except ConfirmationRequiredError as error:
+        return _plan(request, plan, rejected=error)
     except ActRefusedError as error:
         return _plan(request, plan_or_404(broker, plan_id), problem=str(error))
     if applied.passwords:
@@ -146,18 +151,30 @@ def history(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _plan(
-    request: HttpRequest, plan: Plan, *, problem: str = "", passwords: dict[str, str] | None = None
+    request: HttpRequest,
+    plan: Plan,
+    *,
+    problem: str = "",
+    passwords: dict[str, str] | None = None,
+    rejected: ConfirmationRequiredError | None = None,
 ) -> HttpResponse:
+    may_edit, prompt = rights_for(request).may(Role.ADMINISTRATOR, plan.broker_id), None
+    if may_edit and current_state(plan) in {PlanState.PLANNED, PlanState.STOPPED}:
+        try:
+            preview = rejected.preview if rejected else acting.preview(by_request(request), plan)
+            prompt = prompt_for(request, rejected or preview) if preview.needs_confirmation else None
+        except ActRefusedError as error:
+            problem = problem or str(error)
     context = {
         "broker": plan.broker,
         "page": plan_page(plan),
-        "confirm": acting.confirmation(plan, on_page=True),
-        "may_edit": rights_for(request).may(Role.ADMINISTRATOR, plan.broker_id),
+        "prompt": prompt,
+        "may_edit": may_edit,
         "gets_password": acting.gets_password(plan),
         "passwords": sorted((passwords or {}).items()),
         "problem": problem,
     }
-    status = HTTPStatus.CONFLICT if problem else HTTPStatus.OK
+    status = HTTPStatus.CONFLICT if problem or rejected else HTTPStatus.OK
     return render(request, "access_edits/plan.html", context, status=status)
 
 

@@ -25,13 +25,17 @@ from brokers.messages.groups.readings import note_reading
 from brokers.messages.models import FailureGroup
 from brokers.messages.queue_lock import left_on_broker, letters_read
 from brokers.messages.scan import Scan, WantedLetters, grouped
+from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, power_refusal, require_power
 from dashboard.accounts.rights import Power, Rights, rights_for
 from dashboard.acting import messages as acting
+from dashboard.acting import operations
 from dashboard.acting.replay_request import ReplayRequest
 from dashboard.acting.replays import replay
+from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.publish import edit_letter
 from dashboard.pages.responses import download, go_to
 from dashboard.queries.letters.groups_and_letters import SHOWN, LettersPage, found_by_look, found_in_inbox
@@ -81,9 +85,7 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
             # The sidebar counts the inbox, so the whole page is drawn anew.
             return go_to(request, _page_url(broker, queue))
         elif params.get("do") == "purge" and request.method == "POST":
-            gone = acting.purge(actor, broker, queue.vhost, queue.name, params.get("typed", ""))
-            messages.success(request, f"{nouns.counted(gone)} deleted.")
-            return redirect(_page_url(broker, queue))
+            return _purge(request, broker, queue)
     except (ActRefusedError, JobError) as error:
         problem = str(error)
     missing = _missing(rights, Power.LOOK, broker, queue.vhost)
@@ -136,6 +138,19 @@ def whole_letter(request: HttpRequest, broker_id: int) -> HttpResponse:
     if request.GET.get("do") == "edit":
         return edit_letter(request, broker, queue.vhost, read.letters[0].letter, queue.name)
     return download(letter_json(read.letters[0].letter), "application/json", f"letter-{count}.json")
+
+
+def _purge(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
+    """Ask for a confirmation, then purge the queue. Raises RefusedError and ActRefusedError."""
+    actor, consent, back = by_request(request), consent_of(request), _page_url(broker, queue)
+    purge, values = OPERATIONS["queue.purge"], {"vhost": queue.vhost, "name": queue.name}
+    if not consent.token:
+        return confirmation_page(request, operations.preview(actor, broker, purge, values), back)
+    try:
+        messages.success(request, operations.run(actor, broker, purge, values, consent).sentence)
+    except ConfirmationRequiredError as error:
+        return confirmation_page(request, error, back)
+    return redirect(back)
 
 
 def _read(actor: Actor, broker: Broker, queue: VisibleQueue, count: int, begin: str, which: WantedLetters) -> Scan:

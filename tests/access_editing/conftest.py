@@ -101,7 +101,7 @@ class Place:
 def apply(plan: Plan, by_whom: str = "tester") -> tuple[Plan, dict[str, str]]:
     """Apply a plan at once."""
     lease = plan_runner.claim(plan, by_whom)
-    result = plan_runner.run(plan, lease)
+    result = plan_runner.run(plan, lease, lambda *_: None)
     plan_runner.finish(plan, lease, result.problem)
     return plan, result.passwords
 

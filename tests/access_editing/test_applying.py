@@ -38,7 +38,7 @@ def test_it_leaves_alone_what_others_change_meanwhile(any_place: Place) -> None:
             place.permit(user, vhosts[1], read="^theirs$")
 
     lease = plan_runner.claim(plan, "tester")
-    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, check=check).problem)
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, lambda *_: None, check=check).problem)
     assert plan.state == PlanState.STOPPED, told(plan)
     assert place.row(user, vhosts[0]) == ROW
     assert place.row(user, vhosts[1]) == {**ROW, "read": "^theirs$"}
@@ -66,7 +66,7 @@ def test_a_plan_that_stopped_deletes_no_vhost_that_is_in_use_by_now(any_place: P
             raise PlanError("The broker went away.")
 
     lease = plan_runner.claim(plan, "tester")
-    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, check=check).problem)
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, lambda *_: None, check=check).problem)
     assert plan.state == PlanState.STOPPED, told(plan)
     (left,) = [name for name in vhosts if place.is_there(name)]
     place.real.api("PUT", f"queues/{left}/payments", {"durable": True})
@@ -93,7 +93,7 @@ def test_a_plan_that_stopped_takes_no_permissions_that_were_given_since(any_plac
         raise PlanError("The broker went away.")
 
     lease = plan_runner.claim(plan, "tester")
-    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, check=check).problem)
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, lambda *_: None, check=check).problem)
     for user, vhost, says in ((gone[0], stays[1], "User"), (stays[0], gone[1], "Vhost")):
         place.permit(user, vhost, read="^payments$")
         with pytest.raises(StaleError, match=f"{says} .old-.* has other permissions"):
@@ -135,7 +135,7 @@ def test_going_on_gives_no_password_to_a_user_that_somebody_else_added(
 def test_a_new_password_is_in_the_history_though_the_plan_never_ended(any_place: Place) -> None:
     user = any_place.user("billing")
     plan = any_place.plan({"operation": "change_password", "user": user})
-    plan_runner.run(plan, plan_runner.claim(plan, "tester"))
+    plan_runner.run(plan, plan_runner.claim(plan, "tester"), lambda *_: None)
     row = AccessChange.objects.get(user=user)
     assert (row.password, row.by_whom, row.plan) == (True, "tester", plan)
 

@@ -42,7 +42,7 @@ def test_a_new_user_gets_the_password_that_was_chosen_or_none(place: Place) -> N
     user, vhost = place.name("billing"), place.vhost("shop")
     plan = place.plan({"operation": "add_user", "user": user})
     lease = plan_runner.claim(plan, "tester")
-    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, password="my own").problem)
+    plan_runner.finish(plan, lease, plan_runner.run(plan, lease, lambda *_: None, password="my own").problem)
     place.permit(user, vhost)
     assert place.signs_in(user, "my own", vhost)
 

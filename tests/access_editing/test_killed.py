@@ -17,6 +17,7 @@ from brokers.jobs.worker import Worker
 from dashboard.accounts.audit import by_command
 from dashboard.accounts.models import AuditEntry
 from dashboard.acting import access as acting
+from dashboard.confirmations.contract import UNCHECKED
 from tests.access_editing.conftest import told
 from tests.support.brokers import TestBroker
 from tests.support.letters import watched
@@ -65,7 +66,7 @@ def test_it_resumes_and_undoes_after_the_broker_was_killed(
     monkeypatch.setattr(RunningJob, "check", slowly)
     # The broker comes back in time: the job goes on by itself.
     monkeypatch.setattr(jobs, "PATIENCE_S", 500.0)
-    acting.apply(by_command(), plan)
+    acting.apply(by_command(), plan, UNCHECKED)
     wait(lambda: done() >= 20, "No step was made.")
     own_broker.kill()
     assert 20 <= done() < VHOSTS
@@ -79,7 +80,7 @@ def test_it_resumes_and_undoes_after_the_broker_was_killed(
     # It stays away: the plan stops, says how far it came, and is undone from there.
     monkeypatch.setattr(jobs, "PATIENCE_S", 1.0)
     undo = acting.undo(by_command(), plan)
-    acting.apply(by_command(), undo)
+    acting.apply(by_command(), undo, UNCHECKED)
     wait(lambda: undo.steps.filter(outcome=StepOutcome.DONE).count() >= 20, "No step was undone.")
     own_broker.kill()
     wait(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, told(undo))
@@ -89,7 +90,7 @@ def test_it_resumes_and_undoes_after_the_broker_was_killed(
     assert f"{made} of {VHOSTS} changes are made" in undo.sentence
     own_broker.start()
     assert VHOSTS - len(rows(real)) in {made, made + 1}
-    acting.apply(by_command(), undo)
+    acting.apply(by_command(), undo, UNCHECKED)
     wait(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, told(undo))
     undo.refresh_from_db()
     assert undo.state == PlanState.APPLIED, told(undo)

@@ -17,6 +17,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from tests.access_editing.conftest import Place
 from tests.api.conftest import api_of
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import Page
 
 # One of each operation.
 EDITS: tuple[dict[str, Any], ...] = (
@@ -129,7 +130,13 @@ def test_it_deletes_only_what_was_confirmed(any_place: Place) -> None:
         assert made["confirm"] == name
         for confirm in ("", "other"):
             assert admin.status(f"{path}/{made['id']}/apply", "POST", {"confirm": confirm}) == 409
-            assert browser.post(f"{path}/{made['id']}/apply", {"name": confirm}).status_code == 409
+            assert (
+                Page.open(browser, f"{path}/{made['id']}")
+                .press(f"Apply {made['total']} change{'s' * (made['total'] > 1)}", typed=confirm)
+                .status
+                == 409
+            )
+        assert browser.post(f"{path}/{made['id']}/apply", {"typed": name}).status_code == 409
     assert place.real.api("GET", f"users/{user}")
     assert place.real.api("GET", f"vhosts/{vhost}")
 

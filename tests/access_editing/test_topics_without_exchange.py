@@ -25,7 +25,7 @@ def test_clearing_them_never_clears_others(place: Place) -> None:
     with pytest.raises(EditError, match="rabbitmqctl clear_topic_permissions"):
         place.plan({**clear, "exchange": ""})
     # Others may come after the plan was checked.
-    result = plan_runner.run(alone, lease)
+    result = plan_runner.run(alone, lease, lambda *_: None)
     plan_runner.finish(alone, lease, result.problem)
     assert "rabbitmqctl" in alone.steps.get().sentence, told(alone)
     assert exchanges() == {"", "amq.topic"}

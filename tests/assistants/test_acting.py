@@ -9,7 +9,6 @@ from dashboard.accounts.models import AuditEntry, Power, Role
 from dashboard.accounts.rights import Rights, Scope
 from dashboard.assistants.acting_tools import purge_queue, replay_messages
 from dashboard.assistants.caller import CALLER, Caller, NoAnswerError
-from tests.support.collected import wait_until
 from tests.support.letters import Shop, watched
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]
@@ -42,16 +41,21 @@ def test_a_purge_is_said_first_and_deletes_no_more_than_it_said(any_broker, vhos
             with pytest.raises(NoAnswerError, match=sentence):
                 purge_queue(*where)
         ask_as(Role.OPERATOR, Power.PURGE)
-        said = wait_until(lambda: ": 1." in (told := purge_queue(*where)) and told, 30, "the count")
-        with pytest.raises(NoAnswerError, match="not the code"):
+        said = purge_queue(*where)
+        assert "Up to 1 message will be deleted on shop-of-purges." in said
+        with pytest.raises(NoAnswerError, match="expired or was already used"):
             purge_queue(*where, confirm="1-000000000000")
         publish()
-        wait_until(lambda: ": 2." in purge_queue(*where), 30, "the count")
-        with pytest.raises(NoAnswerError, match="ready now: 2, not 1"):
+        with pytest.raises(NoAnswerError, match="would now lose 2 messages, but only 1 was confirmed"):
             purge_queue(*where, confirm=code(said))
         assert ready() == 2
-        purge_queue(*where, confirm=code(purge_queue(*where)))
+        used = code(purge_queue(*where))
+        purge_queue(*where, confirm=used)
         assert ready() == 0
+        publish()
+        with pytest.raises(NoAnswerError, match="already used"):
+            purge_queue(*where, confirm=used)
+        assert ready() == 1
     entry = AuditEntry.objects.get(action="queue.purge", outcome="done")
     assert (entry.who, entry.via, entry.subject) == ("ada", Via.API, "old")
 

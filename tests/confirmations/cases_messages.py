@@ -1,4 +1,4 @@
-"""Race cases for replays, failure groups, archived messages and removing a broker."""
+"""Race cases for purges, replays, failure groups, archived messages and removing a broker."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages import inbox, inbox_storage
 from brokers.messages.replay import queue_pass
 from dashboard.accounts.rights import rights_of
-from dashboard.assistants.acting_tools import replay_messages
+from dashboard.assistants.acting_tools import purge_queue, replay_messages
 from dashboard.assistants.caller import CALLER, Caller, NoAnswerError
 from dashboard.confirmations.preview import Destructive
 from dashboard.management.commands.replay import Command
@@ -133,6 +133,20 @@ def removal_api(scene: Scene) -> Previewed:
     return shown, partial(scene.api.call, "DELETE", f"{path}&expected_messages={shown}")
 
 
+def purge_page(scene: Scene) -> Previewed:
+    scene.fixture("read")(scene.broker)
+    scene.fixture("tick")(scene.broker)
+    messages = Page.open(scene.client, f"/brokers/{scene.broker.pk}/queue/messages", vhost=scene.vhost, name=QUEUE)
+    page = messages.press("Purge…")
+    return number_after("Up to", page.text), press(page, f"Purge {QUEUE}", QUEUE)
+
+
+def purge_api(scene: Scene) -> Previewed:
+    path = f"/brokers/{scene.broker.pk}/queues/{scene.vhost}/{QUEUE}/messages?confirm={QUEUE}"
+    shown = preview_of(scene, "DELETE", f"{path}&dry_run=true")["messages"]
+    return shown, partial(scene.api.call, "DELETE", f"{path}&expected_messages={shown}")
+
+
 def preview_of(scene: Scene, method: str, path: str, body: Any = None) -> dict[str, Any]:
     answer = scene.api.call(method, path, body)
     assert answer.status_code == 200, answer.content
@@ -142,6 +156,9 @@ def preview_of(scene: Scene, method: str, path: str, body: Any = None) -> dict[s
 dead_letters_case = partial(Case, prepare=declare_work, add=dead_letter)
 archive_case = partial(Case, add=archive, count=count_archived)
 CASES = [
+    Case("purge on the messages page", Destructive.OPERATION, purge_page),
+    Case("purge in the messages API", Destructive.OPERATION, purge_api),
+    Case("purge MCP", Destructive.OPERATION, partial(mcp_tool, tool=purge_queue, words="Up to")),
     dead_letters_case("delete all dead letters", Destructive.DELETE_DEAD_LETTERS, partial(dry_run_page, to="nowhere")),
     dead_letters_case(
         "delete selected dead letters",

@@ -17,6 +17,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from tests.letter_pages.conftest import known
 from tests.support.builders import make_user
 from tests.support.letters import Shop
+from tests.support.pages import Page
 
 
 def client_of(user: User) -> Client:
@@ -126,17 +127,18 @@ def test_who_may_not_look_still_sees_depth_and_plan(here: Broker, vhost: str, sh
 
 def test_it_purges_only_with_the_name_typed(here: Broker, vhost: str, shop: Shop) -> None:
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    assert client.post(address(here, vhost), {"do": "purge", "typed": "work"}).status_code == 422
-    assert shop.count("dead") == 9
-    page = client.post(address(here, vhost), {"do": "purge", "typed": "dead"}, follow=True).content.decode()
-    assert "9 letters deleted." in page
-    assert "This queue is empty" in page
+    mistyped = Page(client.get(address(here, vhost))).press("Purge…").press("Purge dead", typed="work")
+    assert (mistyped.status, shop.count("dead")) == (422, 9)
+    page = client.post(address(here, vhost), mistyped.fields("Purge dead") | {"typed": "dead"}, follow=True)
+    assert "This deleted 9 messages." in page.content.decode()
+    assert "This queue is empty" in page.content.decode()
 
 
 def test_nothing_leaves_a_queue_whose_replay_waits(here: Broker, vhost: str, shop: Shop) -> None:
     job = jobs.create("replay", title="dead", source=source_of(here.pk, vhost, "dead"), broker=here)
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    for asked in ({"do": "purge", "typed": "dead"}, {"do": "take"}):
+    purge = Page(client.post(address(here, vhost), {"do": "purge"})).fields("Purge dead") | {"typed": "dead"}
+    for asked in (purge, {"do": "take"}):
         answer = client.post(address(here, vhost), asked).content.decode()
         assert f"Replay {job.pk} of this queue has not ended. Cancel it first, or wait for its end." in answer
     assert shop.count("dead") == 9

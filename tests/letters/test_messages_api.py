@@ -131,7 +131,7 @@ def test_each_act_takes_its_own_power(shop: Shop, here: Broker, vhost: str, call
     stranger = make_user("stranger")
     assert call("GET", "/queues/VHOST/dead/messages", user=stranger)[0] == 404
     refused = AuditEntry.objects.filter(outcome="refused").values_list("action", flat=True)
-    assert set(refused) == {"letters.look", "letters.publish", "letters.purge"}
+    assert set(refused) == {"letters.look", "letters.publish", "queue.purge"}
 
 
 def test_another_site_can_not_make_a_browser_look(shop: Shop, client: Any, here: Broker, vhost: str) -> None:

@@ -17,7 +17,7 @@ from brokers.access.plans.calls import carry_out, make_password
 from brokers.access.plans.drafts import deleted_digests
 from brokers.access.plans.plan_storage import edits_in, fingerprint_now, preview_in, step_in
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.records import Key, RecordKind, Records, same
+from brokers.access.records import Key, RecordKind, Records, Value, same
 from brokers.access.state import record_now, records_now, state_of
 from brokers.leases import Lease
 from brokers.rabbitmq.errors import (
@@ -142,6 +142,7 @@ def _check_deleted(plan: Plan) -> None:
 def run(
     plan: Plan,
     lease: Lease,
+    before_delete: Callable[[Key], None],
     *,
     passwords_only: bool = False,
     password: str = "",
@@ -152,10 +153,12 @@ def run(
 
     Where the broker is away for longer than `patience_s`, the run ends and says so. `check` is called with the number
     of finished steps before each, and may raise. `password`: the new one of the plan's only user that gets one, empty
-    where it is made.
+    where it is made. `before_delete` is called right before a user or vhost is deleted, and may raise PlanError.
     """
     rows = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE).order_by("number")
-    return _Run(plan, lease, patience_s, check, password).go(rows.filter(password=True) if passwords_only else rows)
+    return _Run(plan, lease, patience_s, check, password, before_delete).go(
+        rows.filter(password=True) if passwords_only else rows
+    )
 
 
 def finish(plan: Plan, lease: Lease, problem: str = "") -> None:
@@ -198,9 +201,16 @@ def _read_back(plan: Plan, records: Records) -> None:
 
 class _Run:
     def __init__(
-        self, plan: Plan, lease: Lease, patience_s: float, check: Callable[[int], None], password: str
+        self,
+        plan: Plan,
+        lease: Lease,
+        patience_s: float,
+        check: Callable[[int], None],
+        password: str,
+        before_delete: Callable[[Key], None],
     ) -> None:
         self.plan, self.lease, self.patience_s, self.check, self.password = plan, lease, patience_s, check, password
+        self.before_delete = before_delete
         self.client = acting_client(plan.broker)
         self.begun = False
         self.was_away = False
@@ -285,6 +295,11 @@ class _Run:
         if not same(step.key, now, step.change.before) and not same(step.key, now, step.change.after):
             self._write(row, StepOutcome.FAILED, "Somebody else changed this meanwhile, so it was left as it is.")
             return
+        self._carry_out(row, step, now, sent_ms)
+
+    def _carry_out(self, row: PlanStep, step: PlannedChange, now: Value | None, sent_ms: int | None) -> None:
+        if step.key.kind in {RecordKind.USER, RecordKind.VHOST} and step.change.after is None:
+            self.before_delete(step.key)
         password = (self.password or make_password()) if step.password else None
         if password is not None:
             _note_sent(row, leases.now_ms())

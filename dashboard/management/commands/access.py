@@ -26,8 +26,9 @@ from brokers.rabbitmq.permissions.model import Access
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, OPERATIONS, QuestionError, question_of
 from brokers.text_encoding import FileError, parse_json, read_json, split_lines
 from dashboard.accounts.audit import ActRefusedError, by_command
-from dashboard.acting.access import apply, plan_edits
+from dashboard.acting.access import apply, plan_edits, preview
 from dashboard.api.access_shapes import plan_item
+from dashboard.confirmations.contract import Consent
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import broker_named
 from dashboard.queries.access.all_findings import all_findings
@@ -107,6 +108,12 @@ class Command(WarrenCommand):
         edit.add_argument("broker", help="the broker's name in Warren")
         edit.add_argument("plan", metavar="PLAN.json", help="a file with edits; docs/access.md describes it")
         edit.add_argument("--dry-run", action="store_true", help="change nothing; print what would change")
+        edit.add_argument(
+            "--expected-messages",
+            type=int,
+            metavar="N",
+            help="change nothing if the vhosts to delete hold more than N messages, or an unknown number",
+        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         self.understood = True
@@ -149,9 +156,12 @@ class Command(WarrenCommand):
             for warning in preview_in(plan).warnings:
                 self.say(f"{warning.severity.capitalize()}: {warning.says}")
             passwords: dict[str, str] = {}
+            if (counted_now := preview(actor, plan)).losses:
+                self.say(counted_now.summary)
             if not options["dry_run"]:
                 # Whoever can run commands confirmed by the file's content.
-                applied = apply(actor, plan, confirmed=None, in_background=False)
+                consent = Consent(expected_messages=options["expected_messages"], unchecked=True)
+                applied = apply(actor, plan, consent, in_background=False)
                 plan, passwords = applied.plan, applied.passwords
                 self.say(plan.sentence)
         except (ActRefusedError, EditError) as error:

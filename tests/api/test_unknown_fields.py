@@ -1,0 +1,36 @@
+"""No request body ignores a field: a misspelled `dry_run` would otherwise run the action."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from dashboard.api.openapi import document
+from dashboard.api.urls import api
+
+
+def lenient_objects(schemas: dict[str, Any], schema: Any, place: str) -> Iterator[str]:
+    """Yield every object with named fields that accepts other fields too."""
+    if isinstance(schema, list):
+        for item in schema:
+            yield from lenient_objects(schemas, item, place)
+    elif isinstance(schema, dict):
+        if "$ref" in schema:
+            name = schema["$ref"].rpartition("/")[2]
+            yield from lenient_objects(schemas, schemas[name], f"{place} {name}")
+        if "properties" in schema and schema.get("additionalProperties") is not False:
+            yield place
+        yield from lenient_objects(schemas, list(schema.values()), place)
+
+
+def test_every_request_body_rejects_unknown_fields() -> None:
+    described = document(api)
+    bodies = {
+        f"{method.upper()} {path}": operation["requestBody"]
+        for path, operations in described["paths"].items()
+        for method, operation in operations.items()
+        if "requestBody" in operation
+    }
+    assert len(bodies) > 30
+    schemas = described["components"]["schemas"]
+    assert [found for name, body in bodies.items() for found in lenient_objects(schemas, body, name)] == []

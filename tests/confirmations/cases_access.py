@@ -1,0 +1,74 @@
+"""Race cases for access plans that delete a vhost."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+from contextlib import suppress
+from functools import partial
+
+from django.core.management import CommandError, call_command
+
+from brokers.access.plans import plan_storage
+from brokers.access.plans.edits import edits_of
+from dashboard.accounts.audit import by_command
+from dashboard.acting import access
+from dashboard.confirmations.contract import UNCHECKED
+from dashboard.confirmations.preview import Destructive
+from tests.confirmations.cases_messages import Previewed, number_after, press, preview_of
+from tests.confirmations.race import QUEUE, Case, Scene
+from tests.support.pages import Page
+
+
+def deletion(scene: Scene) -> list[dict[str, str]]:
+    return [{"operation": "delete_vhost", "vhost": scene.vhost}]
+
+
+def plan_page(scene: Scene, plan_id: int) -> Previewed:
+    page = Page.open(scene.client, f"/brokers/{scene.broker.pk}/access/plans/{plan_id}")
+    return number_after("Up to", page.text), press(page, re.search(r"Apply \d+ changes?", page.text)[0], scene.vhost)
+
+
+def delete_on_page(scene: Scene) -> Previewed:
+    return plan_page(scene, plan_storage.make(scene.broker, edits_of(deletion(scene)), "root").pk)
+
+
+def create_by_plan(scene: Scene) -> None:
+    scene.rabbit.api("DELETE", f"vhosts/{scene.vhost}")
+    plan = plan_storage.make(scene.broker, edits_of([{"operation": "add_vhost", "vhost": scene.vhost}]), "root")
+    access.apply(by_command(), plan, UNCHECKED)
+    scene.rabbit.api("PUT", f"queues/{scene.vhost}/{QUEUE}", {"durable": True})
+
+
+def undo_on_page(scene: Scene) -> Previewed:
+    return plan_page(scene, access.undo(by_command(), scene.broker.access_plans.earliest("pk")).pk)
+
+
+def delete_by_api(scene: Scene) -> Previewed:
+    plans = f"/brokers/{scene.broker.pk}/access/plans"
+    path = f"{plans}/{json.loads(scene.api.call('POST', plans, {'edits': deletion(scene)}).content)['id']}/apply"
+    preview = preview_of(scene, "POST", path, {"dry_run": True})
+    body = {"confirm": scene.vhost, "confirmation": preview["confirmation"]}
+    return preview["messages"], partial(scene.api.call, "POST", path, body)
+
+
+def delete_by_command(scene: Scene) -> Previewed:
+    file, errors = scene.fixture("tmp_path") / "plan.json", io.StringIO()
+    file.write_text(json.dumps(deletion(scene)))
+    call_command("access", "apply", "shop", str(file), "--dry-run", stderr=errors)
+    shown = number_after("Up to", errors.getvalue())
+
+    def confirm() -> None:
+        with suppress(CommandError):
+            call_command("access", "apply", "shop", str(file), f"--expected-messages={shown}")
+
+    return shown, confirm
+
+
+CASES = [
+    Case("delete vhost page", Destructive.ACCESS_PLAN, delete_on_page),
+    Case("delete vhost by undo", Destructive.ACCESS_PLAN, undo_on_page, prepare=create_by_plan),
+    Case("delete vhost API", Destructive.ACCESS_PLAN, delete_by_api),
+    Case("delete vhost command", Destructive.ACCESS_PLAN, delete_by_command),
+]
