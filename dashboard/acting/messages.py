@@ -17,6 +17,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages import inbox
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
+from brokers.messages.errors import DiskFullError
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export as exporting
 from brokers.messages.look import LookRefusedError, LookReport, plan_look
@@ -192,7 +193,7 @@ def _act(
     ):
         try:
             yield done
-        except (LookRefusedError, QueueBusyError, QueueFullError) as error:
+        except (LookRefusedError, QueueBusyError, QueueFullError, DiskFullError) as error:
             raise ActRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
 
 

@@ -144,6 +144,7 @@ class DryRunAnswer(Schema):
     """What a replay would do."""
 
     total: int = Field(description="Letters in the queue.")
+    held_by_consumers: int = Field(description="Unacked messages. They are not part of `total`, and can't be replayed.")
     examined: int = Field(
         description="Letters that were read and returned: 5,000 at most, 50,000 of a classic queue where some are "
         "chosen. 0: `why` says why."

@@ -13,6 +13,7 @@ from django.urls import reverse
 
 from brokers.jobs.services import JobError
 from brokers.messages.replay.spec import ChosenLetters
+from brokers.messages.unacked import describe_held
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
@@ -62,7 +63,7 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
         if not confirm:
             trial = replays.try_out(asker.actor, row, request)
             lines = [f"Nothing was sent yet. Letters read: {trial.examined} of {trial.total}. Chosen: {trial.chosen}."]
-            lines += [trial.why, trial.lost_if_rejected, *trial.full]
+            lines += [trial.why, describe_held(trial.held_by_consumers), trial.lost_if_rejected, *trial.full]
             lines += [
                 f"- {part.count} would go to {', '.join(part.queues) or 'no queue, and stay'}" for part in trial.go
             ]

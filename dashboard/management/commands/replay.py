@@ -13,6 +13,7 @@ from django.core.management.base import CommandError, CommandParser
 from brokers import leases
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
+from brokers.messages.unacked import describe_held
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.accounts.audit import ActRefusedError, by_command
@@ -115,6 +116,8 @@ class Command(WarrenCommand):
         self.stdout.write(msgspec.json.encode({**msgspec.to_builtins(report), "confirmation": token}).decode())
         if report.why:
             self.say(report.why)
+        if report.held_by_consumers:
+            self.say(describe_held(report.held_by_consumers))
         for stay in report.stay:
             self.say(f"{formats.count(stay.count)} would stay: {stay.reason}")
         for twice in report.duplicates:
