@@ -29,6 +29,8 @@ from brokers.topology.reading import Topology
 MOST_STEPS: Final = 10
 _DLX, _KEY = "dead-letter-exchange", "dead-letter-routing-key"
 _SINCE, _LAST_DEATH_SINCE, _DELAYED_SINCE = (3, 10), (4, 0), (4, 3)
+# Policy keys that delete a queue or drop its messages. `overflow` has no effect without a length limit.
+_LIMITS: Final = ("expires", "max-length", "max-length-bytes")
 _DAY_MS: Final = 86_400_000
 # Exchange, what it leads to (queue or exchange) and its name, key, arguments.
 _Binding: TypeAlias = tuple[str, str, str, str, dict[str, Any]]
@@ -62,6 +64,11 @@ class Retry:
     def by_first_death(self) -> bool:
         """Messages that died elsewhere before, other than by a reject, get no retry."""
         return self.before.release < _LAST_DEATH_SINCE
+
+    @property
+    def undo_drops_rejected(self) -> bool:
+        """The queue had no dead-letter exchange before, so after an undo RabbitMQ drops what consumers reject."""
+        return self.before.dead_lettering[self.queue].exchange is None
 
     def outline(self) -> Graph:
         """Return the way of a message that fails, without the exchanges that make it."""
@@ -231,19 +238,20 @@ def _check_names(
 
 
 def _check_policies(topology: Topology, vhost: str, queues: Mapping[str, Mapping[str, Any]]) -> None:
-    """Raise RetryRefusedError where a policy would delete a new queue, expire its messages, or refuse them."""
+    """Raise RetryRefusedError where a policy would make a new queue lose messages."""
     for name, arguments in queues.items():
         kind, wait = arguments["x-queue-type"], arguments.get("x-message-ttl")
         for policies in (topology.policies.values(), topology.operator_policies):
             policy = matching(policies, vhost, name, kind, version=topology.version)
-            if policy and (
-                "expires" in policy.keys
-                or policy.keys.get("overflow") == "reject-publish"
-                or in_effect("message-ttl", arguments, policy.keys, kind) != wait
-            ):
+            if policy is None:
+                continue
+            limits: list[str] = [key for key in _LIMITS if key in policy.keys]
+            if in_effect("message-ttl", arguments, policy.keys, kind) != wait:
+                limits.append("message-ttl")
+            if limits:
                 raise RetryRefusedError(
-                    f"The policy {policy.name} would apply to {name}. It would delete that queue, expire its messages "
-                    "early, or refuse them. Narrow the policy's pattern first."
+                    f"The policy {policy.name} would apply to {name}, which could lose messages because of its "
+                    f"{' and '.join(limits)}. Narrow the policy's pattern first."
                 )
 
 

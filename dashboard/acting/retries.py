@@ -24,7 +24,7 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
     *declared, last = retry.steps
     policy, vhost = OPERATIONS[last.operation], last.values["vhost"]
     steps = [{"operation": step.operation, "values": step.values} for step in retry.steps]
-    intent = {"steps": steps, "after_undo": _what_stays(retry)}
+    intent = {"steps": steps, "after_undo": _describe_undo(retry)}
     try:
         with act(
             actor, "retry.build", **needs(policy), broker=broker, vhost=vhost, subject=retry.queue, intent=intent
@@ -42,6 +42,14 @@ def build(actor: Actor, broker: Broker, retry: Retry) -> OperationResult:
     finally:
         forget(broker)
     return OperationResult(done.entry_id, done.sentence, bool(row.sealed_undo))
+
+
+def _describe_undo(retry: Retry) -> str:
+    """Return what happens to rejected messages after an undo, and what stays on the broker."""
+    if not retry.undo_drops_rejected:
+        return _what_stays(retry)
+    dropped = f"{retry.queue} has no dead-letter exchange, so rejected messages are dropped from now on"
+    return f"{dropped}, including those that are waiting for a retry and fail again. {_what_stays(retry)}"
 
 
 def _what_stays(retry: Retry) -> str:

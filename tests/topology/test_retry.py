@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from dataclasses import replace
 from typing import Any
 
 import pika
@@ -47,9 +48,20 @@ def test_it_refuses_what_would_lose_messages(queue: Queue, version: str, reason:
         plan_retry(shop(queue, version), "v", "work", [100, 200], "work.dlq")
 
 
-def test_it_refuses_where_a_policy_would_delete_the_delay_queues() -> None:
-    with pytest.raises(RetryRefusedError, match="policy p would apply"):
-        plan_retry(shop(Queue(name="work"), policy={"expires": 60_000}), "", "work", [100], "work.dlq")
+@all_cases("key", ["expires", "max-length", "max-length-bytes"])
+def test_it_refuses_if_a_policy_would_limit_the_new_queues(key: str) -> None:
+    topology = shop(Queue(name="work", type="quorum"), policy={key: 60_000})
+    as_operator = replace(topology, policies={}, operator_policies=tuple(topology.policies.values()))
+    for limited in (topology, as_operator):
+        for delayed in (False, True):
+            with pytest.raises(RetryRefusedError, match=f"policy p would apply .* its {key}\\."):
+                plan_retry(limited, "", "work", [100], "work.dlq", delayed=delayed)
+
+
+def test_an_undo_drops_nothing_if_the_queue_had_a_dead_letter_exchange() -> None:
+    definition = {"dead-letter-exchange": ""}
+    topology = shop(Queue(name="work", policy="p", effective_policy_definition=definition), policy=definition)
+    assert not plan_retry(topology, "", "work", [100], "work.dlq").undo_drops_rejected
 
 
 def test_it_refuses_where_a_policy_would_expire_the_dead_letters() -> None:
@@ -182,6 +194,7 @@ def test_a_message_that_fails_is_tried_again_and_then_rests_once(
     assert _drained(channel, "work.dlq") == ["expired"]
     undone = undo(by_command(), row, made.entry_id)
     assert ("work.dlq stays" if delayed else "work.retry stay") in undone.sentence
+    assert "rejected messages are dropped from now on" in undone.sentence
     assert broker.api("GET", f"policies/{vhost}") == []
 
 
