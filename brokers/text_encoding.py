@@ -42,6 +42,7 @@ _TOKEN: Final = re.compile(r'(?P<string>"(?:[^"\\]++|\\.)*+")(?P<key>\s*+:)?|[{}
 _SURROGATE_ESCAPE: Final = re.compile(r"\\u[dD][89a-fA-F]")
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 _YAML: Final = re.compile(r"(?:\s*+#[^\r\n]*+)*+\s*+(?:---|%YAML|-\s|[\w.-]++:(?:\s|$))")
+_OTHER_FORMATS: Final = {"<": "this looks like HTML or XML", "`": "remove the Markdown code fence (```)"}
 # By the start of the message of Python's parser.
 _CAUSES: Final = (
     ("Expecting property name", "expected a key in double quotes"),
@@ -113,14 +114,6 @@ def split_lines(stream: io.BufferedReader, max_length: int) -> Iterator[tuple[in
     finally:
         if not stream.closed:
             text.detach()  # otherwise the wrapper closes the stream
-
-
-def encoding_of(start: bytes) -> str:
-    """Return a codec name that also consumes the BOM. Only the access commands still use this function."""
-    name = _detect_encoding(start)
-    if not start.startswith(tuple(bom for bom, _ in _BOMS)):
-        return name
-    return "utf-8-sig" if name == "utf-8" else name[:6]
 
 
 def _detect_encoding(start: bytes) -> str:
@@ -197,8 +190,8 @@ def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, 
         return position, f'use straight double quotes (") instead of {found}'
     if found and not found.isprintable():
         return position, f"invisible character U+{ord(found):04X}"
-    if found == "<" and not before:
-        return position, "this looks like HTML or XML"
+    if found in _OTHER_FORMATS and not before:
+        return position, _OTHER_FORMATS[found]
     if text.startswith(("{{", "${"), position) or (found == "{" and before.endswith("{")):
         return position, "unfilled template placeholder"
     return position, next((cause for start, cause in _CAUSES if error.msg.startswith(start)), error.msg)

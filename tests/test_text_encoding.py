@@ -51,6 +51,7 @@ def test_every_unicode_encoding_gives_the_same_content(encoding: str, bom: str) 
         (b'{"pattern": "^amq\\."}', "line 1, column 18: invalid escape"),
         (b'{"a": {{ .Values.a }}}', "line 1, column 8: unfilled template placeholder"),
         (b"{}\n{}", "line 2, column 1: more text after the end"),
+        (b"```json\n{}\n```", "Markdown code fence"),
         (b"<html>", "looks like HTML"),
         (b"# export\nqueues:\n  - name: a\n", "looks like YAML"),
         (b"- name: a\n", "looks like YAML"),

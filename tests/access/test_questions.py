@@ -57,7 +57,7 @@ def test_a_line_that_is_no_question_is_named_and_the_others_are_answered(
     lines = json.dumps(QUESTION, ensure_ascii=False).encode("latin-1") + b"\n" + json.dumps(QUESTION).encode()
     answers, said, status = asked(lines, tmp_path, monkeypatch)
     assert (len(answers), status) == (1, 3)
-    assert "Invalid JSON at line 1" in said
+    assert "Invalid text at line 1" in said
 
 
 def test_it_says_where_another_routing_key_may_be_allowed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
