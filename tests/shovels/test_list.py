@@ -138,3 +138,16 @@ def test_a_broker_that_fails_is_not_said_to_lack_the_plugin(cluster: PlayedClust
     page = listed(make_user("limited", (Role.VIEWER, depot, "shop")), depot)
     assert "depot: it does not report them now." in page.text
     assert "rabbitmq-plugins" not in page.text
+
+
+def test_blocked_and_throttled_shovels_are_not_listed_as_stopped(cluster: PlayedCluster, depot: Broker) -> None:
+    busy = [{"name": f"to-{state}", "vhost": "shop", "state": state} for state in ("blocked", "flow")]
+    cluster.refuses["/api/shovels"] = (200, [*SHOVELS, *busy])
+    user = make_user("v", Role.VIEWER)
+    api, url = api_of(user), f"/brokers/{depot.pk}/shovels"
+    wait_until(lambda: api.get(url)["total"] == 5, 30, "the broker has answered")
+    assert [item["state"] for item in api.get(url)["items"]][:3] == ["failed", "blocked", "flow"]
+    assert [item["name"] for item in api.get(f"{url}?failed=true")["items"]] == ["rescue"]
+    text = Page.open(signed_in(user), url).text
+    assert "Blocked" in text
+    assert "its target has a memory or disk alarm" in text
