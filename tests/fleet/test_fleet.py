@@ -14,6 +14,7 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from brokers.collect.models import BrokerEvent, PollState
+from brokers.collect.pacing.reasons import incomplete_totals
 from brokers.collect.state import Condition
 from brokers.rabbitmq.dead_letter_problems import Code, Fault
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
@@ -313,6 +314,20 @@ def test_it_names_the_broker_that_makes_a_sum_unknown() -> None:
     cells = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, now()).cells
     assert cells["page.ready"].text == "76"
     assert cells["page.publish"].unknown == "two has not reported it, or only once so far."
+
+
+def test_incomplete_totals_name_the_node_only_to_users_who_see_the_whole_broker() -> None:
+    broker = make_broker("shop")
+    append_snapshot(broker, {Kind.VHOST: [Seen("", "mine", {"queues": 2})]}, whole={"queues": 2}, at_ms=now())
+    PollState.objects.filter(broker=broker).update(unknown=incomplete_totals(1, ["rabbit@two"], []))
+    for user, cause in (
+        (make_user("v", Role.VIEWER), "1 queue is unavailable while rabbit@two is down"),
+        (make_user("w", (Role.VIEWER, broker, "mine")), "some queues are unavailable"),
+    ):
+        page = broker_page(rights_of(user), broker.pk, ZONE, now())
+        assert page is not None
+        reasons = [cell.unknown for key, cell in page.cells.items() if key.endswith(".ready")]
+        assert reasons == [f"Totals are incomplete: {cause}."] * 2  # the broker and its vhost
 
 
 def test_it_says_which_silent_node_makes_the_totals_of_a_broker_unknown() -> None:

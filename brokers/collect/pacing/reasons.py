@@ -10,6 +10,7 @@ from brokers.series.metrics import METRICS, STOCKS, Kind
 
 NODES, OVERVIEW, QUEUES = "/api/nodes", "/api/overview", "/api/queues"
 EXCHANGES, VHOSTS = "/api/exchanges", "/api/vhosts"
+_INCOMPLETE = "Totals are incomplete"
 _SUMS = ("ready", "unacked", "consumers")
 # A list of more consumers is not asked for: the broker computes each entry from its statistics.
 MOST_CONSUMERS = 10_000
@@ -57,7 +58,13 @@ def incomplete_totals(queues: int, down: Sequence[str], starting: Sequence[str])
     if nodes := down or starting:
         cause += f" while {_listed(nodes)} {'is' if len(nodes) == 1 else 'are'} {'down' if down else 'starting'}"
     metrics = (f"{kind}.{name}" for kind in (Kind.BROKER, Kind.VHOST) for name in STOCKS)
-    return dict.fromkeys(metrics, f"Totals are incomplete: {cause}.")
+    return dict.fromkeys(metrics, f"{_INCOMPLETE}: {cause}.")
+
+
+def without_cluster_details(reasons: Mapping[str, str]) -> dict[str, str]:
+    """Return the reasons for users who see only some vhosts: no node names, and no counts of other queues."""
+    incomplete = (metric for metric, reason in reasons.items() if reason.startswith(_INCOMPLETE))
+    return dict.fromkeys(incomplete, f"{_INCOMPLETE}: some queues are unavailable.")
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from brokers.collect.asking.capability_cache import CachedCapabilities, decode, without_prometheus
 from brokers.collect.models import BrokerEvent
+from brokers.collect.pacing.reasons import without_cluster_details
 from brokers.collect.state import Condition, is_past, state_of
 from brokers.health.analysis import NAN, Analysis, VhostFigures, analyse
 from brokers.health.dead_letters import DeadLetters
@@ -174,7 +175,7 @@ def _facts(rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int],
         reason_sentence=state.reason if sees_all_vhosts else _STOPPED if state.collector_stopped else "",
         remedy=state.remedy if sees_all_vhosts else "",
         begun=begun,
-        unknown=dict(poll.unknown) if poll and sees_all_vhosts else {},
+        unknown=(dict(poll.unknown) if sees_all_vhosts else without_cluster_details(poll.unknown)) if poll else {},
         away=unreachable_address_of(broker) if sees_all_vhosts else None,
         prometheus_missing=without_prometheus(capabilities) if capabilities is not None and sees_all_vhosts else "",
     )
