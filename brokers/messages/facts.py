@@ -50,10 +50,10 @@ def read_queue(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueI
     management = Management(acting.endpoint, client=http_clients(broker).patient)
     overview = management.overview()
     try:
-        reported = find_queue(management, vhost, queue)
+        reported = _queue(management, vhost, queue)
     except (ForbiddenError, NoPermissionRowError, UnauthorisedError):
         management = Management(acting.endpoint, client=acting)
-        reported = find_queue(management, vhost, queue)
+        reported = _queue(management, vhost, queue)
     policies = VhostPolicies.read(management, vhost, _version(overview))
     record = policies.applied(reported)
     version = _cluster_version(broker, _version(overview))
@@ -115,17 +115,26 @@ def may_write_policies(broker: Broker) -> bool:
     return bool(tags_of(broker) & _WRITERS)
 
 
-def find_queue(management: Management, vhost: str, name: str) -> Queue:
-    """Return a queue, even one whose node is down. Raises BrokerError, NotFoundError if there is none."""
+def stopped_queues(management: Management, vhost: str) -> dict[str, Queue]:
+    """Return a vhost's queues that are down or starting, by name. Raises BrokerError.
+
+    Only the list reports a classic queue whose node is down. The queue's own URL returns 404 on 3.10, and the state
+    `running` without statistics on 4.0.
+    """
+    return {queue.name: queue for queue in management.queue_definitions(vhost) if queue.state in STOPPED_STATES}
+
+
+def _queue(management: Management, vhost: str, name: str) -> Queue:
     if name not in UNNAMEABLE and vhost not in UNNAMEABLE:
         try:
-            return management.queue(vhost, name)
+            queue = management.queue(vhost, name)
         except NotFoundError:
-            # A classic queue whose node is down can be missing at its own URL, but is still listed [measured on 3.10].
-            listed = next((queue for queue in management.queue_definitions(vhost) if queue.name == name), None)
-            if listed is None or listed.state not in STOPPED_STATES:
+            stopped = stopped_queues(management, vhost)
+            if name not in stopped:
                 raise
-            return listed
+            return stopped[name]
+        may_be_down = queue.messages is None and queue.type == "classic"
+        return stopped_queues(management, vhost).get(name, queue) if may_be_down else queue
     # No address of the API leads to a queue of such a name.
     for queue in management.queues(vhost):
         if queue.name == name:

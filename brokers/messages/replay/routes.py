@@ -25,7 +25,6 @@ class TargetQueue:
     """`limits`: the length limits at which it rejects messages. `dead_letters`: it dead-letters what it rejects."""
 
     name: str
-    is_classic: bool = True
     is_stopped: bool = False
     limits: Mapping[str, int] = field(default_factory=dict, compare=False)
     dead_letters: bool = False
@@ -87,7 +86,6 @@ class Routes:
             queue = self._policies.applied(self._topology.queues[name])
             self._queues[name] = TargetQueue(
                 name,
-                is_classic=queue.type not in {"quorum", "stream"},
                 is_stopped=queue.state in STOPPED_STATES,
                 limits=reject_limits(queue),
                 dead_letters=dead_letters_rejected(queue),

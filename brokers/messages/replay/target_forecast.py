@@ -23,7 +23,8 @@ def forecast_held_back(
     A group is a route and a number of messages, each of `size` bytes. A full queue with consumers holds nothing back:
     the replay sends as they make room.
     """
-    rooms = _measure(broker, vhost, {queue for route, _ in groups.values() for queue in route.must_have_room}, size)
+    bounded = {queue for route, _ in groups.values() for queue in route.must_have_room if not queue.is_stopped}
+    rooms = _measure(broker, vhost, bounded, size)
     held: Counter[tuple[Key, str]] = Counter()
     for key, (route, count) in groups.items():
         down = next((queue for queue in route.queues if queue.is_stopped), None)

@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 # How long a replay waits for a queue that is down, and for consumers to make room in a full one.
 DOWN_AT_MOST_S = 75.0
 FULL_AT_MOST_S = 10.0
-_RECHECK_DOWN_S, _RECHECK_FULL_S = 1.0, 0.05
+_RECHECK_DOWN_S, _RECHECK_FULL_S = 2.0, 0.05
 AFTER_NACK = "RabbitMQ rejected an earlier message on this route, which may still have reached a queue."
 
 
@@ -46,6 +46,7 @@ class TargetGate:
         self._routes, self._probe = routes, probe
         self._running: set[Route] = set()
         self._nacked: set[Route] = set()
+        self._down: set[Route] = set()
         self._closed: dict[Route, str] = {}
         self._rooms: dict[str, Room] = {}
         self._down_since: float | None = None
@@ -77,9 +78,9 @@ class TargetGate:
     def judge_nack(self, letter: PageLetter) -> LetterOutcome:
         """Return the outcome of a message that RabbitMQ nacked."""
         route = self._routes.of(letter.outgoing)
-        self._running.discard(route)
         if route.nack_is_final:
             return LetterOutcome.REFUSED
+        self._running.discard(route)
         self._nacked.add(route)
         self.doubts += 1
         return LetterOutcome.DOUBT
@@ -89,7 +90,9 @@ class TargetGate:
             return True
         if route in self._nacked and not idle:
             return False
-        down = next((queue for queue in route.queues if self._probe.is_down(queue)), None)
+        is_suspect = route in self._nacked or route in self._down or any(queue.is_stopped for queue in route.queues)
+        stopped = self._probe.stopped() if is_suspect else ()
+        down = next((queue for queue in route.queues if queue.name in stopped), None)
         if down is None and route in self._nacked:
             self._closed[route] = AFTER_NACK
             return False
@@ -98,6 +101,7 @@ class TargetGate:
             return True
         # The queue's failure explains the nack, so the route opens again once the queue is back.
         self._nacked.discard(route)
+        self._down.add(route)
         # One period for all queues: a node takes many down at once.
         self._down_since = self._down_since or time.monotonic()
         self._wait(route, describe_down(down), self._down_since + DOWN_AT_MOST_S, _RECHECK_DOWN_S)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
-from brokers.messages.facts import acting_management, find_queue
-from brokers.messages.look_plan import STOPPED_STATES
+from brokers.messages.facts import acting_management, stopped_queues
 from brokers.messages.replay.routes import TargetQueue
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection
@@ -46,23 +46,13 @@ class TargetProbe:
         self._broker, self._vhost, self._connection = broker, vhost, connection
         self._channel: Channel | None = None
 
-    def is_down(self, queue: TargetQueue) -> bool:
-        """Check by AMQP if possible: the management API reports a dead node's queues as running for some seconds."""
-        if queue.is_classic:
-            try:
-                if self._count(queue) is not None:
-                    return False
-            except NotFoundError:
-                return self._record(queue) is not None
-        record = self._record(queue) if queue.is_stopped else None
-        return record is not None and record.state in STOPPED_STATES
+    def stopped(self) -> Collection[str]:
+        """Return the names of the queues that are down. By AMQP, 4.0 would not answer for such a queue."""
+        return stopped_queues(acting_management(self._broker), self._vhost)
 
     def measure(self, queue: TargetQueue, size: float) -> Room:
         """Count a queue's free room now. If the broker doesn't allow that, messages go one at a time."""
-        try:
-            counts = self._count(queue)
-        except NotFoundError:
-            counts = None
+        counts = self._count(queue)
         if counts is None:
             return Room(1, may_grow=True)
         ready, consumers = counts
@@ -78,19 +68,16 @@ class TargetProbe:
         )
 
     def _count(self, queue: TargetQueue) -> tuple[int, int] | None:
-        """Return ready messages and consumers, None without the permission or for an exclusive queue.
-
-        Raises NotFoundError.
-        """
+        """Return ready messages and consumers, None if the queue is gone, exclusive or not permitted."""
         if self._channel is None or self._channel.error is not None:
             self._channel = self._connection.channel()
         try:
             return self._channel.count(queue.name.encode())
-        except (ForbiddenError, ChannelClosedError):
+        except (ForbiddenError, NotFoundError, ChannelClosedError):
             return None
 
     def _record(self, queue: TargetQueue) -> Queue | None:
         try:
-            return find_queue(acting_management(self._broker), self._vhost, queue.name)
+            return acting_management(self._broker).queue(self._vhost, queue.name)
         except (ForbiddenError, NotFoundError):
             return None
