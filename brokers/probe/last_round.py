@@ -11,9 +11,10 @@ _MOST = 32
 
 
 def newest_rounds(broker_id: int, at_ms: int) -> list[ProbeRound]:
-    """Return the newest round through each node, unless it is too old or the probe was not set up."""
-    rounds = list(ProbeRound.objects.filter(broker=broker_id, at_ms__gt=at_ms - HOLDS_MS).order_by("-at_ms")[:_MOST])
-    return [row for row in rounds if row.at_ms == rounds[0].at_ms and not row.not_set_up]
+    """Return the newest round through each node, unless it is too old. Rounds that were not set up don't count."""
+    recent = ProbeRound.objects.filter(broker=broker_id, at_ms__gt=at_ms - HOLDS_MS, not_set_up=False)
+    rounds = list(recent.order_by("-at_ms")[:_MOST])
+    return [row for row in rounds if row.at_ms == rounds[0].at_ms]
 
 
 def last_figures(broker_id: int, at_ms: int) -> dict[str, float]:

@@ -22,7 +22,7 @@ from brokers.rabbitmq.connect_verdicts import CheckStep, Verdict
 from brokers.rabbitmq.deadline_sockets import resolve
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, NotFoundError, clipped
-from brokers.rabbitmq.permission_levels import CONFIGURE_PREFIXES, Need
+from brokers.rabbitmq.permission_levels import CONFIGURE_PREFIXES, VHOST_NEEDS, Need
 from brokers.rabbitmq.structs import Overview
 
 _NAME = "Warren: connection test"
@@ -58,13 +58,11 @@ def amqp_steps(
         yield _reached(address, left(_RESOLVE_S), verified=False)
         yield CheckStep("Management user", Verdict.CRITICAL, error.sentence, error.remedy)
         return
-    verified = any(needs is not None for needs in by_vhost.values())
-    yield _reached(address, left(_RESOLVE_S), verified=verified)
+    yield _reached(address, left(_RESOLVE_S), verified=any(by_vhost.values()))
     if endpoint.acting_username:
         yield CheckStep("Management user", Verdict.OK, f"{clipped(address.username, 80)} signed in.")
-    permissions = {vhost: needs or frozenset() for vhost, needs in by_vhost.items()}
     tags = tags_of(endpoint), tags_of(endpoint.as_acting())
-    yield features_step(Granted(endpoint.acting_username, *tags, permissions, len(vhosts)))
+    yield features_step(Granted(endpoint.acting_username, *tags, by_vhost, len(vhosts)))
 
 
 def _reached(listener: Address, seconds: float, *, verified: bool) -> CheckStep:
@@ -72,15 +70,13 @@ def _reached(listener: Address, seconds: float, *, verified: bool) -> CheckStep:
     return verdicts.amqp_step(listener.where, numbers, tls=listener.tls is not None, verified=verified)
 
 
-def _test_vhosts(
-    address: Address, vhosts: Sequence[str], left: Callable[[float], float]
-) -> dict[str, frozenset[Need] | None]:
-    """Return the user's permissions in the vhosts that were tested; None if it can't open one. Raises BrokerError."""
+def _test_vhosts(address: Address, vhosts: Sequence[str], left: Callable[[float], float]) -> dict[str, frozenset[Need]]:
+    """Return the user's permissions in the vhosts that were tested; empty if it can't open one. Raises BrokerError."""
     ends_at = time.monotonic() + left(_VHOSTS_S)
     # One first, so that a wrong password fails only once.
     found = {vhosts[0]: _permissions(address, left(STATISTICS_WAIT_S))}
 
-    def test(vhost: str) -> dict[str, frozenset[Need] | None]:
+    def test(vhost: str) -> dict[str, frozenset[Need]]:
         if time.monotonic() >= ends_at:
             return {}
         return {vhost: _permissions(replace(address, vhost=vhost), left(STATISTICS_WAIT_S))}
@@ -91,13 +87,13 @@ def _test_vhosts(
     return found
 
 
-def _permissions(address: Address, seconds: float) -> frozenset[Need] | None:
+def _permissions(address: Address, seconds: float) -> frozenset[Need]:
     try:
         with connect(address, _NAME, seconds) as connection:
-            return frozenset(need for need in (Need.READ, Need.WRITE, *CONFIGURE_PREFIXES) if _has(connection, need))
+            return frozenset(need for need in VHOST_NEEDS if need is Need.ROW or _has(connection, need))
     except BrokerError as error:
         if error.kind is ErrorKind.NO_PERMISSION_ROW:
-            return None
+            return frozenset()
         raise
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -40,9 +41,9 @@ def features_step(granted: Granted) -> CheckStep:
     """List the features, with the commands for the lowest level that is incomplete."""
     checks = {feature: _check(feature, granted) for feature in FEATURES}
     missing = [feature for feature, check in checks.items() if check.verdict is not Verdict.OK]
-    sentence = f"{len(FEATURES) - len(missing)} of {len(FEATURES)} features work with these permissions."
+    sentence = f"{len(FEATURES) - len(missing)} of {len(FEATURES)} features work in all tested vhosts."
     if len(granted.by_vhost) < granted.vhost_count:
-        sentence += f" Tested in {len(granted.by_vhost)} of {granted.vhost_count} vhosts."
+        sentence += f" Tested {len(granted.by_vhost)} of {granted.vhost_count} vhosts."
     verdict, remedy, commands = Verdict.OK, "", list[str]()
     # The step "Rights" has the commands for the monitoring user.
     level = next((level_of(feature) for feature in missing if feature is not MONITOR), None)
@@ -61,14 +62,16 @@ def features_step(granted: Granted) -> CheckStep:
 
 def _check(feature: Feature, granted: Granted) -> FeatureCheck:
     by_tags = granted_by_tags(granted.monitoring_tags if feature is MONITOR else granted.tags)
-    lacking = {vhost: set(feature.needs) - by_tags - needs for vhost, needs in granted.by_vhost.items()}
-    vhosts = [vhost for vhost, needs in lacking.items() if needs]
-    if not vhosts:
+    tags = [need for need in feature.needs if need not in VHOST_NEEDS and need not in by_tags]
+    vhosts_lacking: defaultdict[str, list[str]] = defaultdict(list)
+    for vhost, has in granted.by_vhost.items():
+        if lacking := [need for need in feature.needs if need in VHOST_NEEDS - has]:
+            vhosts_lacking[", ".join(lacking) if has else Need.ROW].append(vhost)
+    missing = [*tags, *(f"{needs} in {_listed(vhosts)}" for needs, vhosts in vhosts_lacking.items())]
+    if not missing:
         return FeatureCheck(feature.name, Verdict.OK)
-    needs = [need for need in feature.needs if any(need in lacking[vhost] for vhost in vhosts)]
-    where = f" in {_listed(vhosts)}" if VHOST_NEEDS.intersection(needs) else ""
-    verdict = Verdict.IDLE if len(vhosts) == len(lacking) else Verdict.WARNING
-    return FeatureCheck(feature.name, verdict, f"Needs {', '.join(needs)}{where}.")
+    nowhere = tags or sum(map(len, vhosts_lacking.values())) == len(granted.by_vhost)
+    return FeatureCheck(feature.name, Verdict.IDLE if nowhere else Verdict.WARNING, f"Needs {'; '.join(missing)}.")
 
 
 def _commands(level: Level, granted: Granted) -> list[str]:

@@ -23,6 +23,7 @@ class Need(StrEnum):
     POLICYMAKER = "the tag policymaker"
     ADMINISTRATOR = "the tag administrator"
     IMPERSONATOR = "the tag impersonator"
+    ROW = "a permission row"
     READ = "read on all queues"
     WRITE = "write on all exchanges"
     CONFIGURE_SAFETY = "configure on warren.safety.*"
@@ -38,7 +39,7 @@ CONFIGURE_PREFIXES = {
     Need.CONFIGURE_LOAD: "warren.load.",
     Need.CONFIGURE: "connection-test.",
 }
-VHOST_NEEDS = frozenset({Need.READ, Need.WRITE, *CONFIGURE_PREFIXES})
+VHOST_NEEDS = frozenset({Need.ROW, Need.READ, Need.WRITE, *CONFIGURE_PREFIXES})
 _TAGS = {
     "management": {Need.MANAGEMENT},
     "monitoring": {Need.MANAGEMENT, Need.MONITORING},
@@ -70,7 +71,7 @@ FEATURES = (
     Feature("Safety queue for messages at their delivery limit", (Need.POLICYMAKER, Need.CONFIGURE_SAFETY, Need.READ)),
     Feature("Flow probe", (Need.CONFIGURE_PROBE, Need.READ, Need.WRITE)),
     Feature("Load test", (Need.CONFIGURE_LOAD, Need.READ, Need.WRITE)),
-    Feature("Policies, shovels and federation", (Need.POLICYMAKER,)),
+    Feature("Policies, shovels and federation", (Need.POLICYMAKER, Need.ROW)),
     Feature("Queues, exchanges and bindings", (Need.MANAGEMENT, Need.CONFIGURE, Need.READ, Need.WRITE)),
     Feature("Retry builder", (Need.POLICYMAKER, Need.CONFIGURE, Need.READ, Need.WRITE)),
     Feature("Close connections", (Need.ADMINISTRATOR,)),
@@ -95,7 +96,7 @@ class Level:
         configure, write, read = self.permissions
         names = {need for need, prefix in CONFIGURE_PREFIXES.items() if configure and re.search(configure, prefix)}
         messages = {need for need, pattern in ((Need.WRITE, write), (Need.READ, read)) if pattern == ".*"}
-        return granted_by_tags(self.tags) | names | messages
+        return granted_by_tags(self.tags) | {Need.ROW} | names | messages
 
     @property
     def features(self) -> list[Feature]:

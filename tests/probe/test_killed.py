@@ -27,7 +27,10 @@ def test_no_queue_connection_or_binding_stays(broker, vhost, queue_type, monkeyp
     address = amqp_address(watched(broker), vhost)
     # Forked, so that a process probes at once.
     context = multiprocessing.get_context("fork")
-    steps = flow.run(address, queue_type).took_ms / 1000
+    # Not the round's own time, which leaves out the verification and the lock.
+    began = time.monotonic()
+    flow.run(address, queue_type)
+    steps = time.monotonic() - began
     for number in range(KILLS):
         one = context.Process(target=probe_on, args=(address, queue_type), daemon=True)
         one.start()

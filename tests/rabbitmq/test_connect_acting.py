@@ -118,6 +118,6 @@ def test_it_warns_of_amqp_in_the_clear() -> None:
 def test_a_feature_can_work_in_only_some_tested_vhosts() -> None:
     tags = frozenset({"administrator"})
     step = features_step(Granted("mover", tags, tags, {"open": VHOST_NEEDS, "closed": frozenset()}, 45))
-    assert "Tested in 2 of 45 vhosts" in step.sentence
-    assert FeatureCheck("Publish", Verdict.WARNING, "Needs write on all exchanges in vhost “closed”.") in step.features
+    assert "Tested 2 of 45 vhosts" in step.sentence
+    assert FeatureCheck("Publish", Verdict.WARNING, "Needs a permission row in vhost “closed”.") in step.features
     assert [command.split()[1:4] for command in step.commands] == [["set_permissions", "-p", "closed"]]
