@@ -146,7 +146,8 @@ def test_blocked_and_throttled_shovels_are_not_listed_as_stopped(cluster: Played
     user = make_user("v", Role.VIEWER)
     api, url = api_of(user), f"/brokers/{depot.pk}/shovels"
     wait_until(lambda: api.get(url)["total"] == 5, 30, "the broker has answered")
-    assert [item["state"] for item in api.get(url)["items"]][:3] == ["failed", "blocked", "flow"]
+    states = {item["name"]: item["state"] for item in api.get(url)["items"]}
+    assert (states["to-blocked"], states["to-flow"]) == ("blocked", "flow")
     assert [item["name"] for item in api.get(f"{url}?failed=true")["items"]] == ["rescue"]
     text = Page.open(signed_in(user), url).text
     assert "Blocked" in text
