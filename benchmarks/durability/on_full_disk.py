@@ -37,7 +37,7 @@ def _run(place: Path) -> dict[str, object]:
     from benchmarks.durability import figures
     from benchmarks.durability.judge import judge
     from benchmarks.durability.ledger import Ledger
-    from brokers.collect.disk import is_full
+    from brokers.disk_full import is_full
     from brokers.registry.models import Broker
     from brokers.series import tasks, upkeep
     from brokers.series.models import Snapshot, Span

@@ -8,10 +8,8 @@ stored says so (`unstored`).
 
 from __future__ import annotations
 
-import errno
 import logging
 import os
-import sqlite3
 import threading
 import time
 from dataclasses import dataclass
@@ -21,13 +19,13 @@ from django.conf import settings
 from django.db import DatabaseError, connection
 
 from brokers.collect.claims import release_unstored
+from brokers.disk_full import is_full
 
 logger = logging.getLogger(__name__)
 
 # SQLite writes what changes into its log first, also where it overwrites free pages: below this nothing goes any more.
 LOG_BYTES = 8 * 2**20
 _LOOKED_FOR_S = 1.0
-_POSTGRESQL_DISK_FULL = "53100"
 ON_SERVER = "The disk of the database's server is full"
 REMEDY = "Free space there, or keep less history; polling goes on by itself."
 
@@ -96,20 +94,6 @@ def unstored(broker_id: int, token: str, error: DatabaseError, now_ms: int) -> N
         release_unstored(broker_id, token, now_ms, "storage", sentence, REMEDY)
     except DatabaseError as again:
         logger.error("Broker %s: nor can that be written down: %s", broker_id, again)
-
-
-def is_full(error: BaseException) -> bool:
-    """Tell whether an error of the database, or what caused it, is want of room."""
-    cause: BaseException | None = error
-    while cause is not None:
-        if getattr(cause, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL:
-            return True
-        if getattr(cause, "sqlstate", None) == _POSTGRESQL_DISK_FULL:
-            return True
-        if isinstance(cause, OSError) and cause.errno in {errno.ENOSPC, errno.EDQUOT}:
-            return True
-        cause = cause.__cause__
-    return False
 
 
 def _look() -> DiskRoom:

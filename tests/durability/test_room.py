@@ -15,9 +15,10 @@ from django.test import Client
 
 from brokers.collect import disk as rooms
 from brokers.collect import tasks
-from brokers.collect.disk import LOG_BYTES, DiskRoom, is_full, room, unstored
+from brokers.collect.disk import LOG_BYTES, DiskRoom, room, unstored
 from brokers.collect.models import PollState
 from brokers.collect.state import Condition, PollFacts, decide, state_of
+from brokers.disk_full import is_full
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.queries.collector.page import whether_it_runs
