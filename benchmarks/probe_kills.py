@@ -23,6 +23,13 @@ def _probe_on(address: Address, queue_type: str, protocol: str, parent: Connecti
         flow.run(address, queue_type, protocol=protocol)
 
 
+def _wall_ms(address: Address, queue_type: str, protocol: str) -> float:
+    """Time a whole round, including the verification and the lock."""
+    began = time.monotonic()
+    flow.run(address, queue_type, protocol=protocol)
+    return (time.monotonic() - began) * 1000
+
+
 def main() -> None:
     """Kill at random moments of a round. Ends with 1 where anything stays."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -30,7 +37,7 @@ def main() -> None:
     with own_vhost(parser.parse_args().version) as (broker, _, address):
         protocols = flow.PROTOCOLS if broker.release >= (4,) else flow.PROTOCOLS[:1]
         kinds = list(itertools.product(("classic", "quorum"), protocols))
-        round_ms = {kind: flow.run(address, kind[0], protocol=kind[1]).took_ms for kind in kinds}
+        round_ms = {kind: _wall_ms(address, *kind) for kind in kinds}
         ours, theirs = multiprocessing.Pipe()
         for kind in itertools.islice(itertools.cycle(kinds), KILLS):
             process = multiprocessing.get_context("fork").Process(target=_probe_on, args=(address, *kind, theirs))
