@@ -12,6 +12,7 @@ An act that takes long goes on in a job: `done.goes_on_in(job)`. Its entry is cl
 from __future__ import annotations
 
 import getpass
+import logging
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -19,7 +20,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from django.db import transaction
+from django.db import DatabaseError, transaction
 from django.http import HttpRequest
 from django.utils import timezone
 
@@ -38,6 +39,8 @@ HIDDEN = "hidden"
 _SECRET_KEY = re.compile(r"passw|secret|token|credential|authorization|sealed|private|key_pem", re.IGNORECASE)
 _USERINFO = re.compile(r"(\b[a-z][a-z0-9+.-]*://)[^\s/]*@", re.IGNORECASE)
 _BEARER = re.compile(r"\b(wrn_[\w-]{16,}|(?:Bearer|Basic)\s+[\w.+/=~-]{16,})", re.IGNORECASE)
+
+logger = logging.getLogger(__name__)
 
 
 class Via(StrEnum):
@@ -180,7 +183,11 @@ def act(
         yield running
     except BaseException as error:
         if not running.is_handed_over():
-            _close(entry.pk, *_outcome_of(error))
+            try:
+                _close(entry.pk, *_outcome_of(error))
+            except DatabaseError:
+                # On a full disk, the action's own error says more than this one.
+                logger.exception("Audit entry %s has no outcome", entry.pk)
         raise
     if not running.is_handed_over():
         _close(entry.pk, ActOutcome.DONE, running.sentence)

@@ -142,6 +142,9 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
     _refuse_later_changes(counter.calls, entry, undo_steps)
     _refuse_later_bindings(counter.calls, steps)
     losses = count_with(counter, steps)
+    change = f"The change: {entry.sentence}" if entry.outcome == ActOutcome.DONE else ""
+    # An action records this if its undo has consequences that the steps don't show.
+    consequences = entry.intent.get("after_undo", "")
     return Preview(
         Destructive.UNDO,
         (counter.broker,),
@@ -149,7 +152,8 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
         title="Undo this change",
         losses=losses,
         typed="undo" if losses else "",
-        notes=(f"The change: {entry.sentence}",) if entry.outcome == ActOutcome.DONE else (),
+        notes=tuple(filter(None, (change, consequences))),
+        always=bool(consequences),
         undo="An undo can’t be undone.",
     )
 

@@ -136,7 +136,8 @@ class Client:
         self.connection.channel().queue_declare(QUEUE, exclusive=True)
 
         def owner():
-            return rabbit.api("GET", f"queues/{scene.vhost}/{QUEUE}").get("owner_pid_details", {}).get("name")
+            queue = rabbit.api("GET", f"queues/{scene.vhost}/{QUEUE}")
+            return (queue.get("owner_pid_details") or {}).get("name")
 
         self.name = wait_until(owner, 60, "RabbitMQ reports the queue's owner")
         wait_until(lambda: rabbit.api("GET", f"connections/{quote(self.name)}", expect=(404,)), 60, "and lists it")

@@ -21,6 +21,7 @@ from dashboard.accounts.audit import by_command
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.acting import retries
 from dashboard.acting.undo import undo
+from dashboard.confirmations.contract import UNCHECKED
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
@@ -192,7 +193,7 @@ def test_a_message_that_fails_is_tried_again_and_then_rests_once(
     while time.monotonic() < deadline and not _count(channel, "work.dlq"):
         time.sleep(0.05)
     assert _drained(channel, "work.dlq") == ["expired"]
-    undone = undo(by_command(), row, made.entry_id)
+    undone = undo(by_command(), row, made.entry_id, UNCHECKED)
     assert ("work.dlq stays" if delayed else "work.retry stay") in undone.sentence
     assert "rejected messages are dropped from now on" in undone.sentence
     assert broker.api("GET", f"policies/{vhost}") == []
