@@ -39,7 +39,15 @@ _JOB_LIFETIME_MS: Final = 24 * definition_uploads.HOUR_MS
 
 
 def default_selection(comparison: Comparison, *, delete_extra: bool) -> list[Difference]:
-    """Return what RabbitMQ's own import would change, and with `delete_extra` also what only the broker has."""
+    """Return what RabbitMQ's own import would change, and with `delete_extra` also what only the broker has.
+
+    Raises ActRefusedError for `delete_extra` with a faulty file, where an object can look extra because of a typo.
+    """
+    if delete_extra and comparison.problems:
+        first = comparison.problems[0]
+        raise ActRefusedError(
+            f"Extra objects are deleted only if the whole file can be imported. Fix {first.what} first: {first.reason}"
+        )
     return [
         difference
         for difference in comparison.differences

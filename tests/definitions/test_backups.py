@@ -1,14 +1,15 @@
-"""Copies of definitions: one a night, and no more than are worth keeping."""
+"""Nightly backups of definitions: when they are taken, how many are kept, and key rotation."""
 
 from __future__ import annotations
 
 from typing import Any
 
 import pytest
+from cryptography.fernet import Fernet
 
 from brokers import leases
 from brokers.batch_delete import DAY_MS
-from brokers.topology import definition_copies
+from brokers.topology import definition_copies, definition_uploads
 from brokers.topology.models import DefinitionsCopy
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
@@ -39,3 +40,15 @@ def test_only_what_differs_is_kept_and_thirty_of_them() -> None:
     kept = DefinitionsCopy.objects.order_by("made_ms", "pk")
     assert len(kept) == definition_copies.MOST
     assert len(definition_copies.opened(kept[len(kept) - 1])["queues"]) == 39
+
+
+@pytest.mark.django_db
+def test_key_rotation_includes_backups_and_uploads(settings: Any) -> None:
+    broker, document, new_key = make_broker("shop"), {"queues": []}, Fernet.generate_key().decode()
+    definition_copies.keep(broker, document)
+    token = definition_uploads.store_upload(broker, "user:1", document)
+    settings.WARREN_SECRET_KEYS = [new_key, *settings.WARREN_SECRET_KEYS]
+    assert definition_copies.reseal_all() == []
+    settings.WARREN_SECRET_KEYS = [new_key]
+    assert definition_copies.opened(DefinitionsCopy.objects.get()) == document
+    assert definition_uploads.open_upload(broker, "user:1", token) == document

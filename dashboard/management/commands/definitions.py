@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import logging
 import os
@@ -66,6 +67,8 @@ class Command(WarrenCommand):
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Run a subcommand. Every error exits with 2, so that 1 always means drift."""
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(encoding="utf-8")  # names and JSON are UTF-8, whatever the locale is
         try:
             with on_prepared_tables():
                 run = {"export": self._export, "diff": self._diff, "import": self._import}[options["verb"]]
