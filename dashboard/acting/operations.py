@@ -58,7 +58,7 @@ def run(
     """
     step = _step(actor, operation, entered)
     require_permission(actor, broker, operation.name, operation, step.values)
-    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=consent.is_checked) as counter:
         with _audit_failure(actor, broker, operation, step):
             change = counter.calls.prepare(step)
             refuse_unsafe(broker, change)

@@ -74,10 +74,7 @@ class StepRunner:
         refuse_unsafe(self.broker, change)
         undo = self.calls.plan_undo(change).steps if with_undo else ()
         # The count comes last, so that as little time as possible passes before the call.
-        losses = () if self.allowance.unlimited and not change.operation.loses_messages else self._count(step)
-        self.allowance.check(losses)
-        counts = [loss.messages for loss in losses]
-        deleted = None if None in counts else sum(filter(None, counts))
+        losses, deleted = self._check(step)
         row = self.record_undo(position, subject_of(change.values), undo, deleted_messages=deleted)
         try:
             self._send(change, losses, row)
@@ -136,8 +133,18 @@ class StepRunner:
     def _left_as(self, step: Step) -> str:
         return "" if OPERATIONS[step.operation].kind in _UNCHANGEABLE else self.calls.state(step)
 
-    def _count(self, step: Step) -> tuple[Loss, ...]:
-        return count_with(self.counter, [step])
+    def _check(self, step: Step) -> tuple[tuple[Loss, ...], int | None]:
+        """Return what a step destroys, and the total. Raises MoreThanConfirmedError."""
+        try:
+            losses = count_with(self.counter, [step])
+        except BrokerError:
+            if not self.allowance.unlimited:
+                raise
+            # An unchecked call counts only to report the number.
+            return (), None
+        self.allowance.check(losses)
+        counts = [loss.messages for loss in losses]
+        return losses, None if None in counts else sum(filter(None, counts))
 
     def _send(self, change: Change, losses: Sequence[Loss], row: AuditStep) -> None:
         name, record = change.operation.name, change.record or {}
@@ -175,7 +182,7 @@ class StepRunner:
             change = self.calls.prepare(step)
         except NotFoundError:
             return self._finish(row)
-        if operation.loses_messages or not operation.undo or self._count(step):
+        if operation.loses_messages or not operation.undo or count_with(self.counter, [step]):
             row.state, row.problem = State.UNKNOWN, _INTERRUPTED
             row.save()
             return row

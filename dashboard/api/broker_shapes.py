@@ -76,6 +76,10 @@ def _has(secret: str) -> str:
     return f"has_{secret.removesuffix('_pem')}"
 
 
+# Programs find a step by the name that it had in released versions.
+_RELEASED_STEP_NAMES = {"Management user": "Acting user", "Features": "Acting rights"}
+
+
 class Collecting(Schema):
     """How collecting from a broker stands."""
 
@@ -170,7 +174,7 @@ class Tested(Schema):
 
     ok: bool
     steps: list[Step]
-    features: list[FeatureStatus] = Field(description="Empty if the test ended before the step `Features`.")
+    features: list[FeatureStatus] = Field(description="Empty if the test ended before the step `Acting rights`.")
 
 
 def item(facts: BrokerFacts) -> BrokerItem:
@@ -211,7 +215,7 @@ def steps(checks: Sequence[StepReport]) -> Tested:
         ok=all(step.state != "critical" for step in checks),
         steps=[
             Step(
-                name=step.name,
+                name=_RELEASED_STEP_NAMES.get(step.name, step.name),
                 verdict=step.state,
                 sentence=step.sentence,
                 remedy=step.remedy,

@@ -44,6 +44,16 @@ class FormState:
         return operation.deletes and operation.kind != "binding" and is_named
 
     @property
+    def title(self) -> str:
+        """The heading, unless it is a confirmation."""
+        return self.operation.title if self.initial is None else f"Edit {self.operation.kind.replace('_', ' ')}"
+
+    @property
+    def button(self) -> str:
+        """The label of the submit button, unless it is a confirmation."""
+        return self.operation.title if self.initial is None else "Save"
+
+    @property
     def initial_json(self) -> str:
         """The hidden field of an edit form."""
         return "" if self.initial is None else json.dumps(self.initial)

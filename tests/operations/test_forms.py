@@ -68,7 +68,7 @@ def test_every_form_says_what_it_does_and_has_its_fields(shop: Broker, admin: Cl
     page = form(admin, shop, name, **({"vhost": vhost} if any(f.name == "vhost" for f in operation.fields) else {}))
     assert operation.says in page.text
     assert [field.label for field in operation.fields if field.label not in page.text] == []
-    assert page.fields(operation.title).get("vhost", vhost) == vhost
+    assert page.fields("Save" if name == "vhost.set" else operation.title).get("vhost", vhost) == vhost
     assert page.links["Cancel"].startswith((f"/brokers/{shop.pk}", "/queues"))
     if operation.lasting:
         assert f"This can’t be undone. {operation.lasting}" in page.text
@@ -125,8 +125,8 @@ def test_a_form_begins_with_the_present_values_and_keeps_those_not_touched(
     policy = {"pattern": "^mails$", "apply-to": "queues", "priority": 3, "definition": {"max-length": 5}}
     any_broker.api("PUT", f"policies/{vhost}/limits", policy)
     page = form(admin, shop, "policy.set", vhost=vhost, name="limits")
-    assert json.loads(page.fields("Set a policy")["definition"]) == {"max-length": 5}
-    assert "Policy limits was saved." in page.press("Set a policy", priority="1,000").text
+    assert json.loads(page.fields("Save")["definition"]) == {"max-length": 5}
+    assert "Policy limits was saved." in page.press("Save", priority="1,000").text
     saved = any_broker.api("GET", f"policies/{vhost}/limits")
     assert {name: saved[name] for name in policy} == {**policy, "priority": 1000}
 
@@ -222,7 +222,7 @@ def test_the_settings_of_a_vhost_are_changed_from_its_page(
 ) -> None:
     any_broker.api("PUT", f"vhosts/{vhost}", {"description": "The shop", "tags": "eu,live"})
     settings = Page.open(admin, f"/brokers/{shop.pk}/access/vhost", name=vhost).follow("Settings…")
-    page = settings.press("Set a vhost", tracing="1", default_queue_type="quorum")
+    page = settings.press("Save", tracing="1", default_queue_type="quorum")
     assert f"Vhost {vhost} was saved." in page.text
     assert "tracing is on" in page.text
     saved = any_broker.api("GET", f"vhosts/{vhost}")

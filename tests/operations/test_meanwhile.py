@@ -63,8 +63,8 @@ def test_form_keeps_a_colleagues_change_and_reports_a_conflict(any_broker, vhost
     policy_page = Page.open(client, f"{base}/policies", vhost=vhost, policy="limits")
     any_broker.api("PUT", path, {**policy, "pattern": "^theirs"})
     assert "Someone has changed this policy since you opened it" in policy_page.press("Save", priority="3").text
-    assert "Someone has changed this to ^theirs." in form.press("Set a policy", pattern="^mine").text
-    form.press("Set a policy", priority="2")
+    assert "Someone has changed this to ^theirs." in form.press("Save", pattern="^mine").text
+    form.press("Save", priority="2")
     blank = Page.open(client, f"{base}/operations/policy.set", vhost=vhost)
     assert (
         "This already exists."

@@ -119,13 +119,13 @@ class Bench:
             for path, rows in found.items()
         }
 
-    def check_saving(self, page, button, path, edit, expect):
+    def check_saving(self, page, path, edit, expect):
         """Saving changes nothing, an edit changes only its own key, and undo reverts that."""
         before, document = self.snapshot(), self.rabbit.api("GET", path)
-        saved = page.press(button)
+        saved = page.press("Save")
         assert saved.status == 200, saved.text
         assert self.snapshot() == before
-        edited = page.press(button, **edit)
+        edited = page.press("Save", **edit)
         assert edited.status == 200, edited.text
         expect(document)
         assert self.rabbit.api("GET", path) == document
@@ -152,9 +152,7 @@ def test_shovel(bench, value):
     path = f"parameters/shovel/{bench.vhost}/move"
     bench.rabbit.api("PUT", path, {"value": value})
     page, edit = bench.form("shovel.declare", name="move"), {"delete_after": "queue-length"}
-    bench.check_saving(
-        page, "Declare a shovel", path, edit, lambda doc: doc["value"].update({"src-delete-after": "queue-length"})
-    )
+    bench.check_saving(page, path, edit, lambda doc: doc["value"].update({"src-delete-after": "queue-length"}))
     bench.check_deleting("shovel.delete", "move")
 
 
@@ -165,12 +163,10 @@ def test_upstream(bench, value):
     path = f"parameters/federation-upstream/{bench.vhost}/far"
     bench.rabbit.api("PUT", path, {"value": value})
     page = bench.form("federation_upstream.set", name="far")
-    bench.check_saving(
-        page, "Set a federation upstream", path, {"max_hops": "3"}, lambda doc: doc["value"].update({"max-hops": 3})
-    )
+    bench.check_saving(page, path, {"max_hops": "3"}, lambda doc: doc["value"].update({"max-hops": 3}))
     page = bench.form("parameter.set", component="federation-upstream", name="far")
-    edit = {"value": json.dumps({**json.loads(page.fields("Set a parameter")["value"]), "max-hops": 4})}
-    bench.check_saving(page, "Set a parameter", path, edit, lambda doc: doc["value"].update({"max-hops": 4}))
+    edit = {"value": json.dumps({**json.loads(page.fields("Save")["value"]), "max-hops": 4})}
+    bench.check_saving(page, path, edit, lambda doc: doc["value"].update({"max-hops": 4}))
     bench.check_deleting("federation_upstream.delete", "far")
 
 
@@ -180,9 +176,9 @@ def test_policy(bench, policy):
     path = f"policies/{bench.vhost}/rules"
     bench.rabbit.api("PUT", path, policy)
     edit, expect = {"priority": "-7"}, lambda doc: doc.update(priority=-7)
-    bench.check_saving(bench.form("policy.set", name="rules"), "Set a policy", path, edit, expect)
+    bench.check_saving(bench.form("policy.set", name="rules"), path, edit, expect)
     page = Page.open(bench.client, f"{bench.base}/policies", vhost=bench.vhost, policy="rules")
-    bench.check_saving(page, "Save", path, edit, expect)
+    bench.check_saving(page, path, edit, expect)
     bench.check_deleting("policy.delete", "rules")
 
 
@@ -195,9 +191,7 @@ def test_policy(bench, policy):
 def test_vhost(bench, description, tags, kind):
     path = f"vhosts/{bench.vhost}?disable_stats=true"
     bench.rabbit.api("PUT", path, {"description": description, "tags": tags, "default_queue_type": kind})
-    bench.check_saving(
-        bench.form("vhost.set"), "Set a vhost", path, {"tracing": "1"}, lambda doc: doc.update(tracing=True)
-    )
+    bench.check_saving(bench.form("vhost.set"), path, {"tracing": "1"}, lambda doc: doc.update(tracing=True))
 
 
 @few
@@ -221,7 +215,7 @@ def test_queue_and_exchange_with_all_that_goes_with_them(bench, arguments, queue
     permission = {"exchange": f"{name}.inner", "write": "", "read": "^.*"}
     api("PUT", f"topic-permissions/{vhost}/{bench.rabbit.username}", permission)
     before = bench.snapshot()
-    assert "Nothing was changed." in bench.form("queue.declare", name=name).press("Declare a queue").text
+    assert "Nothing was changed." in bench.form("queue.declare", name=name).press("Save").text
     assert bench.snapshot() == before
     bench.check_deleting("queue.delete", name)
     bench.check_deleting("exchange.delete", f"{name}.inner")
@@ -236,10 +230,8 @@ def test_user_keeps_password_and_limits_when_its_tags_change(bench):
         bench.rabbit.api("PUT", f"user-limits/{name}/max-connections", {"value": 3})
         stored = bench.rabbit.api("GET", f"users/{name}")
         page = Page.open(bench.client, f"{bench.base}/operations/user.set", name=name)
-        assert stored["password_hash"] not in str(page.fields("Set a user"))
-        bench.check_saving(
-            page, "Set a user", f"users/{name}", {"tags": "a,b"}, lambda doc: doc.update(tags=["a", "b"])
-        )
+        assert stored["password_hash"] not in str(page.fields("Save"))
+        bench.check_saving(page, f"users/{name}", {"tags": "a,b"}, lambda doc: doc.update(tags=["a", "b"]))
         assert bench.rabbit.api("GET", f"users/{name}") == stored
     finally:
         bench.rabbit.delete_user(name)

@@ -47,7 +47,8 @@ def count_policy_losses(counter: QueueCounter, vhost: str, edits: Sequence[Polic
         for row in read(path, vhost) or ()
     }
     involved = (*policies.values(), *(edit.policy for edit in edits if edit.policy is not None))
-    if all(RELEVANT_KEYS.isdisjoint(policy.keys) for policy in involved):
+    is_unchanged = all(policies.get(edit.key) == edit.policy for edit in edits)
+    if is_unchanged or all(RELEVANT_KEYS.isdisjoint(policy.keys) for policy in involved):
         return
     version = counter.calls.version()
     queues = counter.queues(vhost)
@@ -59,6 +60,9 @@ def count_policy_losses(counter: QueueCounter, vhost: str, edits: Sequence[Polic
 
 def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) -> tuple[int | None, str]:
     """Return the most messages that a queue loses to new limits, and why."""
+    # A classic queue's totals in the list are live.
+    if queue.get("type") == "classic" and queue.get("messages") == 0:
+        return 0, ""
     count = counter.count(queue, with_unacked=False)
     if "expires" in limits and not count.consumers:
         idle = formats.duration(limits["expires"] / 1000)

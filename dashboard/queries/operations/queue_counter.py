@@ -74,7 +74,7 @@ class QueueCounter:
     def queues(self, vhost: str) -> dict[str, Record]:
         """Return a vhost's queues with their totals, by name."""
         queues: dict[str, Record] = self._reuse(
-            "totals", vhost, lambda: _by_name(self.calls.read("queues", vhost, **_TOTALS))
+            "totals", vhost, lambda: _by_name(self.monitor_read("queues", vhost, **_TOTALS))
         )
         return queues
 
