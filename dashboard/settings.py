@@ -94,6 +94,7 @@ INSTALLED_APPS = [
     "django.contrib.messages",
     "whitenoise.runserver_nostatic",
     "django.contrib.staticfiles",
+    "django.forms",
     "django_htmx",
     "axes",
     "brokers.registry",
@@ -149,6 +150,7 @@ TEMPLATES = [
         },
     }
 ]
+FORM_RENDERER = "dashboard.forms.rendering.Renderer"
 
 # The database. SQLite takes its write lock at BEGIN, so that two writers queue instead of failing half-way.
 _database_url = _text("WARREN_DATABASE_URL")

@@ -1,0 +1,104 @@
+"""Fields that forms share. All are optional unless `required=True`: most rules are in checks shared with the API."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from django import forms
+
+_THOUSANDS = re.compile(r"[+-]?[1-9]\d{0,2}(,\d{3})+(\.\d*)?", re.ASCII)
+KEPT = "kept; leave blank to keep it"
+
+
+def without_separators(text: str) -> str:
+    """Turn `1,000` into `1000`. Other commas stay, so that `1,5` is refused and not read as 15."""
+    return text.replace(",", "") if _THOUSANDS.fullmatch(text) else text
+
+
+class _Field(forms.Field):
+    """A field with a label, a hint, a placeholder (`example`), a monospace font, and further HTML `attrs`."""
+
+    def __init__(
+        self,
+        label: str = "",
+        hint: str = "",
+        *,
+        example: str = "",
+        mono: bool = False,
+        attrs: dict[str, Any] | None = None,
+        **kwargs: Any,
+    ) -> None:
+        super().__init__(**{"label": label, "help_text": hint, "required": False, **kwargs})
+        self.widget.attrs |= {"placeholder": example} if example else {}
+        self.widget.attrs |= ({"class": "mono"} if mono else {}) | (attrs or {})
+
+
+class Text(_Field, forms.CharField):
+    """Free text, stripped and without NUL, which PostgreSQL can't store. With `rows` it is a text area."""
+
+    def __init__(self, *args: Any, rows: int = 0, **kwargs: Any) -> None:
+        if rows:
+            kwargs = {"widget": forms.Textarea({"rows": rows, "cols": False}), "mono": True, **kwargs}
+        super().__init__(*args, **kwargs)
+
+    def to_python(self, value: Any) -> str | None:
+        """Return the text without NUL."""
+        return super().to_python(value.replace("\x00", "") if isinstance(value, str) else value)
+
+
+class Name(_Field, forms.CharField):
+    """A name on a broker, exactly as typed: it may begin or end with a space."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **{"strip": False, "mono": True, **kwargs})
+
+
+class Secret(_Field, forms.CharField):
+    """A password or key, exactly as typed, and never rendered. `kept` means that one is stored already."""
+
+    def __init__(self, *args: Any, rows: int = 0, kept: bool = False, **kwargs: Any) -> None:
+        widget: forms.Widget = forms.PasswordInput({"autocomplete": "new-password"})
+        if rows:
+            widget = forms.Textarea({"rows": rows, "cols": False, "class": "mono"})
+        super().__init__(*args, **{"strip": False, "widget": widget, **kwargs})
+        self.widget.attrs |= {"placeholder": KEPT} if kept else {}
+
+    def prepare_value(self, value: Any) -> None:
+        """Give the widget nothing to render."""
+
+
+class WholeNumber(_Field, forms.IntegerField):
+    """A whole number, also as `1,000`. None if empty."""
+
+    widget = forms.TextInput({"inputmode": "numeric"})
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **{"widget": self.widget, **kwargs})
+
+    def to_python(self, value: Any) -> int | None:
+        """Read the number."""
+        return super().to_python(without_separators(value.strip()) if isinstance(value, str) else value)
+
+
+class Number(_Field, forms.FloatField):
+    """A finite number, also as `1,000.5`. None if empty."""
+
+    widget = forms.TextInput({"inputmode": "decimal"})
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **{"widget": self.widget, **kwargs})
+
+    def to_python(self, value: Any) -> float | None:
+        """Read the number."""
+        return super().to_python(without_separators(value.strip()) if isinstance(value, str) else value)
+
+
+class Choice(_Field, forms.ChoiceField):
+    """One of `choices`, in a select."""
+
+    default_error_messages = {"invalid_choice": "Choose one of the options."}
+
+
+class Checkbox(_Field, forms.BooleanField):
+    """A checkbox with its label beside it."""
