@@ -11,7 +11,9 @@ from ninja import Query, Router, Status
 from brokers.jobs.models import Job
 from brokers.rabbitmq.definitions.comparison import Comparison
 from brokers.rabbitmq.definitions.document import DefinitionsError, VhostChoiceError
+from brokers.rabbitmq.errors import NotFoundError
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.guards import broker_or_404, require
 from dashboard.accounts.rights import Role
 from dashboard.acting import definitions as acting
@@ -26,7 +28,7 @@ from dashboard.api.definitions_shapes import (
     DefinitionsScope,
     ImportStatus,
 )
-from dashboard.api.openapi import problem_answer
+from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.shapes import plain, refuse_unknown
 
@@ -44,12 +46,15 @@ _FILE_BODY: Final = {
     "/brokers/{id:broker_id}/definitions",
     response=dict[str, Any],
     summary="Export definitions",
-    openapi_extra={"responses": {409: problem_answer(409)}},
+    openapi_extra=MAY_FAIL,
 )
 def export_definitions(request: HttpRequest, broker_id: int, query: Query[DefinitionsScope]) -> HttpResponse:
     """A definitions file that RabbitMQ can import. Requires the administrator role."""
     refuse_unknown(request, DefinitionsScope)
-    return plain(acting.export(actor(request), broker_or_404(rights(request), broker_id), query.vhost))
+    try:
+        return plain(acting.export(actor(request), broker_or_404(rights(request), broker_id), query.vhost))
+    except ActRefusedError as error:
+        raise ProblemError(404 if isinstance(error.__cause__, NotFoundError) else 503, str(error)) from error
 
 
 @router.post(

@@ -48,6 +48,7 @@ def test_bad_requests_change_nothing(shop, api, any_broker, vhost):
     ):
         assert list(post(api, shop, "import", document, 422, **query)["errors"]) == [field]
     post(api, shop, "import", {"queues": [{"nmae": "a"}]}, 409, vhost=vhost, delete_extra="true", expected_messages=0)
+    assert api.status(f"/brokers/{shop.pk}/definitions?vhost={vhost}-gone") == 404
     post(api_of(make_user("ada", Role.OPERATOR)), shop, "import", file, 403, vhost=vhost)
     response = post(api, shop, "import", file, vhost=vhost, dry_run="true")
     assert (response["preview"]["messages"], response["result"], response["diff"]["drift"]) == (0, None, True)
