@@ -14,6 +14,8 @@ from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import LIVE, Job
 from brokers.messages import inbox, inbox_storage
+from brokers.messages.groups import group
+from brokers.messages.look import look
 from brokers.messages.replay import queue_pass
 from dashboard.accounts.rights import rights_of
 from dashboard.assistants.acting_tools import purge_queue, replay_messages
@@ -74,6 +76,11 @@ def dry_run_page(scene: Scene, **fields: str) -> Previewed:
     button = re.search(r"(?:Delete|Replay) (\d+) letters", page.text)
     assert button, page.text
     return int(button[1]), press(page, button[0], QUEUE)
+
+
+def delete_group(scene: Scene) -> Previewed:
+    letter = look(scene.broker, scene.vhost, QUEUE, 1).letters[0].letter
+    return dry_run_page(scene, to="nowhere", group=group(letter.properties, letter.body).key)
 
 
 def replay_api(scene: Scene) -> Previewed:
@@ -160,11 +167,7 @@ CASES = [
     Case("purge in the messages API", Destructive.OPERATION, purge_api),
     Case("purge MCP", Destructive.OPERATION, partial(mcp_tool, tool=purge_queue, words="Up to")),
     dead_letters_case("delete all dead letters", Destructive.DELETE_DEAD_LETTERS, partial(dry_run_page, to="nowhere")),
-    dead_letters_case(
-        "delete selected dead letters",
-        Destructive.DELETE_DEAD_LETTERS,
-        partial(dry_run_page, to="nowhere", reason="rejected"),
-    ),
+    dead_letters_case("delete a failure group", Destructive.DELETE_DEAD_LETTERS, delete_group),
     dead_letters_case("replay page", Destructive.REPLAY, partial(dry_run_page, to="own_queue")),
     dead_letters_case("replay API", Destructive.REPLAY, replay_api),
     dead_letters_case("replay command", Destructive.REPLAY, replay_command),
