@@ -64,7 +64,7 @@ def _no_definitions(broker: Broker, management: Management) -> BrokerError:
 def no_administrator(broker: Broker, user: str) -> ForbiddenError:
     """Return the error for a user of Warren's that lacks the tag administrator."""
     sentence = f"{user} may not read the permissions of {broker.name}: that takes the tag administrator."
-    remedy = "Enter a user with this tag as “User for messages” in the broker's settings."
+    remedy = "Enter a user with this tag as “Management user” in the broker's settings."
     return ForbiddenError(sentence, remedy, missing_tag="administrator")
 
 

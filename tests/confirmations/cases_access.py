@@ -1,4 +1,4 @@
-"""Race cases for access plans that delete a vhost."""
+"""Race cases for access plans that delete a vhost or a user."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from dashboard.acting import access
 from dashboard.confirmations.contract import UNCHECKED
 from dashboard.confirmations.preview import Destructive
 from tests.confirmations.cases_messages import Previewed, number_after, press, preview_of
+from tests.confirmations.cases_operations import CLIENT, client_case
 from tests.confirmations.race import QUEUE, Case, Scene
 from tests.support.pages import Page
 
@@ -45,12 +46,18 @@ def undo_on_page(scene: Scene) -> Previewed:
     return plan_page(scene, access.undo(by_command(), scene.broker.access_plans.earliest("pk")).pk)
 
 
-def delete_by_api(scene: Scene) -> Previewed:
+def delete_by_api(scene: Scene, edits: list[dict[str, str]] | None = None) -> Previewed:
     plans = f"/brokers/{scene.broker.pk}/access/plans"
-    path = f"{plans}/{json.loads(scene.api.call('POST', plans, {'edits': deletion(scene)}).content)['id']}/apply"
+    path = (
+        f"{plans}/{json.loads(scene.api.call('POST', plans, {'edits': edits or deletion(scene)}).content)['id']}/apply"
+    )
     preview = preview_of(scene, "POST", path, {"dry_run": True})
-    body = {"confirm": scene.vhost, "confirmation": preview["confirmation"]}
+    body = {"confirm": CLIENT.user if edits else scene.vhost, "confirmation": preview["confirmation"]}
     return preview["messages"], partial(scene.api.call, "POST", path, body)
+
+
+def delete_user(scene: Scene) -> Previewed:
+    return delete_by_api(scene, [{"operation": "delete_user", "user": CLIENT.user}])
 
 
 def delete_by_command(scene: Scene) -> Previewed:
@@ -68,7 +75,8 @@ def delete_by_command(scene: Scene) -> Previewed:
 
 CASES = [
     Case("delete vhost page", Destructive.ACCESS_PLAN, delete_on_page),
-    Case("delete vhost by undo", Destructive.ACCESS_PLAN, undo_on_page, prepare=create_by_plan),
-    Case("delete vhost API", Destructive.ACCESS_PLAN, delete_by_api),
-    Case("delete vhost command", Destructive.ACCESS_PLAN, delete_by_command),
+    Case("delete vhost by undo", Destructive.ACCESS_PLAN, undo_on_page, prepare=create_by_plan, slow=True),
+    Case("delete vhost API", Destructive.ACCESS_PLAN, delete_by_api, slow=True),
+    Case("delete vhost command", Destructive.ACCESS_PLAN, delete_by_command, slow=True),
+    client_case("delete user by plan", kind=Destructive.ACCESS_PLAN, preview=delete_user),
 ]

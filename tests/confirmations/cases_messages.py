@@ -160,10 +160,10 @@ def preview_of(scene: Scene, method: str, path: str, body: Any = None) -> dict[s
     return json.loads(answer.content)["preview"]
 
 
-dead_letters_case = partial(Case, prepare=declare_work, add=dead_letter)
+dead_letters_case = partial(Case, prepare=declare_work, add=dead_letter, slow=True)
 archive_case = partial(Case, add=archive, count=count_archived)
 CASES = [
-    Case("purge on the messages page", Destructive.OPERATION, purge_page),
+    Case("purge on the messages page", Destructive.OPERATION, purge_page, slow=True),
     Case("purge in the messages API", Destructive.OPERATION, purge_api),
     Case("purge MCP", Destructive.OPERATION, partial(mcp_tool, tool=purge_queue, words="Up to")),
     dead_letters_case("delete all dead letters", Destructive.DELETE_DEAD_LETTERS, partial(dry_run_page, to="nowhere")),
