@@ -14,6 +14,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Grant, Power, Role
 from tests.api.conftest import check_described, check_problem
+from tests.letters.test_archive_interrupted import full_disk
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import Shop, watched
@@ -140,3 +141,12 @@ def test_another_site_can_not_make_a_browser_look(shop: Shop, client: Any, here:
     asked = {"REQUEST_URI": path, "headers": {"Sec-Fetch-Site": "cross-site"}}
     assert client.generic("GET", path, **asked).status_code == 403
     assert client.generic("GET", path, REQUEST_URI=path).status_code == 200
+
+
+def test_putting_back_on_a_full_disk_is_a_clear_error(shop: Shop, vhost: str, call: Call) -> None:
+    shop.die([b"1", b"2", b"3"])
+    call("POST", "/queues/VHOST/dead/messages/take", {"count": 3})
+    with full_disk(InboxLetter.objects.filter(place="put_back").exists):
+        status, problem = call("POST", "/inbox/put-back", {"vhost": vhost, "queue": "dead", "ids": None})
+    assert (status, shop.count("dead")) == (409, 3)
+    assert "disk is full. Messages put back so far: 3." in problem["detail"]

@@ -50,3 +50,25 @@ def test_no_acknowledged_message_comes_back_where_others_are_returned(broker, vh
         with connect(address_of(broker, vhost), "Warren tests") as connection:
             wait_for_return(connection, queue.decode(), kept)
             assert connection.channel().count(queue)[0] == kept
+
+
+def test_a_parked_consumer_stays_subscribed_and_receives_nothing_more(broker, vhost):
+    with connect(address_of(broker, vhost), "Warren tests") as connection:
+        fill(connection, "dead", [b"%d" % number for number in range(300)], ((b"x-queue-type", text("quorum")),))
+        reader, tags = Reader(connection, b"dead", 200, parks=True), []
+        while not reader.exhausted:
+            came = reader.read()
+            if came is None:
+                connection.pump(0.02)
+            else:
+                consumer = came[0]
+                tags += [message.tag for message in came[1]]
+        reader.hold(consumer, tags[:80])
+        for batch in (tags[80:140], tags[140:]):
+            reader.done(consumer, batch)
+            assert (consumer.parked is not None, consumer.due) == (True, [])
+        assert connection.channel().count(b"dead") == (100, 1)
+        assert reader.holding == 80
+        reader.give_back()
+        wait_for_return(connection, "dead", 180)
+        assert connection.channel().count(b"dead") == (180, 0)

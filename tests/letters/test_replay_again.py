@@ -10,7 +10,7 @@ from django.db import connections
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.messages import inbox
+from brokers.messages import inbox, look
 from brokers.messages.models import InboxLetter, LedgerPage, Place
 from brokers.messages.queue_lock import QueueLock
 from brokers.messages.replay import doubt_decisions, ledger, safety_queue_letters
@@ -241,3 +241,10 @@ def _die_before_the_confirms(flight):
     """End the worker once the broker has confirmed all that was published, and nobody has written that down."""
     if flight.channel.confirms and flight.channel.confirms[-1].tag == len(flight):
         raise KeyboardInterrupt
+
+
+def test_it_ends_in_one_pass_once_the_first_chosen_messages_are_sent(broker, vhost, shop, monkeypatch):
+    monkeypatch.setattr(look, "WINDOW", 5)
+    shop.die([b"%d" % number for number in range(30)])
+    job = replay(watched(broker), vhost, first=2, select=ChosenLetters(routing_key="order.created"))
+    assert (job.state, job.counts["sent"], job.progress["passes"]) == ("done", 2, 1)
