@@ -46,7 +46,7 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent 
         ) as done:
             if not name:
                 raise ActRefusedError(_ENDED)
-            # The user for messages may not see connections.
+            # The management user may not see connections.
             watching = http_clients(broker)
             connection = Management(watching.endpoint, client=watching.management).connection(name)
             if connection.vhost != vhost:

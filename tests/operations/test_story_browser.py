@@ -62,5 +62,5 @@ def test_it_closes_who_holds_all_and_deletes_the_queue_and_undoes_that(
     expect(page.get_by_text("Queue leftover was deleted.")).to_be_visible()
     assert any_broker.api("GET", place, expect=(404,)) is None
     page.get_by_role("button", name="Undo").click()
-    expect(page.get_by_text("Queue leftover was declared.")).to_be_visible()
+    expect(page.get_by_text("Restored queue leftover")).to_be_visible()
     assert any_broker.api("GET", f"{place}/bindings") == before

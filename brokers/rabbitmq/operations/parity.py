@@ -58,6 +58,7 @@ operations (`brokers/rabbitmq/operations/table.py`) by `python -m brokers.rabbit
 | there | here |
 |---|---|
 | list exchanges | *Exchanges* |
+| messages held by a delayed-message exchange | *Exchanges*, page of an exchange, API (`messages_delayed`). RabbitMQ counts one node only, so on a cluster the count is a lower bound |
 | bindings both ways, bind, unbind | page of an exchange |
 | declare, delete | *Exchanges*. *Better:* a deleted exchange comes back with its bindings |
 
@@ -91,7 +92,7 @@ operations (`brokers/rabbitmq/operations/table.py`) by `python -m brokers.rabbit
 
 | there | here |
 |---|---|
-| shovels and federation links: state, restart, delete | *Shovels*. *Better:* all brokers at once, with the reason why one failed |
+| shovels and federation links: state, restart, delete | *Shovels*. *Better:* all brokers at once, with the reason why one failed. A shovel that is *Blocked* or in *Flow control* has not failed |
 | federation upstreams: set, delete | *Operations* of the broker, API |
 | list and enable feature flags, deprecated features in use | *Cluster* |
 | parameters | *Operations* of the broker |
