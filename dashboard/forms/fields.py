@@ -6,9 +6,15 @@ import re
 from typing import Any
 
 from django import forms
+from django.utils import timezone
+
+from dashboard.charts.address import moment_ms
+from dashboard.ids import number_of
 
 _THOUSANDS = re.compile(r"[+-]?[1-9]\d{0,2}(,\d{3})+(\.\d*)?", re.ASCII)
 KEPT = "kept; leave blank to keep it"
+# The `attrs` of a field for sentences: the browser may check spelling and capitalize.
+PROSE = {"spellcheck": False, "autocapitalize": False}
 
 
 def without_separators(text: str) -> str:
@@ -17,7 +23,7 @@ def without_separators(text: str) -> str:
 
 
 class _Field(forms.Field):
-    """A field with a label, a hint, a placeholder (`example`), a monospace font, and further HTML `attrs`."""
+    """A field with a label, a hint, a placeholder (`example`), a `unit` after it, a monospace font, and HTML `attrs`."""
 
     def __init__(
         self,
@@ -25,11 +31,13 @@ class _Field(forms.Field):
         hint: str = "",
         *,
         example: str = "",
+        unit: str = "",
         mono: bool = False,
         attrs: dict[str, Any] | None = None,
         **kwargs: Any,
     ) -> None:
         super().__init__(**{"label": label, "help_text": hint, "required": False, **kwargs})
+        self.unit = unit
         self.widget.attrs |= {"placeholder": example} if example else {}
         self.widget.attrs |= ({"class": "mono"} if mono else {}) | (attrs or {})
 
@@ -94,11 +102,46 @@ class Number(_Field, forms.FloatField):
         return super().to_python(without_separators(value.strip()) if isinstance(value, str) else value)
 
 
+class Moment(_Field):
+    """A date and time in the user's zone, as Unix milliseconds. None if empty.
+
+    With `latest`, a time that occurs twice when daylight saving time ends is the second one.
+    """
+
+    widget = forms.TextInput({"type": "datetime-local"})
+    default_error_messages = {"invalid": "Enter a day and a time."}
+
+    def __init__(self, *args: Any, latest: bool = False, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.latest = latest
+
+    def to_python(self, value: Any) -> int | None:
+        """Read the time."""
+        if not value:
+            return None
+        at_ms = number_of(moment_ms(value, timezone.get_current_timezone(), latest=self.latest))
+        if at_ms is None:
+            raise forms.ValidationError(self.error_messages["invalid"], code="invalid")
+        return at_ms
+
+
 class Choice(_Field, forms.ChoiceField):
     """One of `choices`, in a select."""
 
     default_error_messages = {"invalid_choice": "Choose one of the options."}
 
 
+class OpenChoice(Choice):
+    """A select that accepts any value, because the action checks it: with its own error, a 403 or a 404."""
+
+    def valid_value(self, value: str) -> bool:  # noqa: ARG002
+        """Accept the value."""
+        return True
+
+
 class Checkbox(_Field, forms.BooleanField):
     """A checkbox with its label beside it."""
+
+    def prepare_value(self, value: Any) -> bool:
+        """Also take an initial value from a URL, such as `on`."""
+        return bool(value)
