@@ -1,0 +1,149 @@
+"""The cache for broker reads, with real threads and a fake clock."""
+
+from concurrent.futures import ThreadPoolExecutor
+from queue import Empty, SimpleQueue
+from types import SimpleNamespace
+
+import pytest
+
+from brokers import by_broker, leases
+from brokers.rabbitmq.errors import BrokerError, ErrorKind
+from brokers.read_cache import ReadCache
+from brokers.registry.models import Broker
+
+BROKER, OTHER = Broker(pk=1), Broker(pk=2)
+TIMEOUT_S = 20
+
+
+class SlowRead:
+    """A read that blocks until the test provides its result."""
+
+    def __init__(self):
+        self._calls, self._results = SimpleQueue(), SimpleQueue()
+        self.finish = self._results.put
+
+    def __call__(self):
+        self._calls.put(None)
+        return self._results.get(timeout=TIMEOUT_S)
+
+    def wait_for_call(self, timeout_s=TIMEOUT_S):
+        self._calls.get(timeout=timeout_s)
+
+    def assert_no_call(self):
+        with pytest.raises(Empty):
+            self.wait_for_call(0.05)
+
+
+def failing_read():
+    raise BrokerError(ErrorKind.UNAUTHORISED, "Refused.", "")
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    clock = SimpleNamespace(seconds=1000)
+    monkeypatch.setattr(leases, "now_ms", lambda: clock.seconds * 1000)
+    return clock
+
+
+@pytest.fixture
+def cache():
+    return ReadCache(fresh_s=lambda _: 10, keep_s=lambda _: 60)
+
+
+def test_threads_share_one_read_that_blocks_no_other_key(cache):
+    read = SlowRead()
+    with ThreadPoolExecutor(4) as pool:
+        results = [pool.submit(cache.get, BROKER, read) for _ in range(4)]
+        read.wait_for_call()
+        assert cache.get(BROKER, lambda: "other key", "key").value == "other key"
+        assert cache.get(OTHER, lambda: "other broker").value == "other broker"
+        read.finish("shared")
+    assert [result.result().value for result in results] == ["shared"] * 4
+    read.assert_no_call()
+
+
+def test_an_entry_is_fresh_then_stale_then_gone(cache, clock):
+    cache.get(BROKER, lambda: "old")
+    clock.seconds += 10
+    assert cache.get(BROKER, failing_read).value == "old"
+    assert cache.refresh(BROKER, failing_read) is None
+    clock.seconds += 1
+    assert cache.get(BROKER, failing_read, fresh_s=lambda _: 30).value == "old"
+    with pytest.raises(BrokerError):
+        cache.get(BROKER, failing_read)
+    cache.refresh(BROKER, failing_read).join(TIMEOUT_S)
+    assert cache.peek(BROKER).value == "old"
+    clock.seconds += 50
+    assert cache.peek(BROKER) is None
+    assert cache.get(BROKER, lambda: "new").value == "new"
+
+
+def test_editing_or_forgetting_a_broker_invalidates_only_its_entries(cache):
+    for broker in (BROKER, OTHER):
+        cache.get(broker, lambda: "old")
+    assert cache.peek(Broker(pk=1, revision=2)) is None
+    cache.forget(BROKER.pk)
+    assert (cache.peek(BROKER), cache.peek(OTHER).value) == (None, "old")
+    cache.forget()
+    assert cache.peek(OTHER) is None
+
+
+def test_a_read_that_began_before_forget_is_neither_stored_nor_shared(cache):
+    read = SlowRead()
+    with ThreadPoolExecutor(2) as pool:
+        before = pool.submit(cache.get, BROKER, read)
+        read.wait_for_call()
+        cache.forget(BROKER.pk)
+        after = pool.submit(cache.get, BROKER, read)
+        read.assert_no_call()
+        read.finish("before")
+        read.wait_for_call()
+        assert cache.peek(BROKER) is None
+        read.finish("after")
+    assert before.result().value == "before"
+    assert after.result().value == cache.peek(BROKER).value == "after"
+
+
+def test_one_background_thread_reads_again_after_forget_while_the_stale_entry_is_shown(cache):
+    cache.get(BROKER, lambda: "stale")
+    cache.forget(BROKER.pk, keep_stale=True)
+    read = SlowRead()
+    thread = cache.refresh(BROKER, read)
+    read.wait_for_call()
+    cache.forget(BROKER.pk, keep_stale=True)
+    assert cache.refresh(BROKER, read) is thread
+    read.finish("before")
+    read.wait_for_call()
+    assert cache.peek(BROKER).value == "stale"
+    read.finish("after")
+    thread.join(TIMEOUT_S)
+    assert cache.get(BROKER, failing_read).value == "after"
+
+
+def test_a_running_read_of_a_removed_broker_is_not_stored(cache):
+    read = SlowRead()
+    thread = cache.refresh(BROKER, read)
+    read.wait_for_call()
+    by_broker.keep_only([OTHER.pk])
+    read.finish("removed")
+    thread.join(TIMEOUT_S)
+    assert not thread.is_alive()
+    assert cache.peek(BROKER) is None
+
+
+def test_the_oldest_entries_of_all_brokers_are_evicted_but_never_the_newest(clock):
+    cache = ReadCache(fresh_s=lambda _: 60, max_size=5, size_of=len)
+    keys = [(BROKER, "aa"), (OTHER, "bb"), (BROKER, "ccc"), (OTHER, "too large")]
+    cached = []
+    for broker, key in keys:
+        clock.seconds += 1
+        cache.get(broker, key.upper, key)
+        cached.append([entry.value for pair in keys if (entry := cache.peek(*pair))])
+    assert cached == [["AA"], ["AA", "BB"], ["BB", "CCC"], ["TOO LARGE"]]
+
+
+def test_storing_an_entry_evicts_expired_ones(cache, clock):
+    cache.get(OTHER, lambda: "expired")
+    clock.seconds += 61
+    cache.get(BROKER, lambda: "new")
+    assert cache.get(OTHER, lambda: "read again", fresh_s=lambda _: 1000).value == "read again"
