@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -10,12 +9,12 @@ from functools import cached_property
 from typing import Any
 
 from brokers import leases
-from brokers.by_broker import ByBroker
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_routes import DeadLettering
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.routing import Router
 from brokers.rabbitmq.structs import Binding, Exchange, Policy, Queue
+from brokers.read_cache import Entry, ReadCache
 from brokers.registry.connections import acting_client
 from brokers.registry.models import Broker
 
@@ -115,43 +114,27 @@ def read_topology(broker: Broker, vhost: str) -> Topology:
     return Topology(queues, exchanges, tuple(bindings.result()), policies, operator_policies, version, leases.now_ms())
 
 
-class _Cache:
-    """The last topology of each vhost, with the revision of the broker's settings. One request at a time reads one."""
-
-    def __init__(self) -> None:
-        self.lock = threading.Lock()
-        self.by_vhost: dict[str, tuple[int, Topology]] = {}
-
-    def get(self, broker: Broker, vhost: str) -> Topology | None:
-        revision, cached = self.by_vhost.get(vhost, (-1, None))
-        return cached if revision == broker.revision else None
+def _unattended_s(entry: Entry[Topology]) -> float:
+    return FRESH_S + len(entry.value.bindings) * _UNATTENDED_S
 
 
-_caches: ByBroker[_Cache] = ByBroker(lambda _: _Cache())
+def _kept_s(entry: Entry[Topology]) -> float:
+    return _LARGE_KEPT_S if len(entry.value.bindings) >= _LARGE else FRESH_S
+
+
+_cache = ReadCache[Topology](fresh_s=lambda _: FRESH_S, keep_s=_kept_s)
 
 
 def recent_topology(broker: Broker, vhost: str, *, unattended: bool = False) -> Topology:
     """Return the topology of some seconds ago; a large one may be older if `unattended`. Raises BrokerError."""
-    cache = _caches[broker.pk]
-    with cache.lock:
-        cached = cache.get(broker, vhost)
-        if cached is None or cached.age_s > FRESH_S + (len(cached.bindings) * _UNATTENDED_S if unattended else 0):
-            cached = read_topology(broker, vhost)
-            others = {name: entry for name, entry in cache.by_vhost.items() if _is_kept(entry[1])}
-            cache.by_vhost = others | {vhost: (broker.revision, cached)}
-        return cached
+    return _cache.get(broker, lambda: read_topology(broker, vhost), vhost, _unattended_s if unattended else None).value
 
 
 def last_topology(broker: Broker, vhost: str) -> Topology:
     """Return the last topology of a large vhost without asking the broker, else a recent one. Raises BrokerError."""
-    cached = _caches[broker.pk].get(broker, vhost)
-    return cached if cached is not None and _is_kept(cached) else recent_topology(broker, vhost)
-
-
-def _is_kept(cached: Topology) -> bool:
-    return cached.age_s <= (_LARGE_KEPT_S if len(cached.bindings) >= _LARGE else FRESH_S)
+    return _cache.get(broker, lambda: read_topology(broker, vhost), vhost, _kept_s).value
 
 
 def forget(broker: Broker) -> None:
     """Have the broker asked anew: something was changed."""
-    _caches.forget(broker.pk)
+    _cache.forget(broker.pk)
