@@ -19,7 +19,6 @@ from xdist.scheduler import LoadFileScheduling
 from brokers import by_broker
 from brokers.series import snapshots
 from dashboard.queries.charts import series as chart_series
-from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker
 
@@ -163,7 +162,6 @@ def _fresh_memory() -> Iterator[None]:
     yield
     by_broker.forget()
     chart_series.forget()
-    queue_asked.forget()
     snapshots.forget()
 
 

@@ -8,9 +8,7 @@ lists: no message is fetched, none is touched.
 from __future__ import annotations
 
 import contextlib
-import threading
 import time
-from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
@@ -23,6 +21,7 @@ from brokers.rabbitmq.errors import AnswerError, BrokerError, NoPermissionRowErr
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.streams import StreamPublisher
 from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue
+from brokers.read_cache import ReadCache
 from brokers.registry.connections import http_clients as clients_of
 from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
@@ -37,9 +36,6 @@ CONSUMERS_SHOWN = 100
 BINDINGS_SHOWN = 200
 # Of so many channels it is asked how they keep up, 2 ms each [measured].
 CHANNELS_ASKED = 25
-# Answers are shared for so long, seconds.
-_KEPT_S = 4.0
-_KEPT = 64
 # A person waits for the answers: what has not been asked by then is left out. Each read has the limits of a tick.
 _PATIENCE_S = 4.0
 
@@ -85,10 +81,8 @@ class QueueAnswer:
         return len(self.bindings or ()) + self.bindings_more
 
 
-_Key = tuple[int, int, str, str]
-_answers: OrderedDict[_Key, tuple[float, QueueAnswer]] = OrderedDict()
-_asking: dict[_Key, threading.Lock] = {}
-_lock = threading.Lock()
+_cache = ReadCache[QueueAnswer](fresh_s=lambda _: 4.0, max_size=64)
+forget = _cache.forget
 
 
 def ask(queue: VisibleQueue) -> QueueAnswer:
@@ -98,28 +92,7 @@ def ask(queue: VisibleQueue) -> QueueAnswer:
         return QueueAnswer(
             problem=f"Polling of {queue.facts.name} is paused: nothing is asked of it." if broker else ""
         )
-    key = (broker.pk, broker.revision, queue.vhost, queue.name)
-    with _lock:
-        queue_lock = _asking.setdefault(key, threading.Lock())
-    # Whoever comes while the broker is being asked waits for that answer instead of asking again.
-    with queue_lock:
-        cached = _answers.get(key)
-        if cached is not None and time.monotonic() - cached[0] < _KEPT_S:
-            return cached[1]
-        answer = _ask(broker, queue)
-        with _lock:
-            _answers[key] = (time.monotonic(), answer)
-            while len(_answers) > _KEPT:
-                old, _ = _answers.popitem(last=False)
-                _asking.pop(old, None)
-        return answer
-
-
-def forget() -> None:
-    """Drop every answer."""
-    with _lock:
-        _answers.clear()
-        _asking.clear()
+    return _cache.get(broker, lambda: _ask(broker, queue), (queue.vhost, queue.name)).value
 
 
 def for_person(answer: QueueAnswer, queue: VisibleQueue) -> QueueAnswer:
