@@ -61,11 +61,9 @@ def _measure(told: dict[str, Any], erlang: str) -> None:
         cluster.refuses["/api/definitions"] = (200, told)
         cluster.overview = {"erlang_version": erlang}
         broker = make_broker(management_url=cluster.url())
-        found = _timed("read the permissions", lambda: cached_access(broker))
-        findings = _timed("find what is wrong", lambda: findings_within(found.index, 600))
-        _timed(
-            "count what each expression opens", lambda: [of_vhost(found.index, one, "") for one in found.index.by_vhost]
-        )
+        index = _timed("read the permissions", lambda: cached_access(broker).value)
+        findings = _timed("find what is wrong", lambda: findings_within(index, 600))
+        _timed("count what each expression opens", lambda: [of_vhost(index, one, "") for one in index.by_vhost])
         print(f"{'findings':34} {len(findings):>9,}")
         client = Client(headers={"host": "localhost"})
         client.force_login(make_user("olga", Role.OPERATOR))

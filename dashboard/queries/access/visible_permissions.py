@@ -66,8 +66,8 @@ def visible_access(rights: Rights, broker: Broker) -> VisibleAccess:
         if sees_all_vhosts:
             raise UnreadError(error.sentence, error.remedy) from error
         raise UnreadError(f"{broker.name} does not report its permissions at the moment.", "") from error
-    index = cached.index if sees_all_vhosts else limited(cached.index, rights.vhost_test(broker.pk, Role.OPERATOR))
-    return VisibleAccess(broker, index, cached.at_ms, external(broker.pk))
+    index = cached.value if sees_all_vhosts else limited(cached.value, rights.vhost_test(broker.pk, Role.OPERATOR))
+    return VisibleAccess(broker, index, cached.ended_ms, external(broker.pk))
 
 
 def external(broker_id: int) -> tuple[str, ...]:
