@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-import threading
+import logging
 import time
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import partial
 from typing import Generic, TypeVar
 
 from brokers import leases
-from brokers.by_broker import ByBroker
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.registry.connections import Clients, http_clients
+from brokers.read_cache import ReadCache
+from brokers.registry.connections import http_clients
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
 
+logger = logging.getLogger(__name__)
 KEPT_S = 4.0
 # What listing one connection or channel costs a broker: seconds of its CPU [measured on 4.0 and 4.3].
 _COST_S = 140e-6
@@ -42,16 +44,6 @@ class Reading:
 R = TypeVar("R", bound=Reading)
 
 
-@dataclass
-class _BrokerState(Generic[R]):
-    """What was read of one broker last. `lock` is held while it is read."""
-
-    reading: R | None = None
-    due: float = 0.0
-    lock: threading.Lock = field(default_factory=threading.Lock)
-    read: threading.Event = field(default_factory=threading.Event)
-
-
 def kept_s(objects: int, budget_percent: float) -> float:
     """Return for how many seconds a list of so many objects is kept, so that it costs no more than the budget. Pure."""
     return max(KEPT_S, objects * _COST_S * 100 / budget_percent)
@@ -62,53 +54,35 @@ class WhileWatched(Generic[R]):
 
     def __init__(self, reading_type: type[R], read: Callable[[Management, Broker], R]) -> None:
         self._reading_type, self._read = reading_type, read
-        self._states: ByBroker[_BrokerState[R]] = ByBroker(lambda _: _BrokerState())
+        self._cache = ReadCache[R](
+            fresh_s=lambda entry: entry.value.kept_s, keep_s=lambda entry: entry.value.kept_s + _STALE_S
+        )
 
     def newest(self, brokers: Collection[Broker], patience_s: float = PATIENCE_S) -> dict[int, R | None]:
         """Return the newest reading of each broker, None for one that takes long and was not read lately."""
         ends = time.monotonic() + patience_s
-        states = [(broker.pk, self._ask(broker)) for broker in brokers]
-        for _, state in states:
-            state.read.wait(max(0.0, ends - time.monotonic()))
-        return {broker_id: state.reading for broker_id, state in states}
+        threads = [self._cache.refresh(broker, partial(self._read_or_problem, broker)) for broker in brokers]
+        for thread in filter(None, threads):
+            thread.join(max(0.0, ends - time.monotonic()))
+        return {broker.pk: entry.value if (entry := self._cache.peek(broker)) else None for broker in brokers}
 
     def cached(self, broker_ids: Collection[int]) -> dict[int, R]:
         """Return what is known without waiting for a broker, and ask those whose reading is old."""
-        states = {broker.pk: self._ask(broker) for broker in Broker.objects.filter(pk__in=broker_ids, paused=False)}
-        return {broker_id: state.reading for broker_id, state in states.items() if state.reading is not None}
+        readings = self.newest(Broker.objects.filter(pk__in=broker_ids, paused=False), patience_s=0)
+        return {broker_id: reading for broker_id, reading in readings.items() if reading is not None}
 
     def forget(self, broker_id: int) -> None:
         """Ask a broker anew when somebody looks next: something was changed."""
-        state = self._states.get(broker_id)
-        if state is not None:
-            state.due = time.monotonic()
+        self._cache.forget(broker_id, keep_stale=True)
 
-    def _ask(self, broker: Broker) -> _BrokerState[R]:
-        state = self._states[broker.pk]
-        if time.monotonic() > state.due + _STALE_S:
-            state.reading = None
-        if time.monotonic() >= state.due and state.lock.acquire(blocking=False):
-            state.read.clear()
-            try:
-                pools = http_clients(broker)
-            except (BrokerError, SealedError) as error:
-                _keep(state, self._reading_type(at_ms=leases.now_ms(), problem=str(error)))
-            else:
-                threading.Thread(target=self._run, args=(state, pools, broker), name="watched", daemon=True).start()
-        return state
-
-    def _run(self, state: _BrokerState[R], pools: Clients, broker: Broker) -> None:
-        reading = self._reading_type(at_ms=leases.now_ms(), problem="This could not be read.")
+    def _read_or_problem(self, broker: Broker) -> R:
         try:
-            reading = self._read(Management(pools.endpoint, client=pools.patient), broker)
+            pools = http_clients(broker)
+            return self._read(Management(pools.endpoint, client=pools.patient), broker)
         except BrokerError as error:
-            reading = self._reading_type(at_ms=leases.now_ms(), problem=error.sentence, remedy=error.remedy)
-        finally:
-            _keep(state, reading)
-
-
-def _keep(state: _BrokerState[R], reading: R) -> None:
-    state.reading = reading
-    state.due = time.monotonic() + reading.kept_s
-    state.lock.release()
-    state.read.set()
+            return self._reading_type(at_ms=leases.now_ms(), problem=error.sentence, remedy=error.remedy)
+        except SealedError as error:
+            return self._reading_type(at_ms=leases.now_ms(), problem=str(error))
+        except Exception:
+            logger.exception("Reading from %s failed.", broker.name)
+            return self._reading_type(at_ms=leases.now_ms(), problem="This could not be read.")
