@@ -3,17 +3,31 @@
 from __future__ import annotations
 
 import datetime as dt
+import html
+from collections.abc import Callable
+from typing import Any, Literal, ParamSpec, cast
 
 from django import template
+from django.template.base import Parser, Token
 from django.template.defaultfilters import stringfilter
+from django.template.library import SimpleBlockNode
 from django.template.loader import render_to_string
 from django.utils import timezone
-from django.utils.html import escape, format_html, format_html_join
+from django.utils.html import conditional_escape, escape, format_html, strip_tags
 from django.utils.safestring import SafeString
 
 from dashboard import cell_markup, formats
 
 register = template.Library()
+_P = ParamSpec("_P")
+_SLOTS = "component_slots"
+# The element, heading and role of each kind of dialog.
+_DIALOGS = {
+    "page": ("div", "h1", "group"),
+    "inline": ("div", "h3", "group"),
+    "popover": ("div", "h2", "dialog"),
+    "modal": ("dialog", "h2", ""),
+}
 
 
 @register.filter(is_safe=True)
@@ -56,27 +70,175 @@ def callout(content: SafeString, tone: str, *, role: str = "") -> SafeString:
     return format_html('<div class="callout callout--{}"{}>{}{}</div>', tone, spoken, icon_of, content)
 
 
-@register.simple_block_tag
-def card(content: SafeString, title: str, *, note: str = "") -> SafeString:
-    """Draw a part of a page under a heading. `note` stands beside the heading."""
-    beside = format_html('<span class="t3 wrap-any">{}</span>', note) if note else ""
-    head = format_html('<header class="card__h"><h2>{}</h2>{}</header>', title, beside)
-    return format_html('<section class="card card--flush" aria-label="{}">{}{}</section>', title, head, content)
+@register.simple_block_tag(takes_context=True)
+def slot(context: template.Context, content: SafeString, name: str) -> str:
+    """Pass markup to the enclosing component as its argument `name`. Both tags must be in the same template."""
+    context.render_context[_SLOTS][name] = content
+    return ""
+
+
+class _ComponentNode(SimpleBlockNode):
+    """A block tag that adds the slots in its content to its keyword arguments."""
+
+    def get_resolved_arguments(self, context: template.Context) -> tuple[list[Any], dict[str, Any]]:
+        outer = context.render_context.get(_SLOTS)
+        slots: dict[str, SafeString] = {}
+        context.render_context[_SLOTS] = slots
+        args, kwargs = super().get_resolved_arguments(context)
+        context.render_context[_SLOTS] = outer
+        return args, kwargs | slots
+
+
+def _component(function: Callable[_P, SafeString]) -> Callable[_P, SafeString]:
+    """Register a `simple_block_tag` that accepts slots."""
+    register.simple_block_tag(function)
+    parse = register.tags[function.__name__]
+
+    @register.tag(function.__name__)
+    def parse_with_slots(parser: Parser, token: Token) -> _ComponentNode:
+        node = cast("SimpleBlockNode", parse(parser, token))
+        return _ComponentNode(node.nodelist, node.func, node.takes_context, node.args, node.kwargs, node.target_var)
+
+    return function
+
+
+def _element(name: str, css: str, *children: Any, **attributes: Any) -> SafeString:
+    """Return an element with escaped children. `data_key` becomes `data-key`; "" and False omit an attribute."""
+    written = "".join(
+        f" {key.replace('_', '-')}" + ("" if value is True else f'="{conditional_escape(value)}"')
+        for key, value in {"class": " ".join(css.split()), **attributes}.items()
+        if value != "" and value is not False
+    )
+    return SafeString(f"<{name}{written}>{''.join(map(conditional_escape, children))}</{name}>")
+
+
+def _optional(name: str, css: str, content: object) -> str:
+    """Return an element, or nothing if it would be empty. The number 0 is content."""
+    return _element(name, css, content) if str(content).strip() else ""
+
+
+def _plain(markup: str) -> str:
+    """Return the text of a title, for an `aria-label`."""
+    return html.unescape(strip_tags(markup)).strip() if isinstance(markup, SafeString) else markup
+
+
+@_component
+def page_header(
+    content: SafeString, title: str = "", *, crumbs: str = "", summary: str = "", details: str = ""
+) -> SafeString:
+    """Render the top of a page. The content is the page's actions. `details` is markup below the summary."""
+    text = _optional("p", "crumb", crumbs), _element("h1", "", title), _optional("p", "ph__s", summary), details
+    return _element("header", "ph", _element("div", "ph__t", *text), _optional("div", "row", content))
 
 
 @register.simple_block_tag
-def table(content: SafeString, label: str, *heads: str) -> SafeString:
-    """Draw a small table around its rows. A head that begins with `#` is that of numbers."""
-    cells = format_html_join(
-        "", '<th scope="col" class="{}">{}</th>', (("num" if "#" in head else "", head.lstrip("#")) for head in heads)
-    )
-    return format_html(
-        '<div class="tw" tabindex="0" role="group" aria-label="{}">'
-        '<table class="tbl tbl--wrap"><thead><tr>{}</tr></thead><tbody>{}</tbody></table></div>',
-        label,
-        cells,
-        content,
-    )
+def card_header(content: SafeString, title: str, *, note: str = "", state: str = "") -> SafeString:
+    """Render only the header of a card, for a section inside one. The content follows the note."""
+    before = state_icon(state) if state else ""
+    return _element("header", "card__h", before, _element("h2", "", title), _optional("span", "t3", note), content)
+
+
+@_component
+def card(
+    content: SafeString,
+    title: str = "",
+    *,
+    note: str = "",
+    state: str = "",
+    details: str = "",
+    actions: str = "",
+    label: str = "",
+    flush: bool = True,
+    css: str = "",
+    element: str = "section",
+    **attributes: object,
+) -> SafeString:
+    """Render a card. Its header has a `state` icon, the title, a `note`, `details`, and `actions` on the right.
+
+    Without a title there is no header, and `label` names the card. `flush=False` lets the content overflow.
+    """
+    after = format_html("{}{}", details, _optional("div", "row push", actions))
+    header = card_header(after, title, note=note, state=state) if title else ""
+    css = f"card card--flush {css}" if flush else f"card {css}"
+    return _element(element, css, header, content, aria_label=label or _plain(title), **attributes)
+
+
+@register.simple_tag
+def column(label: str, css: str = "", *, unit: str = "", tip: str = "") -> SafeString:
+    """Render a column header. `css`: `num` aligns right, `m0` and `p2` to `p4` hide it when narrow, `vh` hides text."""
+    text = _element("span", "vh", label) if "vh" in css.split() else label
+    if unit:
+        text = format_html('{} <span class="unit">{}</span>', text, unit)
+    if tip:
+        text = _element("span", "", text, tabindex=0, data_tip=tip)
+    return _element("th", " ".join(name for name in css.split() if name != "vh"), text, scope="col")
+
+
+@_component
+def table(
+    content: SafeString,
+    label: str,
+    *headers: str,
+    columns: str = "",
+    caption: str = "",
+    wrap: bool = False,
+    css: str = "",
+    frame_css: str = "",
+    **attributes: object,
+) -> SafeString:
+    """Render a scrollable table around its rows. Other keyword arguments become attributes of the `tbody`.
+
+    A header is "Label" or "Label|css", as for `column`. The slot `columns` adds headers that need more than that.
+    """
+    head = _element("tr", "", *(column(*header.split("|")) for header in headers), columns)
+    parts = _element("caption", "vh", caption or label), _element("thead", "", head)
+    css = f"tbl tbl--wrap {css}" if wrap else f"tbl {css}"
+    whole = _element("table", css, *parts, _element("tbody", "", content, **attributes))
+    return _element("div", f"tw {frame_css}", whole, tabindex=0, role="group", aria_label=label)
+
+
+@register.simple_block_tag
+def tabs(content: SafeString, label: str) -> SafeString:
+    """Render a row of `tab` links."""
+    return _element("nav", "tabs", content, aria_label=label)
+
+
+@_component
+def tab(content: SafeString, label: str, name: str, current: str, *, count: object = "") -> SafeString:
+    """Render a tab whose URL is the content. It is selected if its `name` is the `current` one."""
+    number = format_html(' <span class="n">{}</span>', count) if count != "" else ""
+    return _element("a", "", label, number, href=content, aria_current="page" if name == current else "")
+
+
+@_component
+def dialog(
+    content: SafeString,
+    title: str = "",
+    *,
+    buttons: str = "",
+    kind: Literal["page", "inline", "popover", "modal"] = "page",
+    method: str = "",
+    action: str = "",
+    css: str = "",
+    **attributes: object,
+) -> SafeString:
+    """Render a dialog. With a `method`, its content and `buttons` are a form.
+
+    `kind`: the whole `page`, `inline` in a card, a `popover` that a button opens by its `id`, or a `modal` that a
+    script opens.
+    """
+    element, heading, role = _DIALOGS[kind]
+    parts = [
+        _element(heading, "dialog__h", title),
+        _element("div", "dialog__b stack", content),
+        _element("div", "dialog__f", buttons),
+    ]
+    if method:
+        parts = [
+            _element("form", "", *parts, method=method, action=action, novalidate=attributes.pop("novalidate", ""))
+        ]
+    css = f"dialog dialog--here {css}" if role == "group" else f"dialog {css}"
+    return _element(element, css, *parts, role=role, popover=kind == "popover", aria_label=_plain(title), **attributes)
 
 
 @register.simple_block_tag

@@ -56,7 +56,7 @@ function alike(place, wanted) {
 function keyOf(node) {
   if (node.nodeType !== Node.ELEMENT_NODE) return "";
   const { row, chart, live, key } = node.dataset ?? {};
-  const own = row || chart || live || key || node.id || node.getAttribute("aria-labelledby");
+  const own = row || chart || live || key || node.id || (node.matches(".card") && node.getAttribute("aria-label"));
   return own ? `${node.nodeName} ${own}` : "";
 }
 

@@ -198,7 +198,7 @@ def test_it_runs_nothing_that_a_name_says(page: Page, server: DashboardServer, v
     expect(page.locator("h1 bdi")).to_have_text(HOSTILE)
     page.wait_for_function(LAST_IS, arg=["waiting", "ready", 0], timeout=SLOW_MS)
     assert hovered(page)
-    expect(page.locator("#h-consumers-now")).to_be_visible(timeout=SLOW_MS)
+    expect(page.locator("#consumers-now")).to_be_visible(timeout=SLOW_MS)
     expect(page).to_have_title(f"{HOSTILE} · Warren")
     assert not said
     assert page.locator("main img, main a[href^='javascript']").count() == 0

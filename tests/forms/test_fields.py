@@ -21,8 +21,14 @@ def test_values_are_parsed():
     form = Sample({"note": " a\x00 ", "queue": " q ", "password": " p ", "rate": " 1,000 ", "share": "1,000.5"})
     assert form.is_valid()
     assert form.cleaned_data == {
-        "note": "a", "queue": " q ", "password": " p ", "key": "",
-        "rate": 1000, "share": 1000.5, "kind": "", "durable": False,
+        "note": "a",
+        "queue": " q ",
+        "password": " p ",
+        "key": "",
+        "rate": 1000,
+        "share": 1000.5,
+        "kind": "",
+        "durable": False,
     }
 
 

@@ -35,7 +35,7 @@ def test_the_first_page_leads_to_the_culprit(server: DashboardServer, page: Page
     for _ in range(50):
         shop.channel.basic_publish("orders", "order.created", b"{}")
     sign_in_page(page, server)
-    problem = page.locator("#h-needs").locator("xpath=ancestor::section").locator(".note", has_text=vhost)
+    problem = page.locator("#needs").locator(".note", has_text=vhost)
     for _ in range(POLLED_MS // 1000):
         if problem.count():
             break
