@@ -23,7 +23,7 @@ def without_separators(text: str) -> str:
 
 
 class _Field(forms.Field):
-    """A field with a label, a hint, a placeholder (`example`), a `unit` after it, a monospace font, and HTML `attrs`."""
+    """A field with a label, a hint, a placeholder (`example`), a `unit`, a monospace font, and HTML `attrs`."""
 
     def __init__(
         self,
@@ -85,7 +85,9 @@ class WholeNumber(_Field, forms.IntegerField):
         super().__init__(*args, **{"widget": self.widget, **kwargs})
 
     def to_python(self, value: Any) -> int | None:
-        """Read the number."""
+        """Read the number. Python would also accept the digits of other scripts."""
+        if not str(value).isascii():
+            raise forms.ValidationError(self.error_messages["invalid"], code="invalid")
         return super().to_python(without_separators(value.strip()) if isinstance(value, str) else value)
 
 
@@ -97,7 +99,7 @@ class Number(_Field, forms.FloatField):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **{"widget": self.widget, **kwargs})
 
-    def to_python(self, value: Any) -> float | None:
+    def to_python(self, value: Any) -> float | None:  # type: ignore[override]
         """Read the number."""
         return super().to_python(without_separators(value.strip()) if isinstance(value, str) else value)
 
