@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from urllib.parse import urlencode
 
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
@@ -47,8 +46,6 @@ def show_findings(request: HttpRequest, broker_id: int) -> HttpResponse:
         if request.GET.get("format") == "csv":
             return as_file(access, of_findings(matching(unaccepted, request.GET.dict())), "findings")
         context["findings"] = findings_page(access.index, unaccepted, accepted, request.GET.dict())
-        kept = {name: request.GET[name] for name in ("kind", "user", "vhost") if request.GET.get(name)}
-        context["kept"] = urlencode(kept)
     return render(request, "access/findings.html", context)
 
 

@@ -8,8 +8,10 @@ from collections.abc import Callable
 from typing import Any, Literal, ParamSpec, cast
 
 from django import template
+from django.core.paginator import Page
 from django.template.base import Parser, Token
 from django.template.defaultfilters import stringfilter
+from django.template.defaulttags import querystring
 from django.template.library import SimpleBlockNode
 from django.template.loader import render_to_string
 from django.utils import timezone
@@ -208,6 +210,47 @@ def tab(content: SafeString, label: str, name: str, current: str, *, count: obje
     """Render a tab whose URL is the content. It is selected if its `name` is the `current` one."""
     number = format_html(' <span class="n">{}</span>', count) if count != "" else ""
     return _element("a", "", label, number, href=content, aria_current="page" if name == current else "")
+
+
+@register.simple_block_tag(takes_context=True)
+def pager(
+    context: template.Context,
+    content: SafeString,
+    previous: object = None,
+    following: object = None,
+    *,
+    page: Page[Any] | None = None,
+    by: str = "page",
+    dated: bool = False,
+) -> str:
+    """Render a card's footer: the content, and links to the previous and the next page that keep the current filters.
+
+    Pass a Django `page`, or the values of the query parameter `by` ("after before" names one for each direction).
+    `dated` labels the links Newer and Older.
+    """
+    if page is not None:
+        previous, following = page.number - 1, page.has_next() and page.number + 1
+    names = by.split()
+    urls = [
+        querystring(context, None, **(dict.fromkeys(names) | {name: value})) if value else ""
+        for name, value in ((names[0], previous), (names[-1], following))
+    ]
+    links = _optional("span", "row row--tight push", page_links(urls[0], urls[1], dated=dated))
+    return _optional("footer", "card__f", format_html("{}{}", _optional("span", "", content), links))
+
+
+@register.simple_tag
+def page_links(previous_url: str, next_url: str, *, dated: bool = False, fixed: bool = False, swap: str = "") -> str:
+    """Render only a pager's links. `fixed` shows a missing one as disabled. `swap` names a list that htmx loads."""
+    labels = ("Newer", "Older") if dated else ("Previous", "Next")
+    links = []
+    for url, rel, label in zip((previous_url, next_url), ("prev", "next"), labels, strict=True):
+        if url:
+            link_id = swap and f"{swap}-{label.lower()}"
+            links.append(_element("a", "btn btn--s", label, id=link_id, rel=rel, href=url, hx_get=swap and url))
+        elif fixed:
+            links.append(_element("button", "btn btn--s", label, type="button", disabled=True))
+    return SafeString("".join(links))
 
 
 @_component
