@@ -34,6 +34,10 @@ class SignInForm(AuthenticationForm):
         super().__init__(request, *args, **kwargs)
         for name, field in self.fields.items():
             field.error_messages["required"] = f"Enter your {'user name' if name == 'username' else 'password'}."
+        self.fields["username"].label = "User"
+        if self["username"].value():
+            self.fields["username"].widget.attrs["autofocus"] = False
+            self.fields["password"].widget.attrs["autofocus"] = True
         # PostgreSQL can't note a failed try with a name longer than a column.
         too_long = MaxLengthValidator(USERNAME_MOST, message=self.error_messages["invalid_login"])
         self.fields["username"].validators.append(too_long)
@@ -52,6 +56,9 @@ class PasswordForm(PasswordChangeForm):
     def __init__(self, user: User, request: HttpRequest, data: Any = None) -> None:
         self.request = request
         super().__init__(user, data)
+        labels = {"old_password": "Current password", "new_password2": "Repeat new password"}
+        for name, field in self.fields.items():
+            field.label, field.help_text = labels.get(name, field.label), ""
 
     def clean_old_password(self) -> str:
         """Check the present password through the throttled door."""
@@ -94,18 +101,24 @@ class TokenForm(forms.Form):
         (Role.VIEWER.value, "Read only"),
     ]
 
-    name = forms.CharField(max_length=80, error_messages={"required": "Enter a purpose for the token."})
-    lifetime = forms.ChoiceField(choices=LIFETIMES, initial="90")
+    name = forms.CharField(
+        label="Purpose", max_length=80, error_messages={"required": "Enter a purpose for the token."}
+    )
+    lifetime = forms.ChoiceField(label="Valid for", choices=LIFETIMES, initial="90")
     # Not required: a script that sends the form of earlier versions gets what it got.
-    role = forms.ChoiceField(choices=ROLES, initial=Role.ADMINISTRATOR.value, required=False)
+    role = forms.ChoiceField(label="Permissions", choices=ROLES, initial=Role.ADMINISTRATOR.value, required=False)
     broker = BrokerChoice(
         Broker.objects.none(),
+        label="Brokers",
         required=False,
         empty_label="All brokers",
         error_messages={"invalid_choice": "This broker no longer exists. Choose another one."},
     )
-
-    assistants_act = forms.BooleanField(required=False)
+    assistants_act = forms.BooleanField(
+        label="AI assistants may act",
+        help_text="Replay and purge messages where you may. Each time they first say what would happen.",
+        required=False,
+    )
 
     def __init__(self, user: User, rights: Rights, data: Any = None) -> None:
         self.user = user
@@ -169,7 +182,15 @@ class GrantForm(PowersForm):
         empty_label="All brokers",
         error_messages={"invalid_choice": "This broker no longer exists. Choose another one."},
     )
-    vhost_pattern = forms.CharField(max_length=255, required=False, strip=False)
+    vhost_pattern = forms.CharField(
+        label="Vhosts (empty: the whole broker)",
+        help_text="Case-sensitive pattern for the whole name. * matches any text, ? one character, [ab] a or b, "
+        "[[] a literal [.",
+        max_length=255,
+        required=False,
+        strip=False,
+        widget=forms.TextInput({"class": "mono"}),
+    )
 
     def clean(self) -> dict[str, Any] | None:
         """Refuse a pattern without a broker, and viewers with powers over messages."""
@@ -191,6 +212,9 @@ class PersonForm(GrantForm):
     """A new person and their first grant."""
 
     username = forms.CharField(
+        label="User name",
+        help_text="Letters, digits and @ . + - _",
+        widget=forms.TextInput({"autofocus": True}),
         max_length=USERNAME_MOST,
         validators=[UnicodeUsernameValidator(message="A user name can have only letters, digits and @ . + - _")],
         error_messages={"required": "Enter a user name."},
