@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import asdict
 from http import HTTPStatus
-from typing import Any
 
 from django.contrib import messages
 from django.core.paginator import Paginator
-from django.http import HttpRequest, HttpResponse, QueryDict
+from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
@@ -17,12 +15,14 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_GET, require_http_methods
 
 from brokers.probe.load.runs import LoadRun, jobs_of
-from brokers.probe.load.settings import NUMBERS, QUEUE_TYPES, Load
+from brokers.probe.load.settings import Load
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_for
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import load_tests as acting
+from dashboard.forms.load_test import LoadTestForm
+from dashboard.ids import id_of
 from dashboard.queries.probe.load_charts import comparison_charts, run_charts
 from dashboard.queries.probe.load_runs import as_csv, comparison, run_or_404, shown
 from dashboard.queries.probe.load_words import announcement
@@ -36,11 +36,11 @@ _PAGE_SIZE, _MOST_COMPARED = 50, 6
 @require_GET
 def load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the runs, and the form with the settings in the address or else those of the last run."""
-    broker = broker_for(rights_for(request), broker_id, Role.VIEWER)
-    if "vhost" in request.GET:
-        return _list(request, broker, request.GET.dict(), {})
+    rights = rights_for(request)
+    broker = broker_for(rights, broker_id, Role.VIEWER)
     last = jobs_of(broker).defer("progress").first()
-    return _list(request, broker, last.params if last else asdict(_FIRST_LOAD), {})
+    initial = request.GET.dict() if "vhost" in request.GET else last.params if last else asdict(_FIRST_LOAD)
+    return _list(request, broker, LoadTestForm(vhosts_seen(rights, broker), initial=initial))
 
 
 @never_cache
@@ -48,17 +48,17 @@ def load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
 def new_load_test(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Say what the settings in the address will do; a POST starts it."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
-    load, problem = _load(request.GET), ""
-    if errors := load.problems():
-        return _list(request, broker, request.GET.dict(), errors)
+    form, problem = LoadTestForm(vhosts_seen(rights_for(request), broker), request.GET), ""
+    if not form.is_valid():
+        return _list(request, broker, form)
     if request.method == "POST":
         try:
-            job = acting.start(by_request(request), broker, load, request.POST.get("typed", ""))
+            job = acting.start(by_request(request), broker, form.load, request.POST.get("typed", ""))
         except ActRefusedError as error:
             problem = str(error)
         else:
             return redirect("pages:load_test", broker.pk, job.pk)
-    context = {"broker": broker, "announcement": announcement(load), "problem": problem}
+    context = {"broker": broker, "announcement": announcement(form.load), "problem": problem}
     return render(request, "load_tests/confirm.html", context, status=HTTPStatus.CONFLICT if problem else HTTPStatus.OK)
 
 
@@ -93,7 +93,7 @@ def load_test(request: HttpRequest, broker_id: int, run_id: int) -> HttpResponse
 def compare_load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show some runs side by side."""
     broker = broker_for(rights_for(request), broker_id, Role.VIEWER)
-    ids = sorted({_number(text) for text in request.GET.getlist("run")})
+    ids = sorted({id_of(text.strip()) for text in request.GET.getlist("run")})
     if not 2 <= len(ids) <= _MOST_COMPARED:
         messages.warning(request, f"Select 2 to {_MOST_COMPARED} runs to compare.")
         return redirect("pages:load_tests", broker.pk)
@@ -103,32 +103,18 @@ def compare_load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "load_tests/compare.html", context)
 
 
-def _list(request: HttpRequest, broker: Broker, entered: dict[str, Any], errors: dict[str, str]) -> HttpResponse:
+def _list(request: HttpRequest, broker: Broker, form: LoadTestForm) -> HttpResponse:
     rights = rights_for(request)
     page = Paginator(jobs_of(broker).defer("progress"), _PAGE_SIZE).get_page(request.GET.get("page"))
     context = {
         "broker": broker,
         "page": page,
         "tests": [shown(LoadRun(job)) for job in page],
-        "entered": entered,
-        "errors": errors,
-        "numbers": [(name, number, str(entered.get(name, "")), errors.get(name)) for name, number in NUMBERS.items()],
-        "vhosts": vhosts_seen(rights, broker),
-        "queue_types": QUEUE_TYPES,
+        "form": form,
         "may_run": rights.may(Role.ADMINISTRATOR, broker.pk),
     }
-    return render(request, "load_tests/list.html", context, status=HTTPStatus.BAD_REQUEST if errors else HTTPStatus.OK)
-
-
-def _load(form: QueryDict) -> Load:
-    settings: dict[str, Any] = {name: _number(form.get(name, "")) for name in NUMBERS}
-    settings |= {name: form.get(name, "") for name in ("vhost", "queue_type", "label")}
-    return Load(**settings, persistent="persistent" in form, auto_ack="auto_ack" in form)
-
-
-def _number(text: str) -> int:
-    """Return a whole number, or -1, which no setting allows."""
-    return int(text) if re.fullmatch(r" *[0-9]{1,9} *", text) else -1
+    status = HTTPStatus.BAD_REQUEST if form.errors else HTTPStatus.OK
+    return render(request, "load_tests/list.html", context, status=status)
 
 
 urlpatterns: list[URLPattern] = [

@@ -20,6 +20,11 @@ class NumberSetting:
     most: int
     hint: str
 
+    @property
+    def problem(self) -> str:
+        """The error message for an invalid value."""
+        return f"{self.label} must be a whole number from {self.least:,} to {self.most:,}."
+
 
 NUMBERS = {
     "producers": NumberSetting("Producers", ("-x", "--producers"), 1, 16, "Each is a process."),
@@ -57,7 +62,7 @@ class Load:
     def problems(self) -> dict[str, str]:
         """Return a sentence for each setting that can't be used."""
         problems = {
-            name: f"{number.label} must be a whole number from {number.least:,} to {number.most:,}."
+            name: number.problem
             for name, number in NUMBERS.items()
             if not number.least <= getattr(self, name) <= number.most
         }
