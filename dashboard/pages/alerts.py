@@ -22,8 +22,8 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import require, rule_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
+from dashboard.forms.silence import DURATIONS, SilenceForm
 from dashboard.ids import number_of
-from dashboard.pages import silence_form
 from dashboard.queries.alerts.history import history
 from dashboard.queries.alerts.lists import channel_rows, rule_rows, sees_silence, silence_rows
 from dashboard.queries.alerts.open_alerts import Standing, firing
@@ -53,7 +53,7 @@ def _show(request: HttpRequest, tab: Tab, *, status: int = 200, **more: Any) -> 
         "now_ms": now_ms,
         "may_change": rights.administers_all,
         "may_silence": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
-        "durations": silence_form.DURATIONS,
+        "durations": DURATIONS,
     }
     if reads and tab in {Tab.FIRING, Tab.RULES}:
         rows = rule_rows(now_ms)
@@ -64,7 +64,7 @@ def _show(request: HttpRequest, tab: Tab, *, status: int = 200, **more: Any) -> 
         context["channels"] = channel_rows(zone, now_ms)
     if tab is Tab.SILENCES:
         context["silences"] = silence_rows(rights, brokers_seen(rights), zone, now_ms)
-        context["form"] = silence_form.blank(rights)
+        context["form"] = SilenceForm(rights)
     if tab is Tab.HISTORY:
         before_ms = number_of(request.GET.get("before"))
         context["history"] = history(rights, brokers_seen(rights), zone, now_ms, before_ms=before_ms)
@@ -105,15 +105,10 @@ def acknowledge(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 def silence(request: HttpRequest) -> HttpResponse:
-    """Silence what the form says; see `silence_form`."""
-    entered, problems = silence_form.read(
-        request.POST, rights_for(request), timezone.get_current_timezone(), leases.now_ms()
-    )
-    if entered is not None:
-        problems = silence_form.save(by_request(request), entered)
-    if not problems:
+    """Create a silence."""
+    form = SilenceForm(rights_for(request), request.POST)
+    if form.is_valid() and form.save(by_request(request)):
         return redirect("pages:alerts" if "what" in request.POST else "pages:alert_silences")
-    form = silence_form.blank(rights_for(request), request.POST, problems)
     return _show(request, Tab.SILENCES, status=422, form=form)
 
 

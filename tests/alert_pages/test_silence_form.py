@@ -8,14 +8,14 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from django.http import QueryDict
+from django.utils import timezone
 
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import covers, named
-from brokers.leases import now_ms
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
-from dashboard.pages import silence_form
+from dashboard.forms.silence import SilenceForm
 from tests.alert_pages.test_pages import client_of, fire, words
 from tests.alerts.rows import make_rule
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user
@@ -61,6 +61,16 @@ def test_an_end_in_the_hour_that_comes_twice_is_the_second(admin):
     """Europe/Berlin, 25 October 2026: 03:00 summer time is 02:00 winter time."""
     berlin, rights = ZoneInfo("Europe/Berlin"), rights_of(make_user("ann", Role.OPERATOR))
     given = QueryDict(urlencode({"starts": "2026-10-25T01:00", "ends": "2026-10-25T02:30", "reason": "upgrade"}))
-    entered, problems = silence_form.read(given, rights, berlin, now_ms())
-    assert not problems
-    assert entered.ends_ms == dt.datetime(2026, 10, 25, 1, 30, tzinfo=dt.UTC).timestamp() * 1000
+    form = SilenceForm(rights, given)
+    with timezone.override(berlin):
+        assert form.is_valid()
+    assert form.document.ends_ms == dt.datetime(2026, 10, 25, 1, 30, tzinfo=dt.UTC).timestamp() * 1000
+
+
+def test_errors_are_shown_at_their_fields(admin):
+    entered = {"ends": "2000-01-01T00:00", "reason": "upgrade"}
+    for wrong, field in (({}, "ends"), ({"ends": ""}, "ends"), ({"starts": "soon"}, "starts"), ({"rule": "7"}, "rule")):
+        refused = admin.post("/alerts/silence", entered | wrong)
+        assert refused.status_code == 422, wrong
+        assert re.findall(r'class="err" id="f-(\w+)-e"', refused.text) == [field]
+        assert 'value="upgrade"' in refused.text
