@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
 from typing import Any
 
 from django.contrib import messages
@@ -21,7 +20,8 @@ from dashboard.accounts.audit import by_request
 from dashboard.accounts.guards import broker_for
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import retention as acting
-from dashboard.queries.retention.page import FIELDS, LevelUsage, RetentionPlan, entered, plan
+from dashboard.forms.retention import RetentionForm
+from dashboard.queries.retention.page import LevelUsage, plan
 
 
 @never_cache
@@ -29,19 +29,17 @@ from dashboard.queries.retention.page import FIELDS, LevelUsage, RetentionPlan, 
 def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show how long history is kept; keep it for as long as was entered."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
-    stored = retention_of(broker.pk)
-    if request.method != "POST":
-        return _page(request, broker, plan(broker, stored), asdict(stored))
-    periods, errors = entered(request.POST, stored)
-    if errors:
-        return _page(request, broker, plan(broker, stored), request.POST, errors)
-    planned = plan(broker, periods)
-    try:
-        acting.keep(by_request(request), planned, request.POST.get("confirm", ""))
-    except acting.UnconfirmedError:
-        return _page(request, broker, planned, request.POST, unconfirmed=True)
-    messages.success(request, f"The history settings of {broker.name} were saved.")
-    return redirect("pages:broker_retention", broker.pk)
+    form = RetentionForm(retention_of(broker.pk), request.POST if request.method == "POST" else None)
+    context = _context(broker, form)
+    if form.is_valid():
+        try:
+            acting.keep(by_request(request), context["plan"], request.POST.get("confirm", ""))
+        except acting.UnconfirmedError:
+            context["unconfirmed"] = True
+        else:
+            messages.success(request, f"The history settings of {broker.name} were saved.")
+            return redirect("pages:broker_retention", broker.pk)
+    return render(request, "pages/retention.html", context, status=422 if form.is_bound else 200)
 
 
 @never_cache
@@ -49,35 +47,16 @@ def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
 def preview(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show what the fields mean, as they are typed, and change nothing."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
-    periods, errors = entered(request.POST, retention_of(broker.pk))
-    context = _context(broker, None if errors else plan(broker, periods), errors)
-    return render(request, "pages/retention_plan.html", context)
+    form = RetentionForm(retention_of(broker.pk), request.POST)
+    return render(request, "pages/retention_plan.html", _context(broker, form))
 
 
-def _page(
-    request: HttpRequest,
-    broker: Broker,
-    planned: RetentionPlan,
-    values: Any,
-    errors: dict[str, str] | None = None,
-    *,
-    unconfirmed: bool = False,
-) -> HttpResponse:
-    fields = [
-        {"field": field, "value": values.get(field.name, ""), "error": (errors or {}).get(field.name, "")}
-        for field in FIELDS
-    ]
-    context = _context(broker, None if errors else planned, errors or {})
-    status = 422 if errors or unconfirmed else 200
-    return render(
-        request, "pages/retention.html", {**context, "fields": fields, "unconfirmed": unconfirmed}, status=status
-    )
-
-
-def _context(broker: Broker, planned: RetentionPlan | None, errors: dict[str, str]) -> dict[str, Any]:
-    context: dict[str, Any] = {"broker": broker, "errors": errors, "plan": planned}
-    if planned is not None:
+def _context(broker: Broker, form: RetentionForm) -> dict[str, Any]:
+    context: dict[str, Any] = {"broker": broker, "form": form}
+    if not form.errors:
+        planned = plan(broker, form.retention)
         context |= {
+            "plan": planned,
             "levels": [_row(level) for level in planned.levels],
             "used": formats.size(planned.used_bytes),
             "predicted": formats.size(planned.predicted_bytes),

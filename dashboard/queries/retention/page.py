@@ -39,6 +39,11 @@ class Field:
         """How many of its units any history can be kept."""
         return MOST_DAYS * _DAY_MS // self.unit_ms
 
+    @property
+    def problem(self) -> str:
+        """The error message for an invalid value."""
+        return f"Enter whole {self.unit}, 1 to {self.most:,}."
+
 
 _HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
 FIELDS = (
@@ -109,7 +114,7 @@ def entered(fields: Mapping[str, object], otherwise: Retention) -> tuple[Retenti
     for field in FIELDS:
         text = str(fields.get(field.name, values[field.name])).strip()
         if not (text.isascii() and text.isdecimal()) or not 0 < int(text[:20]) <= field.most:
-            errors[field.name] = f"Enter whole {field.unit}, 1 to {field.most:,}."
+            errors[field.name] = field.problem
         else:
             values[field.name] = int(text)
     retention = Retention(**values)
