@@ -10,6 +10,8 @@ from dashboard.annotations.models import LONGEST, Annotation
 # Nobody watched a broker before, and nobody plans further ahead.
 EARLIEST_MS = 946_684_800_000
 AHEAD_MS = 366 * 86_400_000
+INVALID_START = "Enter a time between the year 2000 and one year from now."
+INVALID_END = "The end must be after the start, or empty."
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,9 +42,9 @@ def problems(note: NoteDocument, now_ms: int) -> dict[str, str]:
     elif len(note.clean_text) > LONGEST:
         errors["text"] = f"A note can have {LONGEST} characters. This one has {len(note.clean_text)}."
     if note.at_ms is None or not EARLIEST_MS <= note.at_ms <= now_ms + AHEAD_MS:
-        errors["at"] = "Enter a time between the year 2000 and one year from now."
+        errors["at"] = INVALID_START
     elif note.end_ms is not None and not note.at_ms <= note.end_ms <= now_ms + AHEAD_MS:
-        errors["end"] = "The end must be after the start, or empty."
+        errors["end"] = INVALID_END
     if note.vhost is not None and note.broker_id is None:
         errors["vhost"] = "A vhost needs a broker."
     return errors

@@ -15,9 +15,11 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import leases
 from dashboard import formats
+from dashboard.accounts.audit import by_request
 from dashboard.accounts.rights import rights_for
 from dashboard.charts.address import BYS, COMPARES, ChartAddress, read_address, top_of
 from dashboard.charts.table import rows
+from dashboard.forms.chart_note import NoteForm
 from dashboard.pages import chart_notes
 from dashboard.pages.responses import CSV, download
 from dashboard.queries.charts.object_picker import grouped, pick, ranked_measures
@@ -43,12 +45,11 @@ def charts_view(request: HttpRequest) -> HttpResponse:
         address = address.with_problem(problem)
     chart = chart_page(rights, address, zone, now_ms)
     facts = {broker.id: broker for broker in facts_of(rights, now_ms)}
-    form = chart_notes.blank_form(rights, list(facts.values()), frozenset(broker.id for broker in chart.brokers))
-    if request.method == "POST":
-        sent = chart_notes.add(request, list(facts.values()))
-        if sent is None:
-            return redirect(chart_notes.chart_of(request.GET))
-        form = sent
+    charted = {broker.id for broker in chart.brokers}
+    initial = {"scope": str(charted.pop())} if len(charted) == 1 else {}
+    form = NoteForm(rights, facts.values(), request.POST if request.method == "POST" else None, initial=initial)
+    if form.is_valid() and form.save(by_request(request)):
+        return redirect(chart_notes.chart_of(request.GET))
     context: dict[str, Any] = {
         "form": form,
         "address": request.GET.urlencode(),
