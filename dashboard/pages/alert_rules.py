@@ -23,9 +23,8 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import require, rule_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
+from dashboard.forms.alert_rule import RuleForm
 from dashboard.ids import number_of
-from dashboard.pages import rule_form
-from dashboard.pages.rule_form import RuleForm
 from dashboard.queries.alerts.rule_backtest import SPANS, backtest_summary
 from dashboard.queries.alerts.rule_chart import RuleChart
 from dashboard.queries.alerts.rule_preview import preview
@@ -42,8 +41,8 @@ def new_rule(request: HttpRequest) -> HttpResponse:
     """Make a rule; the address may fill in the form (`measure`, `kind`, `broker`, `vhost`, `object`, `above`)."""
     require(rights_for(request), Role.VIEWER)
     if request.method == "POST":
-        return _save(request, rule_form.read(request.POST), None)
-    return _show(request, rule_form.read(_as_patterns(request.GET)), None)
+        return _save(request, RuleForm(request.POST), None)
+    return _show(request, RuleForm(_as_patterns(request.GET)), None)
 
 
 @never_cache
@@ -53,8 +52,8 @@ def edit_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     require(rights_for(request), Role.VIEWER)
     rule = rule_or_404(rule_id)
     if request.method == "POST":
-        return _save(request, rule_form.read(request.POST, rule), rule)
-    return _show(request, rule_form.of_rule(rule), rule)
+        return _save(request, RuleForm(request.POST, rule), rule)
+    return _show(request, RuleForm(stored=rule), rule)
 
 
 def _as_patterns(query: QueryDict) -> QueryDict:
@@ -101,7 +100,7 @@ def _show(
     context = {
         "form": form,
         "stored": rule,
-        "problem": problem or form.errors.get("", ""),
+        "problem": problem or " ".join(map(str, form.non_field_errors())),
         "channels": Channel.objects.order_by("name"),
         "has_fallback": Channel.objects.filter(enabled=True, fallback=True).exists(),
         "may_change": rights_for(request).administers_all,
@@ -115,7 +114,7 @@ def _show(
 def rule_now(request: HttpRequest) -> HttpResponse:
     """Answer what a rule that is being edited matches and would say now."""
     require(rights_for(request), Role.VIEWER)
-    form = rule_form.read(request.GET)
+    form = RuleForm(request.GET)
     return render(request, "alerts/rule_now.html", {"form": form, "swaps": True, **_now(form)})
 
 
@@ -127,7 +126,6 @@ def _now(form: RuleForm) -> dict[str, object]:
         "now": preview(rule, Broker.objects.order_by("name"), leases.now_ms()),
         "fires": fires_when(rule),
         "watches": watched(rule),
-        "auto_name": rule.name,
     }
 
 
@@ -139,7 +137,7 @@ def rule_compare(request: HttpRequest) -> HttpResponse:
     fields = request.GET.copy()
     for name in ("threshold", "clear", "compare", "predict", "is"):
         fields.pop(name, None)
-    answer = render(request, "alerts/rule_measure.html", {"form": rule_form.read(fields), "swaps": True})
+    answer = render(request, "alerts/rule_measure.html", {"form": RuleForm(fields), "swaps": True})
     return trigger_client_event(answer, "warren:compared", after="settle")
 
 
@@ -149,7 +147,7 @@ def rule_past(request: HttpRequest) -> HttpResponse:
     """Answer what a rule that is being edited would have done; `span` is one of SPANS."""
     rights = rights_for(request)
     require(rights, Role.VIEWER)
-    form, span = rule_form.read(request.GET), request.GET.get("span", "")
+    form, span = RuleForm(request.GET), request.GET.get("span", "")
     rule = form.rule
     span = span if span in SPANS else _SPAN
     context = {"form": form, "rule": rule, "span": span, "spans": _SPANS, "past": None}
@@ -168,7 +166,8 @@ def _slider(form: RuleForm, chart: RuleChart) -> dict[str, str]:
     """Return the ends of the chart as the threshold is entered, and steps of about a hundredth."""
     least, most = chart.bottom * form.scale.factor, chart.top * form.scale.factor
     step = round_up((most - least) / 200)
-    return {"least": f"{least:.10g}", "most": f"{most:.10g}", "step": f"{step:.10g}", "value": form.values["threshold"]}
+    value = form["threshold"].value().strip() if form.compares == "number" else ""
+    return {"least": f"{least:.10g}", "most": f"{most:.10g}", "step": f"{step:.10g}", "value": value}
 
 
 @require_POST
@@ -186,7 +185,7 @@ def from_template(request: HttpRequest, number: int) -> HttpResponse:
     require(rights_for(request), Role.VIEWER)
     if number_of(str(number)) is None or number >= len(TEMPLATES):
         raise Http404("There is no such template.")
-    return _show(request, rule_form.of_rule(rule_of(TEMPLATES[number].document)), None)
+    return _show(request, RuleForm(stored=rule_of(TEMPLATES[number].document)), None)
 
 
 urlpatterns: list[URLPattern] = [

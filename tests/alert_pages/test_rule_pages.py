@@ -42,7 +42,7 @@ def test_a_queue_leads_to_a_rule_that_can_be_saved_at_once(shop, admin):
     form = admin.get(link.replace("&amp;", "&"))
     assert "1 queue matches now: pay.in." in words(form)
     assert 'placeholder="Time lag above 300 s on pay.in"' in form.content.decode()
-    assert 'name="clear" value=""' in form.content.decode()
+    assert not form.context["form"]["clear"].value()
     assert admin.post("/alerts/rules/new", ASKED | {"threshold": "300", "vhost": "v"}).url == "/alerts/rules"
     rule = Rule.objects.get()
     assert (rule.name, rule.above, rule.for_ms) == ("Time lag above 300 s on pay.*", 300, 0)
