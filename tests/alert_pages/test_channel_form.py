@@ -1,0 +1,43 @@
+"""The form of an alert channel, built from the settings of its kind."""
+
+import re
+
+import pytest
+
+from brokers.alerts.channels.services import settings_of
+from brokers.alerts.models import Channel
+from dashboard.accounts.models import Role
+from tests.support.builders import make_user
+
+pytestmark = pytest.mark.django_db
+EMAIL = {
+    "name": "mail",
+    "enabled": "1",
+    "s-host": "smtp.example.org",
+    "s-username": "warren",
+    "s-password": " s3cret ",
+    "s-from": "warren@example.org",
+    "s-to": "ann@example.org, bob@example.org",
+}
+
+
+def test_a_secret_is_kept_but_never_rendered(client):
+    client.force_login(make_user("mara", Role.ADMINISTRATOR))
+    refused = client.post("/alerts/channels/new?kind=email", EMAIL | {"s-port": "many"})
+    assert refused.status_code == 422
+    assert re.findall(r'class="err" id="f-([\w-]+)-e"', refused.text) == ["s-port"]
+    assert "s3cret" not in refused.text
+    assert client.post("/alerts/channels/new?kind=email", EMAIL).status_code == 302
+
+    url = f"/alerts/channels/{Channel.objects.get().pk}"
+    page = client.get(url).text
+    assert "s3cret" not in page
+    assert "leave blank to keep it" in page
+    assert 'value="ann@example.org, bob@example.org"' in page
+    assert client.post(url, EMAIL | {"s-password": "", "least": "critical"}).status_code == 302
+    moved = client.post(url, EMAIL | {"s-password": "", "s-host": "other.example.org"})
+    assert "Enter the password again" in moved.text
+
+    channel = Channel.objects.get()
+    assert (channel.least, channel.enabled, channel.fallback) == ("critical", True, False)
+    assert (settings_of(channel).password, settings_of(channel).host) == (" s3cret ", "smtp.example.org")
