@@ -25,7 +25,7 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost, power_refusal, require_power
 from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting import messages as acting
-from dashboard.acting import publish_form as form
+from dashboard.forms.publish import PublishForm, initial_for_copy
 from dashboard.ids import id_of
 from dashboard.queries.letters.groups_and_letters import letter_of
 from dashboard.queries.publish.page import Outcome, outcome, queues_reached, receivers
@@ -53,38 +53,40 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         )
         require_power(rights_for(request), Power.LOOK, broker, vhost)
         return edit_letter(request, broker, vhost, letter_of(row), _INBOX)
+    initial = {**request.GET.dict(), "persistent": True}
     if request.method == "GET":
-        return _page(request, broker, vhost, form.read(request.GET, posted=False))
+        return _page(request, broker, vhost, PublishForm(initial=initial))
     try:
         return _publish(request, broker, vhost)
     except RequestDataTooBig:
         most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
         sentence = f"This page takes {most} at most. Publish larger messages with the command warren messages publish."
-        entered = form.read(request.GET, posted=False)
-        return _page(request, broker, vhost, entered, errors={"body": sentence}, unread=True)
+        form = PublishForm(initial)
+        form.errors.clear()  # they are about the URL's values, not about what was submitted
+        form.add_error("body", sentence)
+        return _page(request, broker, vhost, form, unread=True)
 
 
 def edit_letter(request: HttpRequest, broker: Broker, vhost: str, letter: Letter, place: str) -> HttpResponse:
     """Show the form with a letter in it. What it sends is a copy: the letter stays at its `place`."""
-    entered = form.of_letter(letter)
-    if entered is None:
+    initial = initial_for_copy(letter)
+    if initial is None:
         raise Http404("The body of this letter is no text, so that it can't be edited here.")
-    return _page(request, broker, vhost, entered, original=place)
+    return _page(request, broker, vhost, PublishForm(initial=initial), original=place)
 
 
 @csrf_protect
 def _publish(request: HttpRequest, broker: Broker, vhost: str) -> HttpResponse:
-    entered = form.read(request.POST, posted=True)
-    letter, errors = form.check(entered)
-    if errors and rights_for(request).can(Power.REPLAY, broker.pk, vhost):
-        return _page(request, broker, vhost, entered, errors=errors)
-    return _page(request, broker, vhost, entered, done=_sent(request, broker, vhost, entered, letter))
+    form = PublishForm(request.POST)
+    if not form.is_valid() and rights_for(request).can(Power.REPLAY, broker.pk, vhost):
+        return _page(request, broker, vhost, form)
+    return _page(request, broker, vhost, form, done=_sent(request, broker, vhost, form))
 
 
-def _sent(request: HttpRequest, broker: Broker, vhost: str, entered: form.EnteredMessage, letter: Letter) -> Outcome:
+def _sent(request: HttpRequest, broker: Broker, vhost: str, form: PublishForm) -> Outcome:
     """Publish a message, and say what became of it. Raises RefusedError."""
-    exchange, key = ("", entered.queue) if entered.to == "queue" else (entered.exchange, entered.key)
-    to = entered.queue if entered.to == "queue" else exchange or "the default exchange"
+    (exchange, key), letter = form.route, form.message
+    to = (exchange or "the default exchange") if form.to_exchange else key
     outcomes: list[PublishOutcome] = []
     try:
         acting.publish(by_request(request), broker, vhost, exchange, [letter], key=key, on_outcome=outcomes.append)
@@ -98,20 +100,19 @@ def _page(
     request: HttpRequest,
     broker: Broker,
     vhost: str,
-    entered: form.EnteredMessage,
+    form: PublishForm,
     *,
-    errors: dict[str, str] | None = None,
     done: Outcome | None = None,
     unread: bool = False,
     original: str = "",
 ) -> HttpResponse:
-    """Draw the page. `unread`: what was sent could not be read, and differs from `entered`.
+    """Draw the page. `unread`: what was sent could not be read, and differs from `form`.
 
     `original`: where the letter is of which this is a copy.
     """
     rights = rights_for(request)
     may = rights.can(Power.REPLAY, broker.pk, vhost)
-    queue = entered.one_queue
+    queue = form.one_queue
     page_url = f"{reverse('pages:publish', args=[broker.pk])}?{urlencode({'vhost': vhost})}"
     original = original or request.GET.get("original", "")
     context = {
@@ -123,19 +124,14 @@ def _page(
         "original_url": _original_url(broker, vhost, original),
         "action": f"{page_url}&{urlencode({'original': original})}" if original else request.get_full_path(),
         "missing": "" if may else power_refusal(rights, Power.REPLAY, broker, vhost),
-        "entered": entered,
+        "form": form,
         "queues": queue_names(broker.pk, vhost) if may else [],
-        "errors": errors or {},
-        "properties": [
-            (name, label, hint, entered.properties[name], (errors or {}).get(name))
-            for name, label, hint in form.PROPERTIES
-        ],
         "receivers": receivers(rights, broker.pk, vhost, queue, leases.now_ms()) if queue else "",
-        "reached": _reached(broker, vhost, entered) if may else None,
+        "reached": _reached(broker, vhost, form) if may else None,
         "done": done,
         "unread": unread,
     }
-    wrong = errors or (done and done.tone == "critical")
+    wrong = form.errors or (done and done.tone == "critical")
     status = HTTPStatus.UNPROCESSABLE_ENTITY if wrong else HTTPStatus.OK
     return render(request, "letters/publish.html", context, status=status)
 
@@ -148,15 +144,16 @@ def _original_url(broker: Broker, vhost: str, original: str) -> str:
     return f"{reverse('pages:letters', args=[broker.pk])}?{where}"
 
 
-def _reached(broker: Broker, vhost: str, entered: form.EnteredMessage) -> tuple[str, ...] | None:
+def _reached(broker: Broker, vhost: str, form: PublishForm) -> tuple[str, ...] | None:
     """Return the queues to which an exchange would send the message, None where that isn't known."""
-    if entered.to != "exchange" or not entered.exchange:
+    exchange, key = form.route
+    if not exchange:
         return None
     try:
-        headers = headers_from(entered.headers)
+        headers = headers_from(form.text("headers"))
     except LetterError:
         return None
-    return queues_reached(broker, vhost, entered.exchange, entered.key, headers)
+    return queues_reached(broker, vhost, exchange, key, headers)
 
 
 def _place(request: HttpRequest, broker_id: int) -> tuple[Broker, str]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.letter import Letter
 from brokers.rabbitmq.amqp.properties import Properties, decode, encode
-from dashboard.acting.publish_form import check, of_letter
+from dashboard.forms.publish import PublishForm, initial_for_copy
 from tests.letters.test_outgoing import letter
 from tests.support.cases import all_cases
 
@@ -25,28 +26,34 @@ UNUSUAL = Properties(
 )
 
 
+def submit(values: dict[str, Any]) -> Letter:
+    form = PublishForm(values)
+    assert form.errors == {}
+    return form.message
+
+
 def test_it_goes_to_its_queue_without_the_broker_s_headers() -> None:
     dead = letter()
-    form = of_letter(Letter(dead.exchange, dead.routing_key, dead.properties, dead.body))
+    form = initial_for_copy(Letter(dead.exchange, dead.routing_key, dead.properties, dead.body))
     assert form is not None
-    assert (form.to, form.queue, form.body, form.properties["priority"]) == ("queue", "work", "body", "3")
-    assert "x-death" not in form.headers
-    assert "price" in form.headers
-    assert check(form)[1] == {}
+    assert (form["to"], form["queue"], form["body"], form["priority"]) == ("queue", "work", "body", "3")
+    assert "x-death" not in form["headers"]
+    assert "price" in form["headers"]
+    assert submit(form).body == b"body"
 
 
 def test_a_body_that_is_no_text_can_not_be_edited() -> None:
-    assert of_letter(Letter(b"", b"", letter().properties, b"\xff\x00")) is None
+    assert initial_for_copy(Letter(b"", b"", letter().properties, b"\xff\x00")) is None
 
 
 @all_cases("properties", [UNUSUAL, Properties(), Properties(headers=(), delivery_mode=2)])
 def test_only_changed_fields_replace_properties(properties: Properties) -> None:
-    form = of_letter(Letter(b"", b"", encode(properties), b"x"))
+    form = initial_for_copy(Letter(b"", b"", encode(properties), b"x"))
     assert form is not None
-    form = replace(form, queue="work")
-    assert check(form) == (Letter(b"", b"", encode(properties), b"x"), {})
-    edited, errors = check(replace(form, properties={**form.properties, "type": "fixed", "timestamp": ""}))
-    assert (decode(edited.properties), errors) == (replace(properties, type=b"fixed", timestamp=None), {})
+    form["queue"] = "work"
+    assert submit(form) == Letter(b"", b"", encode(properties), b"x")
+    edited = submit(form | {"type": "fixed", "timestamp": ""})
+    assert decode(edited.properties) == replace(properties, type=b"fixed", timestamp=None)
 
 
 @all_cases(
@@ -59,9 +66,11 @@ def test_only_changed_fields_replace_properties(properties: Properties) -> None:
         (b"a\r\na\r\n", "a\n", b"a\r\n"),
         (b"a\r\nb", "", b""),
         (b"a\nb", "a\nB", b"a\nB"),
+        (b"", " a\x00 \n", b" a\x00 \n"),
     ],
 )
 def test_the_body_keeps_its_line_endings(original: bytes, typed: str | None, published: bytes) -> None:
-    form = of_letter(Letter(b"", b"", body=original))
+    form = initial_for_copy(Letter(b"", b"", body=original))
     assert form is not None
-    assert check(form if typed is None else replace(form, body=typed))[0].body == published
+    body = (form["body"] if typed is None else typed).replace("\n", "\r\n")  # as a browser submits it
+    assert submit(form | {"queue": "work", "body": body}).body == published
