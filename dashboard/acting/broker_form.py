@@ -1,4 +1,4 @@
-"""What a person enters about a broker, read from the form and checked field by field.
+"""The checks of a broker's settings that the form (dashboard.forms.broker) and the API share.
 
 Secrets go one way. A field that is left blank keeps what is stored, but only while it would be sent to the same place
 under the same protection: otherwise whoever may edit a broker could have its password sent to a host of theirs.
@@ -6,7 +6,6 @@ under the same protection: otherwise whoever may edit a broker could have its pa
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
@@ -16,7 +15,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
-from brokers.rabbitmq.endpoint import addresses_in, port_of, split_url, without_credentials
+from brokers.rabbitmq.endpoint import addresses_in, port_of, split_url
 from brokers.rabbitmq.errors import BadEndpointError
 from brokers.registry.credentials import SECRETS
 from brokers.registry.services import validate
@@ -64,24 +63,6 @@ def enter(before: BrokerInput, values: Mapping[str, Any], by_token: bool | None 
     gone += [secret for secret, owner in _OWNERS.items() if secret not in typed and not getattr(after, owner)]
     left: dict[str, Any] = dict.fromkeys(gone, "")
     return EnteredBroker(replace(after, **left), typed, by_token)
-
-
-def read(data: Mapping[str, str], before: BrokerInput = BLANK) -> EnteredBroker:
-    """Read a posted form. A number that is left blank is the usual one."""
-    values = {name: _value(name, data.get(name, "")) for name in (*COLUMNS, *SECRETS)}
-    return enter(before, values, by_token=data.get("signs_in") == "token")
-
-
-def initial_texts(broker: BrokerInput) -> dict[str, str]:
-    """Return the texts of the form for a broker as it is: everything but its secrets."""
-    texts = {name: _text(getattr(broker, name)) for name in COLUMNS}
-    return {**texts, "signs_in": "token" if broker.token else "password"}
-
-
-def posted_texts(data: Mapping[str, str]) -> dict[str, str]:
-    """Return the texts of a posted form: no secret goes back to the browser, not from within an address either."""
-    texts = {name: data.get(name, "") for name in (*COLUMNS, "signs_in")}
-    return {name: without_credentials(text) if name.endswith(_ADDRESSES) else text for name, text in texts.items()}
 
 
 def problems(entered: EnteredBroker, before: BrokerInput | None = None, broker_id: int | None = None) -> dict[str, str]:
@@ -164,26 +145,6 @@ def _tidy(name: str, value: object) -> object:
     if isinstance(value, str) and not name.endswith("password"):
         return value.replace("\r\n", "\n").strip()
     return tuple(addresses_in("\n".join(value))) if isinstance(value, list | tuple) else value
-
-
-def _value(name: str, text: str) -> object:
-    """Return a field's text as the setting that it stands for; a number that is none as -1, which is never possible."""
-    usual, number = getattr(BLANK, name), text.strip().replace(",", ".")
-    if isinstance(usual, bool):
-        return bool(text)
-    if isinstance(usual, int):
-        return usual if not number else int(number) if re.fullmatch(r"[0-9]{1,6}", number) else -1
-    if isinstance(usual, float):
-        return usual if not number else float(number) if re.fullmatch(r"[0-9]{1,4}(\.[0-9]{1,6})?", number) else -1.0
-    return (text,) if isinstance(usual, tuple) else text
-
-
-def _text(value: object) -> str:
-    if isinstance(value, bool):
-        return "1" if value else ""
-    if isinstance(value, tuple):
-        return "\n".join(value)
-    return f"{value:g}" if isinstance(value, float) else str(value)
 
 
 def _client_problems(broker: BrokerInput) -> dict[str, str]:

@@ -22,35 +22,20 @@ from brokers.collect.state import state_of
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker
-from brokers.registry.settings import BrokerInput
 from dashboard.accounts.audit import by_request
 from dashboard.accounts.guards import RefusedError, broker_for, broker_or_404, require
 from dashboard.accounts.rights import Role, rights_for
-from dashboard.acting import broker_form as form
 from dashboard.acting import brokers as acting
-from dashboard.acting.connection import FirstAnswer, StepReport, result_of
+from dashboard.acting.connection import FirstAnswer, result_of
 from dashboard.cells import Cell
 from dashboard.confirmations.allowance import MoreThanConfirmedError
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.forms.broker import BrokerForm
 from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.responses import go_to
 from dashboard.queries.collector.page import STATES
 
 _any_method = require_http_methods(["GET", "POST"])
-# Parts of the form that are folded until something in them is set.
-_FOLDED = {
-    "messages": ("acting_username", "acting_password", "amqp_urls"),
-    "tls": ("verify_tls", "ca_pem", "client_cert_pem", "client_key_pem"),
-    "polling": (
-        "cadence_s",
-        "budget_percent",
-        "budget_kb_s",
-        "prometheus_urls",
-        "prometheus_username",
-        "prometheus_password",
-        "prometheus_ca_pem",
-    ),
-}
 _secret = sensitive_post_parameters(*SECRETS)
 
 
@@ -86,21 +71,20 @@ def broker_list(request: HttpRequest) -> HttpResponse:
 def broker_add(request: HttpRequest) -> HttpResponse:
     """Add a broker."""
     require(rights_for(request), Role.ADMINISTRATOR)
-    if request.method != "POST":
-        return _form(request)
-    entered = form.read(request.POST)
-    errors = form.problems(entered)
-    if errors:
-        return _form(request, errors=errors)
+    form = BrokerForm(request.POST if request.method == "POST" else None)
+    if not form.is_valid():
+        return _form(request, form)
     answer = FirstAnswer({})
     if "anyway" not in request.POST:
-        answer = acting.first_answer(by_request(request), entered)
+        answer = acting.first_answer(by_request(request), form.entered)
         if answer.errors:
-            return _form(request, errors=answer.errors, refused=True)
+            form.add_problems(answer.errors)
+            return _form(request, form, refused=True)
     try:
-        broker = acting.add(by_request(request), entered)
+        broker = acting.add(by_request(request), form.entered)
     except services.InvalidBrokerError as error:
-        return _form(request, errors=error.errors)
+        form.add_problems(error.errors)
+        return _form(request, form)
     if answer.silence:
         messages.warning(request, f"{broker.name} was added, but does not answer yet. {answer.silence}")
     else:
@@ -115,16 +99,14 @@ def broker_edit(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Edit a broker; secrets that are left blank stay as they are, as long as they go nowhere new."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     stored, lost = acting.stored(broker)
-    if request.method != "POST":
-        return _form(request, broker, stored, problem=lost)
-    entered = form.read(request.POST, stored)
-    errors = form.problems(entered, stored, broker.pk)
-    if errors:
-        return _form(request, broker, stored, errors=errors, problem=lost)
+    form = BrokerForm(request.POST if request.method == "POST" else None, stored, broker.pk)
+    if not form.is_valid():
+        return _form(request, form, broker, problem=lost)
     try:
-        edited = acting.edit(by_request(request), broker, entered, stored)
+        edited = acting.edit(by_request(request), broker, form.entered, stored)
     except services.InvalidBrokerError as error:
-        return _form(request, broker, stored, errors=error.errors)
+        form.add_problems(error.errors)
+        return _form(request, form, broker)
     messages.success(request, f"{edited.name} was saved.")
     return go_to(request, reverse("pages:brokers"))
 
@@ -138,17 +120,15 @@ def broker_test(request: HttpRequest, broker_id: int | None = None) -> HttpRespo
     if broker is None:
         require(rights_for(request), Role.ADMINISTRATOR)
     stored = acting.stored(broker)[0] if broker else None
-    entered = form.read(request.POST, stored or form.BLANK)
-    errors = form.problems(entered, stored, broker.pk if broker else None)
+    form = BrokerForm(request.POST, stored, broker_id)
     # A name is not needed to connect.
-    errors.pop("name", None)
-    steps: list[StepReport] = []
-    if not errors:
-        steps = acting.test(by_request(request), broker, entered, stored)
+    form.errors.pop("name", None)
+    steps = [] if form.errors else acting.test(by_request(request), broker, form.entered, stored)
+    errors = [message for field_errors in form.errors.values() for message in field_errors]
     context: dict[str, Any] = {"steps": steps, "errors": errors, "tested": True, "result": result_of(steps)}
     if getattr(request, "htmx", False):
         return render(request, "pages/broker_settings_steps.html", context)
-    return _form(request, broker, stored, **context)
+    return _form(request, form, broker, **context)
 
 
 @require_POST
@@ -181,37 +161,13 @@ def broker_remove(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect(back)
 
 
-def _form(
-    request: HttpRequest,
-    broker: Broker | None = None,
-    stored: BrokerInput | None = None,
-    *,
-    errors: dict[str, str] | None = None,
-    **more: Any,
-) -> HttpResponse:
-    """Answer with the form: as it was posted, else as the broker is stored."""
-    current = stored or form.BLANK
-    entered = form.posted_texts(request.POST) if request.method == "POST" else form.initial_texts(current)
-    usual = form.initial_texts(form.BLANK)
-    wrong = errors or {}
+def _form(request: HttpRequest, form: BrokerForm, broker: Broker | None = None, **more: Any) -> HttpResponse:
     administers_all = rights_for(request).administers_all
-    context = {
-        "entered": entered,
-        "broker": broker,
-        "errors": wrong,
-        "opened": {
-            part
-            for part, names in _FOLDED.items()
-            if any(name in wrong or entered.get(name, "") != usual.get(name, "") for name in names)
-        },
-        "kept": {name: bool(getattr(current, name)) for name in SECRETS},
-        "administers_all": administers_all,
-        # What stands in fields for addresses.
-        "fixed": "" if administers_all else "Only administrators of all brokers can change it.",
-        **more,
-    }
+    if not administers_all:
+        form.lock_urls()
+    context = {"form": form, "broker": broker, "administers_all": administers_all, **more}
     # A script that takes over what is wrong has been answered; browsers log every other status as an error.
-    status = 422 if errors and not getattr(request, "htmx", False) else 200
+    status = 422 if form.errors and not getattr(request, "htmx", False) else 200
     return render(request, "pages/broker_settings_form.html", context, status=status)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from dataclasses import replace
+from typing import Any
 
 import hypothesis
 import pytest
@@ -13,8 +14,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from hypothesis import strategies as st
 
-from brokers.registry.settings import BrokerInput
-from dashboard.acting.broker_form import BLANK, initial_texts, origin, posted_texts, problems, read, sign_in_problems
+from brokers.registry.credentials import SECRETS
+from brokers.registry.settings import COLUMNS, BrokerInput
+from dashboard.acting.broker_form import origin, sign_in_problems
+from dashboard.forms.broker import BrokerForm
 from tests.support.cases import all_cases
 
 pytestmark = pytest.mark.django_db
@@ -26,9 +29,27 @@ BY_TOKEN = replace(STORED, username="", password="", token="kept-token")
 ACTING = replace(STORED, acting_username="mover", acting_password="kept-acting", amqp_urls=("amqps://rabbit:5671",))
 
 
+def submit(data: dict[str, Any], before: BrokerInput | None = None) -> BrokerForm:
+    form = BrokerForm(data, before)
+    form.full_clean()
+    return form
+
+
+def problems(form: BrokerForm) -> dict[str, str]:
+    return {name: " ".join(errors) for name, errors in form.errors.items()}
+
+
+def initial_texts(broker: BrokerInput) -> dict[str, Any]:
+    return dict(BrokerForm(None, broker).initial)
+
+
+def rendered(form: BrokerForm) -> str:
+    return "".join(field.as_field_group() for field in form)
+
+
 def found(before: BrokerInput, **changes: str) -> dict[str, str]:
     """Return the problems of a broker's form that was posted with changes and without secrets."""
-    return problems(read({**initial_texts(before), **changes}, before), before)
+    return problems(submit({**initial_texts(before), **changes}, before))
 
 
 def certificate() -> tuple[str, str]:
@@ -53,7 +74,7 @@ def certificate() -> tuple[str, str]:
 
 
 def test_it_accepts_a_good_form() -> None:
-    assert problems(read(GOOD)) == {}
+    assert problems(submit(GOOD)) == {}
 
 
 @all_cases(
@@ -75,8 +96,10 @@ def test_it_accepts_a_good_form() -> None:
         ("cadence_s", "0", "1 to 300"),
         ("cadence_s", "9" * 5000, "whole seconds"),
         ("cadence_s", "²", "whole seconds"),
-        ("budget_percent", "much", "0.05 to 50 percent"),
-        ("budget_kb_s", "1.5", "10 to 100,000"),
+        ("budget_percent", "much", "as a number"),
+        ("budget_percent", "51", "0.05 to 50 percent"),
+        ("budget_kb_s", "1.5", "whole kilobytes"),
+        ("budget_kb_s", "9", "10 to 100,000"),
         ("amqp_urls", "http://rabbit:5672", "amqp://"),
         ("amqp_urls", "amqp://rabbit/vhost", "host and port"),
         ("amqp_urls", "amqp://me:secret@rabbit", "credentials in it"),
@@ -85,22 +108,22 @@ def test_it_accepts_a_good_form() -> None:
     ],
 )
 def test_it_says_by_field_what_is_wrong(field: str, value: str, says: str) -> None:
-    told = problems(read({**GOOD, field: value}))
+    told = problems(submit({**GOOD, field: value}))
     assert field in told
     assert says in told[field]
 
 
 @all_cases("user", ["prometheus", "acting"])
 def test_a_second_user_needs_its_password_and_a_password_its_user(user: str) -> None:
-    assert f"{user}_password" in problems(read({**GOOD, f"{user}_username": "other"}))
-    assert f"{user}_username" in problems(read({**GOOD, f"{user}_password": "other"}))
-    assert problems(read({**GOOD, f"{user}_username": "other", f"{user}_password": "other"})) == {}
+    assert f"{user}_password" in problems(submit({**GOOD, f"{user}_username": "other"}))
+    assert f"{user}_username" in problems(submit({**GOOD, f"{user}_password": "other"}))
+    assert problems(submit({**GOOD, f"{user}_username": "other", f"{user}_password": "other"})) == {}
 
 
 def test_it_keeps_the_stored_secret_where_the_field_is_left_blank() -> None:
-    entered = read({**initial_texts(STORED), "management_url": "https://rabbit:15671/other"}, STORED)
-    assert problems(entered, STORED) == {}
-    assert entered.broker.password == "kept-secret"
+    form = submit({**initial_texts(STORED), "management_url": "https://rabbit:15671/other"}, STORED)
+    assert problems(form) == {}
+    assert form.entered.broker.password == "kept-secret"
 
 
 @all_cases(
@@ -126,7 +149,7 @@ def test_the_watching_password_does_not_follow_the_acting_user_to_its_address() 
     assert found(ACTING, amqp_urls="amqps://other:5671", acting_password="anew") == {}
     assert "another AMQP address" in found(ACTING, acting_username="")["password"]
     assert found(ACTING, acting_username="", amqp_urls="") == {}
-    assert read({**initial_texts(ACTING), "acting_username": ""}, ACTING).broker.acting_password == ""
+    assert submit({**initial_texts(ACTING), "acting_username": ""}, ACTING).entered.broker.acting_password == ""
 
 
 def test_it_takes_another_spelling_of_the_same_host_for_the_same() -> None:
@@ -137,33 +160,36 @@ def test_it_takes_another_spelling_of_the_same_host_for_the_same() -> None:
 
 def test_it_never_puts_a_secret_into_the_form() -> None:
     full = replace(ACTING, token="kept-token", client_key_pem="kept-key", prometheus_password="kept-other")
-    assert "kept" not in str(initial_texts(full))
+    assert "kept-" not in rendered(BrokerForm(None, full))
     assert "kept" not in repr(full)
-    assert "typed" not in str(posted_texts({**GOOD, "password": "typed", "client_key_pem": "typed"}))
+    typed = dict.fromkeys(SECRETS, "s3cret") | dict.fromkeys(("management_url", "amqp_urls"), "http://a:s3cret@rabbit")
+    assert "s3cret" not in rendered(submit(GOOD | typed))
+
+
+def test_passwords_keep_their_spaces_and_blank_numbers_are_defaults() -> None:
+    broker = submit(GOOD | {"password": " a ", "cadence_s": " ", "budget_percent": "0,5"}).entered.broker
+    assert (broker.password, broker.cadence_s, broker.budget_percent) == (" a ", 5, 0.5)
 
 
 def test_it_drops_the_secret_of_the_other_way_to_sign_in() -> None:
-    entered = read({**GOOD, "signs_in": "token", "token": "t", "password": ""}, STORED)
-    assert (entered.broker.token, entered.broker.username, entered.broker.password) == ("t", "", "")
+    form = submit({**GOOD, "signs_in": "token", "token": "t", "password": ""}, STORED)
+    assert (form.entered.broker.token, form.entered.broker.username, form.entered.broker.password) == ("t", "", "")
 
 
 def test_it_checks_that_certificate_and_key_belong_together() -> None:
     cert, key = certificate()
     other, _ = certificate()
-    assert problems(read({**GOOD, "client_cert_pem": cert, "client_key_pem": key})) == {}
-    told = problems(read({**GOOD, "client_cert_pem": other, "client_key_pem": key}))
+    assert problems(submit({**GOOD, "client_cert_pem": cert, "client_key_pem": key})) == {}
+    told = problems(submit({**GOOD, "client_cert_pem": other, "client_key_pem": key}))
     assert "does not match the certificate" in told["client_key_pem"]
-    assert "Enter the certificate's key" in problems(read({**GOOD, "client_cert_pem": cert}))["client_key_pem"]
-    told = problems(read({**GOOD, "client_cert_pem": cert, "client_key_pem": "x"}))
+    assert "Enter the certificate's key" in problems(submit({**GOOD, "client_cert_pem": cert}))["client_key_pem"]
+    told = problems(submit({**GOOD, "client_cert_pem": cert, "client_key_pem": "x"}))
     assert "a PEM key" in told["client_key_pem"]
 
 
-@hypothesis.given(
-    st.dictionaries(st.sampled_from([*initial_texts(BLANK), "password", "token"]), st.text(), max_size=12)
-)
+@hypothesis.given(st.dictionaries(st.sampled_from([*COLUMNS, "signs_in", "password", "token"]), st.text(), max_size=12))
 def test_it_survives_anything_that_is_posted(data: dict[str, str]) -> None:
-    entered = read(data, STORED)
-    told = sign_in_problems(entered, STORED)
+    form = submit(data, STORED)
+    told = sign_in_problems(form.entered, STORED)
     assert told.keys() <= {"username", "password", "token", "prometheus_password", "acting_password"}
-    assert repr(entered.broker) == "BrokerInput(…)"
-    assert set(posted_texts(data)) == set(initial_texts(STORED))
+    assert repr(form.entered.broker) == "BrokerInput(…)"

@@ -1,0 +1,151 @@
+"""The form that adds or edits a broker. Its checks are shared with the API, in dashboard.acting.broker_form."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from django import forms
+
+from brokers.rabbitmq.endpoint import without_credentials
+from brokers.registry.credentials import SECRETS
+from brokers.registry.settings import COLUMNS, BrokerInput
+from dashboard.acting.broker_form import BLANK, EnteredBroker, enter, problems
+from dashboard.forms.base import Form
+from dashboard.forms.fields import KEPT, Checkbox, Name, Number, Secret, Text, WholeNumber
+
+# Sections that are collapsed until one of their fields is set.
+_SECTIONS: Final = {
+    "messages": ("acting_username", "acting_password", "amqp_urls"),
+    "tls": ("verify_tls", "ca_pem", "client_cert_pem", "client_key_pem"),
+    "polling": tuple(name for name in (*COLUMNS, *SECRETS) if name.startswith(("cadence_", "budget_", "prometheus_"))),
+}
+_CERTIFICATE: Final = "-----BEGIN CERTIFICATE-----"
+
+
+class _Urls(Text):
+    """One or more URLs. Credentials that were typed into them are never rendered."""
+
+    def to_python(self, value: str | None) -> str:
+        return value or ""
+
+    def prepare_value(self, value: str | None) -> str:
+        return without_credentials(value or "")
+
+
+class _Percent(Number):
+    """Also accepts a decimal comma: a percentage has no thousands."""
+
+    def to_python(self, value: str | None) -> Any:
+        return super().to_python(value and value.replace(",", "."))
+
+
+class BrokerForm(Form):
+    """Validation sets `entered`. A blank secret keeps the stored one, and a blank number is the default."""
+
+    name = Name("Display name", mono=False, attrs={"maxlength": 80})
+    production = Checkbox("Production: a load test needs a typed confirmation")
+    management_url = _Urls(
+        "Management address",
+        "The management API of any node, or of the load balancer.",
+        example="http://rabbit.example:15672",
+        mono=True,
+        attrs={"maxlength": 500},
+    )
+    signs_in = Text(widget=forms.RadioSelect(choices=[("password", "User and password"), ("token", "Bearer token")]))
+    username = Name("User", attrs={"maxlength": 255})
+    password = Secret("Password")
+    token = Secret("Bearer token", "For brokers that accept OAuth 2 tokens.")
+    acting_username = Name(
+        "Management user", "Level “Handle messages” or “Manage”. Blank: the user above.", attrs={"maxlength": 255}
+    )
+    acting_password = Secret("Management user’s password")
+    amqp_urls = _Urls(
+        "AMQP URLs",
+        "One per line. Needed if the port is mapped, as in Docker. Blank: the broker's listeners.",
+        example="amqps://rabbit-1.example:5671",
+        rows=2,
+    )
+    verify_tls = Checkbox("Verify the server's certificate")
+    ca_pem = Text("Custom CA", "Replaces the system's certificate authorities.", example=_CERTIFICATE, rows=4)
+    client_cert_pem = Text("Client certificate", example=_CERTIFICATE, rows=4)
+    client_key_pem = Secret(
+        "Client key", "Without a passphrase. Warren stores it encrypted.", example="-----BEGIN PRIVATE KEY-----", rows=4
+    )
+    cadence_s = WholeNumber(
+        "Interval",
+        "RabbitMQ updates its own statistics every 5 s. A slow broker is polled less often.",
+        unit="seconds",
+        error_messages={"invalid": "Enter the interval in whole seconds."},
+    )
+    budget_percent = _Percent(
+        "Maximum share of the broker's time, in percent",
+        "For all requests together. Requests that exceed it are made less often.",
+        error_messages={"invalid": "Enter the share of the broker's time as a number."},
+    )
+    budget_kb_s = WholeNumber(
+        "Maximum traffic, in kB per second",
+        "For all nodes together.",
+        error_messages={"invalid": "Enter the traffic in whole kilobytes per second."},
+    )
+    prometheus_urls = _Urls(
+        "Prometheus addresses",
+        "One per line, for every node. Blank: the broker's own listeners.",
+        example="http://rabbit-1.example:15692",
+        rows=3,
+    )
+    prometheus_username = Name(
+        "Prometheus user", "Only if a proxy in front of RabbitMQ asks for one.", attrs={"maxlength": 255}
+    )
+    prometheus_password = Secret("Prometheus password")
+    prometheus_ca_pem = Text(
+        "Custom CA for Prometheus",
+        "Replaces the CA of the management API. Both share the setting that verifies certificates.",
+        example=_CERTIFICATE,
+        rows=4,
+    )
+
+    entered: EnteredBroker
+
+    def __init__(
+        self, data: Mapping[str, Any] | None, stored: BrokerInput | None = None, broker_id: int | None = None
+    ) -> None:
+        super().__init__(data, initial=_initial(stored or BLANK))
+        self.stored, self.broker_id = stored, broker_id
+        for name in SECRETS:
+            if stored and getattr(stored, name):
+                self.fields[name].widget.attrs["placeholder"] = KEPT
+
+    def lock_urls(self) -> None:
+        """Show the URLs as read-only. The permission check is what refuses a change."""
+        for field in self:
+            if isinstance(field.field, _Urls):
+                field.field.widget.attrs["readonly"] = True
+                field.help_text = "Only administrators of all brokers can change it."
+
+    @property
+    def opened(self) -> set[str]:
+        """The sections with an error, or with a value that isn't the default."""
+        default = _initial(BLANK)
+        changed = {*self.errors, *(name for name in COLUMNS if (self[name].value() or "") != (default[name] or ""))}
+        return {section for section, names in _SECTIONS.items() if changed.intersection(names)}
+
+    def clean(self) -> None:
+        """Apply the values to the stored broker, and check the result."""
+        values = {name: getattr(BLANK, name) if value is None else value for name, value in self.cleaned_data.items()}
+        values |= {name: [text] for name, text in values.items() if name.endswith("_urls")}
+        self.entered = enter(self.stored or BLANK, values, by_token=values["signs_in"] == "token")
+        self.add_problems(problems(self.entered, self.stored, self.broker_id))
+
+
+def _initial(broker: BrokerInput) -> dict[str, Any]:
+    """Return a broker's settings, without its secrets, as a browser would submit them."""
+
+    def show(value: object) -> object:
+        if isinstance(value, tuple):
+            return "\n".join(value)
+        return value if isinstance(value, bool | str) else f"{value:g}"
+
+    return {name: show(getattr(broker, name)) for name in COLUMNS} | {
+        "signs_in": "token" if broker.token else "password"
+    }
