@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import Any
 from urllib.parse import urlencode
 
 from django.contrib import messages
@@ -16,18 +15,17 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.access.models import Plan, PlanState
-from brokers.access.plans.edits import OPERATIONS, EditError, edits_of
+from brokers.access.plans.edits import OPERATIONS, EditError
 from brokers.access.plans.plan_runner import current_state
 from brokers.access.plans.plan_storage import edits_in
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_for, plan_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import access as acting
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.forms.access_edit import GROUPS, AccessEditForm, read_problem, stored_records
 from dashboard.pages.confirmation import consent_of, prompt_for
-from dashboard.queries.access_edits.edit import GROUPS, edit_of, form, read_problem, values_in_form, values_now
 from dashboard.queries.access_edits.history import history_page
 from dashboard.queries.access_edits.plan import plan_page
 
@@ -40,53 +38,35 @@ def edit(request: HttpRequest, broker_id: int) -> HttpResponse:
     entered = (request.POST if request.method == "POST" else request.GET).dict()
     operation = entered.get("operation", "")
     operation = operation if operation in OPERATIONS else "set_permissions"
+    records = stored_records(broker)
+    form = AccessEditForm(records, operation, entered, posted=request.method == "POST")
     if request.headers.get("HX-Target") == "edit-values":
-        now = values_now(broker, operation, entered)
-        if now is None:
+        if not form.has_current:
             return HttpResponse(status=HTTPStatus.NO_CONTENT)
-        return render(request, "access_edits/values.html", {"form": now})
-    errors: dict[str, str] = {}
+        return render(request, "access_edits/values.html", {"form": AccessEditForm(records, operation, form.keys)})
     problem = ""
-    if request.method == "POST":
+    if form.is_valid():
         try:
-            plan = acting.plan_edits(by_request(request), broker, edits_of(_edits(broker, operation, entered)))
+            plan = acting.plan_edits(by_request(request), broker, form.edits)
         except EditError as error:
-            errors, problem = {error.field: error.sentence}, "" if error.field else error.sentence
+            form.add_problems({error.field: error.sentence})
         except ActRefusedError as error:
             problem = str(error)
         except BrokerError as error:
             problem = f"{error.sentence} {error.remedy}".strip()
         else:
             return redirect("pages:access_plan", broker.pk, plan.pk)
-    edit_form = form(broker, operation, entered, errors)
-    if errors and not any(field.error for field in (*edit_form.fields, *edit_form.more)):
-        problem = problem or next(iter(errors.values()))
     context = {
         "broker": broker,
-        "form": edit_form,
+        "form": form,
         "groups": GROUPS,
         # What the other operations are offered for.
         "same": urlencode({name: request.GET[name] for name in ("user", "vhost") if request.GET.get(name)}, safe=""),
-        "problem": problem,
+        "problem": problem or " ".join(map(str, form.non_field_errors())),
         "unread": read_problem(broker),
     }
-    status = HTTPStatus.UNPROCESSABLE_ENTITY if errors or problem else HTTPStatus.OK
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK
     return render(request, "access_edits/edit.html", context, status=status)
-
-
-def _edits(broker: Broker, operation: str, entered: dict[str, str]) -> list[dict[str, Any]]:
-    """Return what was entered as edits. Raises EditError."""
-    now = values_now(broker, operation, entered)
-    if now is not None and entered.get("of") != now.of:
-        # The form was sent before it showed what the broker has. Blank is no wish to take that away, and what stands in
-        # it as it came is of another user or vhost.
-        displayed = values_in_form(broker, operation, entered.get("of", ""))
-        entered |= {
-            field.name: field.value
-            for field in now.values
-            if entered.get(field.name, "") in {"", displayed.get(field.name, "")}
-        }
-    return [edit_of(operation, entered)]
 
 
 @never_cache

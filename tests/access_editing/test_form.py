@@ -17,7 +17,7 @@ from brokers.access.records import Key, RecordKind
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError
 from dashboard.accounts.models import Role
-from dashboard.queries.access_edits.edit import TITLES, edit_of
+from dashboard.forms.access_edit import TITLES, AccessEditForm
 from tests.access_editing.conftest import Place
 from tests.api.conftest import api_of
 from tests.support.builders import make_broker, make_user
@@ -38,11 +38,22 @@ ENTERED = {
 }
 
 
+def edit_of(operation: str, entered: dict[str, str]) -> dict[str, Any]:
+    form = AccessEditForm({}, operation, entered, posted=True)
+    assert form.errors == {}
+    return form.as_json()
+
+
 @all_cases("operation", OPERATIONS)
 def test_each_operation_has_a_form_that_makes_an_edit(operation: str) -> None:
     assert TITLES[operation]
     (edit,) = edits_of([edit_of(operation, ENTERED)])
     assert edit.operation == operation
+
+
+def test_names_and_expressions_keep_their_spaces() -> None:
+    edit = edit_of("set_permissions", {"user": " a ", "vhost": " b ", "read": " c "})
+    assert (edit["user"], edit["vhost"], edit["read"]) == (" a ", " b ", " c ")
 
 
 def test_many_vhosts_are_entered_one_a_line() -> None:
@@ -131,7 +142,10 @@ def test_only_the_chosen_permission_is_in_the_edit() -> None:
     assert edit_of("set_permissions", entered) == {**edit, "read": "b"}
     assert edit_of("set_permissions", ENTERED) == {**edit, "configure": "", "write": "a", "read": "b"}
     topic = {**edit, "operation": "set_topic_permissions", "exchange": "amq.topic"}
-    assert edit_of("set_topic_permissions", {**entered, "read": ""}) == {**topic, "read": ""}
+    assert edit_of("set_topic_permissions", {**entered, "read": "", "of": "billing/%2F/amq.topic"}) == {
+        **topic,
+        "read": "",
+    }
 
 
 @pytest.mark.django_db
