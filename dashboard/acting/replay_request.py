@@ -21,6 +21,7 @@ Away = Literal["", "inbox", "nowhere"]
 MOST_A_SECOND = 1_000_000
 RATE_SENTENCE = "The rate is a number of letters a second, more than 0 and at most 1,000,000."
 LONGEST_NAME = 255
+LONGEST_TEXT = 10_000  # of the text filter
 TOO_LONG = f"Names and keys in RabbitMQ have at most {LONGEST_NAME} bytes."
 # Replies of AMQP.
 _NOT_FOUND = 404

@@ -8,6 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.jobs.models import JobState
+from dashboard.acting.replay_request import LONGEST_TEXT
 from dashboard.api.confirmation import Confirmable
 from dashboard.api.moments import FORMATS
 from dashboard.api.shapes import Id, Moment, Number, PageQuery, SentId, StrictSchema, Text, moment
@@ -72,7 +73,7 @@ class Filters(StrictSchema):
         default_factory=str, min_length=1, max_length=40, description=f"It died last before this moment. {FORMATS}."
     )
     text: Text = Field(
-        default_factory=str, min_length=1, max_length=10_000, description="Text in the body or in the headers."
+        default_factory=str, min_length=1, max_length=LONGEST_TEXT, description="Text in the body or in the headers."
     )
 
 

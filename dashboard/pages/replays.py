@@ -26,11 +26,11 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost, require_power
 from dashboard.accounts.rights import Power, Rights, rights_for
-from dashboard.acting import replay_form as form
 from dashboard.acting import replays as acting
 from dashboard.acting.replay_confirmation import preview_replay
 from dashboard.acting.replay_request import ReplayRequest, UnusableNameError
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.forms.replay import ReplayForm, rate_of, values_of
 from dashboard.ids import id_of
 from dashboard.pages.confirmation import confirmation_page, consent_of, prompt_for
 from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
@@ -87,7 +87,7 @@ def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
     actor = by_request(request)
     try:
         if verb == "resume" and "rate" in request.POST:
-            rate = form.rate_of(request.POST["rate"])
+            rate = rate_of(request.POST["rate"])
             if rate != replay.spec.rate:
                 acting.set_rate(actor, replay.job, rate)
         job = acting.steer(actor, replay.job, verb)
@@ -137,18 +137,19 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     """
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
-    entered = form.read(request.POST if request.method == "POST" else request.GET)
-    check_vhost(rights, broker, entered.vhost)
-    require_power(rights, Power.REPLAY, broker, entered.vhost)
-    if "ticked" in request.GET and not entered.digests and not entered.groups:
+    entered = values_of(request.POST if request.method == "POST" else request.GET)
+    check_vhost(rights, broker, entered["vhost"])
+    require_power(rights, Power.REPLAY, broker, entered["vhost"])
+    if "ticked" in request.GET and not entered["digests"] and not entered["groups"]:
         messages.warning(request, "Nothing was selected. Look at the queue again, then select what is to go.")
-        return redirect(queue_url(broker.pk, entered.vhost, entered.queue))
+        return redirect(queue_url(broker.pk, entered["vhost"], entered["queue"]))
     entered, do = _other_target(request, entered)
     if do not in {"try", "start"}:
-        return _form(request, broker, entered)
-    spec, errors = form.ask(entered, _target(rights, entered))
-    if errors:
-        return _form(request, broker, entered, errors=errors)
+        return _form(request, broker, ReplayForm(initial=entered))
+    form, target = ReplayForm(entered, initial=entered), _target(rights, entered)
+    if not form.is_valid():
+        return _form(request, broker, form)
+    spec = form.as_request(target)
     actor, reason = by_request(request), ""
     try:
         if do == "start":
@@ -159,31 +160,32 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
                 reason = error.reason or "Check this dry run first."
         report = acting.try_out(actor, broker, spec)
     except UnusableNameError as error:
-        return _form(request, broker, entered, errors={error.field: str(error)})
+        form.add_problems({error.field: str(error)})
+        return _form(request, broker, form)
     except (ActRefusedError, JobError) as error:
-        return _form(request, broker, entered, problem=str(error))
+        return _form(request, broker, form, problem=str(error))
     dry_run = summarize(report, leases.now_ms(), first=spec.first if spec.select.all else None)
     prompt = replace(prompt_for(request, preview_replay(broker, spec, report)), reason=reason)
-    return _form(request, broker, entered, spec=spec, dry_run=dry_run, prompt=prompt)
+    return _form(request, broker, form, spec=spec, dry_run=dry_run, prompt=prompt)
 
 
-def _other_target(request: HttpRequest, entered: form.EnteredReplay) -> tuple[form.EnteredReplay, str]:
+def _other_target(request: HttpRequest, entered: dict[str, Any]) -> tuple[dict[str, Any], str]:
     """Return what is to be done, and the fields for it: the dry run proposes other targets."""
     if "gone" in request.POST:
         # What died in a queue that is no longer there goes to another one, which the person names now.
-        return replace(entered, to="queue", to_queue="", source_queue=request.POST["gone"]), ""
+        return entered | {"to": "queue", "to_queue": "", "source_queue": request.POST["gone"]}, ""
     do = request.POST.get("do", "")
     if do == "own_queue":
         # Other queues would get letters twice: try it again without them.
-        return replace(entered, to="own_queue"), "try"
+        return entered | {"to": "own_queue"}, "try"
     return entered, do
 
 
-def _target(rights: Rights, entered: form.EnteredReplay) -> Broker | None:
+def _target(rights: Rights, entered: dict[str, Any]) -> Broker | None:
     """Return the broker that letters go to, None where it is their own."""
-    if not entered.to_broker:
+    if not entered["to_broker"].strip():
         return None
-    return broker_or_404(rights, id_of(entered.to_broker))
+    return broker_or_404(rights, id_of(entered["to_broker"].strip()))
 
 
 def _previous_dry_run(request: HttpRequest) -> DryRunSummary | None:
@@ -197,57 +199,58 @@ def _previous_dry_run(request: HttpRequest) -> DryRunSummary | None:
 def _form(
     request: HttpRequest,
     broker: Broker,
-    entered: form.EnteredReplay,
+    form: ReplayForm,
     *,
     spec: ReplayRequest | None = None,
     dry_run: DryRunSummary | None = None,
-    errors: dict[str, str] | None = None,
     **more: Any,
 ) -> HttpResponse:
     signed = signing.dumps(msgspec.to_builtins(dry_run), salt=_SALT, compress=True) if dry_run else ""
-    rights = rights_for(request)
-    queue = find_queue(rights, broker.pk, entered.vhost, entered.queue, leases.now_ms())
+    rights, entered = rights_for(request), dict(form.initial)
+    queue = find_queue(rights, broker.pk, entered["vhost"], entered["queue"], leases.now_ms())
     nouns = LETTERS if queue is None else nouns_of(queue.detail)
-    if nouns is not LETTERS and dry_run is None and entered.to == "own_queue":
+    if nouns is not LETTERS and dry_run is None and entered["to"] == "own_queue":
         # Messages that never died have no such queue.
-        entered = replace(entered, to="queue")
+        entered = entered | {"to": "queue"}
+    targets = places(rights)
+    form.set_labels(nouns, broker, targets.brokers)
     begins = request.method == "GET" and queue is not None and _reads_at_once(entered, queue)
     context = {
         "broker": broker,
         "begins": begins,
-        "reading_url": _reading_url(broker, entered, queue) if begins and queue else "",
-        "broker_key": str(broker.pk),
+        "reading_url": _reading_url(broker, form, queue) if begins and queue else "",
         "dead": nouns is LETTERS,
-        "away": entered.to in {"inbox", "nowhere"},
-        "may_purge": rights.can(Power.PURGE, broker.pk, entered.vhost),
+        "away": entered["to"] in {"inbox", "nowhere"},
+        "may_purge": rights.can(Power.PURGE, broker.pk, entered["vhost"]),
         "nouns": nouns,
         "entered": entered,
-        "groups": [title_of(key) or "1 group" for key in entered.groups],
+        "groups": [title_of(key) or "1 group" for key in entered["groups"]],
         "steps": first_steps(dry_run),
-        "errors": errors or {},
-        "places": places(rights),
-        "queues": queue_names(broker.pk, entered.vhost, entered.queue),
+        "form": form,
+        "places": targets,
+        "queues": queue_names(broker.pk, entered["vhost"], entered["queue"]),
         "found": dry_run,
         "plan": _plan(dry_run, spec, nouns) if dry_run and spec else None,
         "signed": signed,
         **more,
     }
-    wrong = errors or more.get("problem")
+    wrong = form.errors or more.get("problem")
     status = HTTPStatus.UNPROCESSABLE_ENTITY if wrong else HTTPStatus.OK
     return render(request, "replays/new.html", context, status=status)
 
 
-def _reads_at_once(entered: form.EnteredReplay, queue: VisibleQueue) -> bool:
+def _reads_at_once(entered: dict[str, Any], queue: VisibleQueue) -> bool:
     """Tell whether the form begins with a dry run: where it has a target, and reading changes nothing."""
-    named = entered.to != "exchange" and (entered.to != "queue" or bool(entered.to_queue))
-    return named and (bool(entered.inbox) or queue.detail.type == "classic")
+    named = entered["to"] != "exchange" and (entered["to"] != "queue" or bool(entered["to_queue"]))
+    return named and (bool(entered["inbox"]) or queue.detail.type == "classic")
 
 
-def _reading_url(broker: Broker, entered: form.EnteredReplay, queue: VisibleQueue) -> str:
+def _reading_url(broker: Broker, form: ReplayForm, queue: VisibleQueue) -> str:
     """Return the address that tells how far the dry run is."""
-    of: dict[str, str | int] = {"vhost": entered.vhost, "name": entered.queue}
+    entered = form.initial
+    of: dict[str, str | int] = {"vhost": entered["vhost"], "name": entered["queue"]}
     total = queue.figure("total")
-    if (entered.narrows or entered.groups or entered.digests) and not math.isnan(total):
+    if (form.narrows or entered["groups"] or entered["digests"]) and not math.isnan(total):
         of["of"] = int(total)
     return f"{reverse('pages:reading', args=[broker.pk])}?{urlencode(of)}"
 

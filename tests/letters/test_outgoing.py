@@ -1,12 +1,14 @@
 """What a letter looks like when it is published again: what must go is left out, all else keeps its bytes."""
 
+from django.http import QueryDict
+
 from brokers.messages.replay.outgoing import REPLAY_KEY, REPLAYS, Preparer, key_of
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode, encode
-from dashboard.acting import replay_form
 from dashboard.acting.replay_request import ReplayRequest
+from dashboard.forms.replay import ReplayForm, values_of
 from tests.support.cases import all_cases
 
 DEATH = Field(
@@ -134,7 +136,9 @@ def test_a_letter_without_an_origin_is_held():
 
 def test_letters_that_were_replayed_often_are_sent_where_that_is_asked_for() -> None:
     assert ReplayRequest("/", "dlq").spec.hold_after == 3
-    often = replay_form.ask(replay_form.EnteredReplay(vhost="/", queue="dlq", often="1"), None)[0].spec.hold_after
+    form = ReplayForm(values_of(QueryDict("vhost=/&queue=dlq&often=1")))
+    assert form.is_valid()
+    often = form.as_request(None).spec.hold_after
     assert preparer().prepare(letter((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held
     made = Preparer(Target(), "token", hold_after=often, impersonates=False)
     assert not made.prepare(letter((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held

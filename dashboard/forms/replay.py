@@ -1,0 +1,145 @@
+"""The form that starts a replay."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable
+from typing import Any, Final
+
+from django import forms
+from django.http import QueryDict
+
+from brokers.messages.replay.spec import ChosenLetters
+from brokers.registry.models import Broker
+from dashboard.acting.replay_request import (
+    LONGEST_NAME,
+    LONGEST_TEXT,
+    MOST_A_SECOND,
+    RATE_SENTENCE,
+    Away,
+    ReplayRequest,
+)
+from dashboard.forms.base import Form
+from dashboard.forms.fields import Checkbox, Name, Number, Text, WholeNumber
+from dashboard.queries.letters.nouns import Nouns
+
+_MOST_MESSAGES: Final = 10_000
+_TARGETS: Final = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})
+_FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "text")
+
+
+def _name(label: str, hint: str = "", **attrs: str) -> Name:
+    return Name(label, hint, attrs={"maxlength": LONGEST_NAME, **attrs})
+
+
+def _count(label: str, hint: str) -> WholeNumber:
+    errors = dict.fromkeys(("invalid", "min_value", "max_value"), "Enter a whole number of 1 or more.")
+    return WholeNumber(label, hint, min_value=1, max_value=2**53, error_messages=errors)
+
+
+class ReplayForm(Form):
+    """The data comes from `values_of`. The template writes the radio buttons for `to` and the hidden selection."""
+
+    vhost = Name(widget=forms.HiddenInput)
+    queue = Name(widget=forms.HiddenInput)
+    inbox = Text(widget=forms.HiddenInput)  # not blank: the queue's archived messages
+    first = _count("Only the first", "The oldest first. Blank: all.")
+    reason = _name("Dead-letter reason", "rejected, expired, maxlen or delivery_limit", placeholder="rejected")
+    routing_key = _name("Routing key")
+    source_queue = _name("Queue they died in", list="queues")
+    header = _name("Header")
+    header_value = Name("with the value", attrs={"maxlength": 1000})
+    text = Name("Text in body or headers", max_length=LONGEST_TEXT)
+    to_queue = _name("Queue", list="queues")
+    to_exchange = _name("Exchange", "Blank: the default exchange, which uses queue names as keys.")
+    key = _name("Routing key", "Blank: the letter's own key.")
+    to_broker = Text("Broker", widget=forms.Select)
+    to_vhost = _name("Vhost", "Blank: the same.", list="vhosts")
+    canary = _count("Test with this many letters first", "The rest are sent after you confirm. Blank: no test.")
+    rate = Number(hint="Blank: no limit.", error_messages={"invalid": RATE_SENTENCE})
+    stop_after = _count("Stop after this many failures", "Blank: never stop.")
+    often = Checkbox(hint="By default they are skipped, because they keep failing.")
+
+    def set_labels(self, nouns: Nouns, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:
+        """Set the texts that depend on the queue, and the ID and name of each broker that can be a target."""
+        self["rate"].label = f"{nouns.many.capitalize()} a second, at most"
+        self["often"].label = f"Include {nouns.many} already replayed 3 times"
+        self.fields["to_vhost"].widget.attrs["placeholder"] = self["vhost"].value()
+        others = [(key, name) for key, name in brokers if key != str(broker.pk)]
+        self.fields["to_broker"].widget = forms.Select(choices=[("", f"The same, {broker.name}"), *others])
+
+    @property
+    def narrows(self) -> bool:
+        """Whether messages are selected by their content."""
+        return any(self[name].value() for name in _FILTERS)
+
+    @property
+    def hidden_errors(self) -> list[str]:
+        """The errors that have no visible field."""
+        return [
+            str(error)
+            for errors in (*(field.errors for field in self.hidden_fields()), self.non_field_errors())
+            for error in errors
+        ]
+
+    def clean(self) -> None:
+        """Check the fields that depend on each other, the rate, and the selection."""
+        values = self.cleaned_data
+        if self.data["to"] == "queue" and not values["to_queue"]:
+            self.add_error("to_queue", "Enter the queue's name.")
+        if values["header_value"] and not values["header"]:
+            self.add_error("header", "Enter the header's name.")
+        if values.get("rate") is not None and not 0 < values["rate"] <= MOST_A_SECOND:
+            self.add_error("rate", RATE_SENTENCE)
+        if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.data["digests"]):
+            self.add_error(None, "These letters can no longer be identified. Select them again.")
+
+    def as_request(self, to_broker: Broker | None) -> ReplayRequest:
+        """Return the replay of a valid form."""
+        values, to = self.cleaned_data, self.data["to"]
+        away: Away = to if to in {"inbox", "nowhere"} else ""
+        return ReplayRequest(
+            vhost=values["vhost"],
+            queue=values["queue"],
+            to_queue=values["to_queue"] if to == "queue" else None,
+            to_exchange=values["to_exchange"] if to == "exchange" else None,
+            to_own_queue=to == "own_queue",
+            away=away,
+            key=(values["key"] or None) if to == "exchange" else None,
+            to_vhost=None if away else values["to_vhost"] or None,
+            to_broker=None if away else to_broker,
+            first=values["first"],
+            rate=values["rate"],
+            canary=values["canary"] or 0,
+            stop_after=values["stop_after"],
+            select=ChosenLetters(
+                digests=self.data["digests"],
+                groups=self.data["groups"],
+                headers={values["header"]: values["header_value"]} if values["header"] else {},
+                routing_key=values["routing_key"],
+                reason=values["reason"],
+                source_queue=values["source_queue"],
+                text=values["text"],
+            ),
+            inbox=bool(values["inbox"]),
+            often=values["often"],
+        )
+
+
+def values_of(query: QueryDict) -> dict[str, Any]:
+    """Return the data or the initial values for the form, from a POST or a URL. `group` and `digest` can repeat."""
+    return {name: query.get(name, "").replace("\x00", "") for name in ReplayForm.base_fields} | {
+        "to": query["to"] if query.get("to") in _TARGETS else "own_queue",
+        "groups": tuple(query.getlist("group")[:_MOST_MESSAGES]),
+        "digests": tuple(query.getlist("digest")[:_MOST_MESSAGES]),
+    }
+
+
+def rate_of(text: str) -> float | None:
+    """Return the rate that a paused replay resumes with: None if blank, NaN (which is refused) if it is no number."""
+    try:
+        rate: float | None = ReplayForm.base_fields["rate"].clean(text)
+    except forms.ValidationError:
+        return math.nan
+    return rate
