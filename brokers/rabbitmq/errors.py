@@ -152,11 +152,11 @@ def unwrapped(reason: object, limit: int = 200) -> str:
     if reason is None:
         return ""
     text = reason if isinstance(reason, str) else str(reason)
-    text = html.unescape(hide_secrets(text[: limit * 80])[: limit * 8])
+    text = html.unescape(text[: limit * 80])
     text = _WRAPPED.sub(lambda match: match[1].replace('\\"', '"').replace("\\\\", "\\"), text)
     if "&lt;" in text or "&gt;" in text or "&amp;" in text or "&quot;" in text:
         text = html.unescape(text)
-    return clipped(text, limit)
+    return clipped(hide_secrets(text), limit)
 
 
 def clipped(text: str, limit: int = 200) -> str:

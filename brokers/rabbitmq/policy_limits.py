@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
 from typing import Any, Final
 
-from brokers.rabbitmq.policy import in_effect, matching, merged
+from brokers.rabbitmq.policy import in_effect, matching, merged, pattern_matches
 from brokers.rabbitmq.structs import Policy
 
 # A new message TTL is not among these: it applies only to messages that arrive later [measured].
@@ -19,6 +20,16 @@ _LIMITS: Final = {
     "stream": ("max-length-bytes", "max-age"),
 }
 RELEVANT_KEYS: Final = frozenset({"overflow", *(key for keys in _LIMITS.values() for key in keys)})
+_COMMON_KEYS: Final = frozenset(
+    {"max-length", "max-length-bytes", "expires", "overflow", "message-ttl", "dead-letter-exchange"}
+    | {"dead-letter-routing-key", "alternate-exchange", "federation-upstream", "federation-upstream-set"}
+)
+# RabbitMQ ignores a policy that has a key which a queue's type doesn't support. These are supported in every version.
+SUPPORTED_KEYS: Final = {
+    "classic": _COMMON_KEYS | {"ha-mode", "ha-params", "ha-sync-mode", "queue-mode"},
+    "quorum": _COMMON_KEYS | {"delivery-limit", "dead-letter-strategy"},
+    "stream": frozenset({"max-age", "max-length-bytes"}),
+}
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "D": 86_400, "M": 30 * 86_400, "Y": 365 * 86_400}
 
 # Whether it is an operator policy, and its name.
@@ -45,38 +56,36 @@ def tightened_limits(
     Each edit takes effect at once, so a limit counts even if a later edit lifts it again. RabbitMQ doesn't define
     which of several policies with the same priority applies, so the worst case counts.
     """
-    tightened: dict[str, dict[str, float]] = {}
-    for queue in queues:
-        for key, limit in _tightened(vhost, queue, policies, edits, version):
-            limits = tightened.setdefault(queue["name"], {})
-            limits[key] = min(limit, limits.get(key, math.inf))
-    return tightened
+    by_name = {queue["name"]: queue for queue in queues}
 
+    def matched(policy: Policy | None, names: Iterable[str]) -> set[str]:
+        if policy is None:
+            return set()
+        candidates = (name for name in names if pattern_matches(policy.pattern, name))
+        return {
+            name for name in candidates if matching([policy], vhost, name, by_name[name].get("type"), version=version)
+        }
 
-def _tightened(
-    vhost: str,
-    queue: Mapping[str, Any],
-    policies: Mapping[PolicyKey, Policy],
-    edits: Sequence[PolicyEdit],
-    version: str,
-) -> Iterator[tuple[str, float]]:
-    def matches(policy: Policy | None) -> bool:
-        return policy is not None and bool(matching([policy], vhost, queue["name"], queue.get("type"), version=version))
-
-    if not any(matches(edit.policy) or matches(policies.get(edit.key)) for edit in edits):
-        return
-    candidates = {key: policy for key, policy in policies.items() if matches(policy)}
-    before = _possible_limits(queue, candidates, version)
-    for edit in edits:
-        old = candidates.pop(edit.key, None)
-        if edit.policy is not None and matches(edit.policy):
-            candidates[edit.key] = edit.policy
-        elif old is None:
-            continue
-        after = _possible_limits(queue, candidates, version)
-        for key, limits in after.items():
-            if limits != before[key] and min(limits) < max(before[key]):
-                yield key, min(limits)
+    # One policy at a time, so that each pattern is compiled once.
+    new_matches = [matched(edit.policy, by_name) for edit in edits]
+    touched = set[str]().union(*new_matches, *(matched(policies.get(edit.key), by_name) for edit in edits))
+    candidates: dict[str, dict[PolicyKey, Policy]] = {name: {} for name in touched}
+    holders: dict[PolicyKey, set[str]] = {key: matched(policy, touched) for key, policy in policies.items()}
+    for key, names in holders.items():
+        for name in names:
+            candidates[name][key] = policies[key]
+    before = {name: _possible_limits(by_name[name], candidates[name], version) for name in touched}
+    tightened: dict[str, dict[str, float]] = defaultdict(dict)
+    for edit, names in zip(edits, new_matches, strict=True):
+        for name in sorted(names | holders.get(edit.key, set())):
+            candidates[name].pop(edit.key, None)
+            if edit.policy is not None and name in names:
+                candidates[name][edit.key] = edit.policy
+            for limit, values in _possible_limits(by_name[name], candidates[name], version).items():
+                if values != before[name][limit] and min(values) < max(before[name][limit]):
+                    tightened[name][limit] = min(*values, tightened[name].get(limit, math.inf))
+        holders[edit.key] = names
+    return dict(tightened)
 
 
 def _possible_limits(
@@ -85,7 +94,7 @@ def _possible_limits(
     """Return the values that each limit can have under the policies that match a queue."""
     kind, arguments = queue.get("type") or "classic", queue.get("arguments") or {}
     possible: dict[str, set[float]] = {key: set() for key in _LIMITS.get(kind, _LIMITS["classic"])}
-    for policy, operator in product(_winners(candidates, operator=False), _winners(candidates, operator=True)):
+    for policy, operator in product(*(_winners(candidates, kind, operator=flag) for flag in (False, True))):
         definition = merged(policy, operator)
         # A classic queue is cut to length whatever its overflow setting is [measured].
         keeps = kind == "quorum" and in_effect("overflow", arguments, definition, kind, version) == "reject-publish"
@@ -95,10 +104,13 @@ def _possible_limits(
     return possible
 
 
-def _winners(candidates: Mapping[PolicyKey, Policy], *, operator: bool) -> list[dict[str, Any]]:
+def _winners(candidates: Mapping[PolicyKey, Policy], kind: str, *, operator: bool) -> list[dict[str, Any]]:
+    """Return the definitions that may apply. A policy with a key that the queue type may not support hides no other."""
     policies = [policy for (is_operator, _), policy in candidates.items() if is_operator == operator]
-    highest = max((policy.priority for policy in policies), default=0)
-    return [policy.keys for policy in policies if policy.priority == highest] or [{}]
+    certain = [policy.priority for policy in policies if policy.keys.keys() <= SUPPORTED_KEYS.get(kind, frozenset())]
+    if not certain:
+        return [*(policy.keys for policy in policies), {}]
+    return [policy.keys for policy in policies if policy.priority >= max(certain)]
 
 
 def _number(value: Any) -> float:

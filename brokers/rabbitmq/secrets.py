@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 MASK: Final = "********"
-# Up to the last @, since a mistyped URI can have an unescaped @ or / in its password.
-_PASSWORD = re.compile(r"(?P<keep>://[^\s:/@\"<>]*:)(?P<secret>(?:(?!://)[^\s\"<>]){1,20000})(?=@)")
+# Each password goes up to the last @, since a mistyped URI can have an unescaped @ or / in it. A port is no password.
+_NO_PORT = r"(?!\d{1,5}[/?\s])"
+_PASSWORD = re.compile(rf'(?P<keep>://[^\s:/"]{{0,1000}}:){_NO_PORT}(?:(?!://)[^\s"]){{1,20000}}(?=@)')
+# If the URI is a whole value or in quotes, its password can have spaces too, and its slashes can be missing.
+_AMQP_PASSWORD = re.compile(
+    rf'(?P<keep>(?<![^"])\s?amqps?:/*[^\s:/"]{{0,1000}}:){_NO_PORT}(?:(?!amqps?:)[^"\n]){{1,20000}}(?=@)', re.IGNORECASE
+)
 # `password` is the passphrase of a TLS key in RabbitMQ's URIs.
 _PARAMETER = re.compile(
-    r"(?P<keep>[?&](?:[\w.-]{0,40}(?:pass|secret|token|signature)[\w.-]{0,40}|key|sig)=)(?P<secret>[^\s&#\"<>]+)",
+    r"(?P<keep>[?&](?:[\w.-]{0,40}(?:pass|secret|token|signature)[\w.-]{0,40}|key|sig)=)[^\s&#\"]+",
     re.IGNORECASE,
 )
+_SECRETS = (_PARAMETER, _AMQP_PASSWORD, _PASSWORD)
 _AUTHORITY = re.compile(r"[^/]*//[^/?#]*")
 
 
@@ -30,9 +37,11 @@ def hide_secrets(value: Any) -> Any:
         return {key: hide_secrets(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
         return [hide_secrets(item) for item in value]
-    if not isinstance(value, str) or "://" not in value:
+    if not isinstance(value, str) or ":" not in value:
         return value
-    return _PASSWORD.sub(rf"\g<keep>{MASK}", _PARAMETER.sub(rf"\g<keep>{MASK}", value))
+    for pattern in _SECRETS:
+        value = pattern.sub(rf"\g<keep>{MASK}", value)
+    return value
 
 
 def restore_secrets(edited: Any, stored: Any) -> Any:
@@ -43,7 +52,8 @@ def restore_secrets(edited: Any, stored: Any) -> Any:
     if isinstance(edited, Mapping):
         old = stored if isinstance(stored, Mapping) else {}
         return {key: restore_secrets(item, old.get(key)) for key, item in edited.items()}
-    if edited == hide_secrets(stored):
+    # As JSON, because Python takes 1 and true for equal.
+    if json.dumps(edited) == json.dumps(hide_secrets(stored)):
         return stored
     if isinstance(edited, list):
         return [restore_secrets(item, stored) for item in edited]
@@ -51,9 +61,11 @@ def restore_secrets(edited: Any, stored: Any) -> Any:
         return edited
     candidates = [uri for uri in _strings(stored) if _authority(hide_secrets(uri)) == _authority(edited)]
     for uri in sorted(candidates, key=lambda uri: hide_secrets(uri) != edited):
-        restored = edited
-        for found in (*_PASSWORD.finditer(uri), *_PARAMETER.finditer(uri)):
-            restored = restored.replace(found["keep"] + MASK, found[0], 1)
+        restored, masked = edited, uri
+        for pattern in _SECRETS:
+            for found in pattern.finditer(masked):
+                restored = restored.replace(found["keep"] + MASK, found[0], 1)
+            masked = pattern.sub(rf"\g<keep>{MASK}", masked)
         if MASK not in restored:
             return restored
     raise MaskedSecretError

@@ -27,6 +27,7 @@ from dashboard.confirmations.preview import Destructive, Preview
 from dashboard.queries.operations.effects import describe_undo
 from dashboard.queries.operations.losses import count_with
 from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.queries.operations.side_effects import SideEffects, find_side_effects
 
 KIND: Final = "operations.many"
 # The audit log lists this many names.
@@ -62,6 +63,7 @@ def run_selection(
     operation = selection.operation
     counters: dict[int, QueueCounter] = {}
     counted = []
+    effects = SideEffects()
     with ExitStack() as stack:
         for batch in selection.batches:
             broker = batch.broker
@@ -69,8 +71,9 @@ def run_selection(
             require_permission(actor, broker, operation.name, operation, steps[0].values)
             with failures.as_refusal(actor.rights, broker):
                 if broker.pk not in counters:
-                    counters[broker.pk] = stack.enter_context(QueueCounter(broker, patient=bool(consent.token)))
+                    counters[broker.pk] = stack.enter_context(QueueCounter(broker, patient=True))
                 counted.append((broker, steps, count_with(counters[broker.pk], steps)))
+                find_side_effects(counters[broker.pk].calls, steps, effects)
         losses = tuple(loss for _, _, own in counted for loss in own)
         preview = Preview(
             Destructive.BULK_OPERATION,
@@ -79,8 +82,8 @@ def run_selection(
             title=selection.title,
             losses=losses,
             typed=str(len(selection.keys)) if operation.loses_messages or losses else "",
-            notes=selection.notes,
-            undo=describe_undo(operation),
+            notes=(*selection.notes, *effects.notes()),
+            undo=describe_undo(operation) + effects.undo_limit(),
             always=True,
         )
         allowance = authorize(actor, preview, consent)

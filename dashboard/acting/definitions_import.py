@@ -30,6 +30,7 @@ from dashboard.confirmations.contract import Consent, authorize
 from dashboard.confirmations.preview import Destructive, Preview
 from dashboard.queries.operations.losses import count_with
 from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.queries.operations.side_effects import find_side_effects
 
 KIND: Final = "definitions.import"
 # An import of more objects runs as a job.
@@ -58,13 +59,14 @@ def default_selection(comparison: Comparison, *, delete_extra: bool) -> list[Dif
 def preview_import(actor: Actor, broker: Broker, vhost: str, differences: Sequence[Difference]) -> Preview:
     """Count the messages that an import would destroy. Raises RefusedError (403) and ActRefusedError."""
     require(actor.rights, Role.ADMINISTRATOR, broker, vhost)
-    with failures.as_refusal(actor.rights, broker), QueueCounter(broker) as counter:
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
         return _preview(counter, vhost, differences)
 
 
 def _preview(counter: QueueCounter, vhost: str, differences: Sequence[Difference]) -> Preview:
     broker = counter.broker
-    losses = count_with(counter, [batch.step for batch in plan_import(differences) if batch.step is not None])
+    steps = [batch.step for batch in plan_import(differences) if batch.step is not None]
+    losses, effects = count_with(counter, steps), find_side_effects(counter.calls, steps)
     deletions = sum(difference.status is Status.EXTRA for difference in differences)
     preview = Preview(
         Destructive.IMPORT,
@@ -72,8 +74,8 @@ def _preview(counter: QueueCounter, vhost: str, differences: Sequence[Difference
         request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
         title=f"Import {count_changes(len(differences))}",
         losses=losses,
-        notes=(f"{deletions:,} object{'s' * (deletions != 1)} will be deleted.",) if deletions else (),
-        undo=describe_undo(differences),
+        notes=(f"{deletions:,} object{'s' * (deletions != 1)} will be deleted.", *effects.notes()) if deletions else (),
+        undo=describe_undo(differences) + effects.undo_limit(),
         always=bool(deletions),
     )
     return preview if preview.messages == 0 else replace(preview, typed=vhost or broker.name)

@@ -40,11 +40,16 @@ class OperationResult:
     has_problems: bool = False
 
 
-def preview(actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any]) -> Preview:
-    """Return what an operation would destroy. Raises InvalidValuesError, RefusedError (403) and ActRefusedError."""
+def preview(
+    actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any], *, patient: bool = True
+) -> Preview:
+    """Return what an operation would destroy. Raises InvalidValuesError, RefusedError (403) and ActRefusedError.
+
+    Unless it is `patient`, it never waits for RabbitMQ's statistics, and is only an estimate.
+    """
     step = _step(actor, operation, entered)
     require_permission(actor, broker, operation.name, operation, step.values)
-    with failures.as_refusal(actor.rights, broker), QueueCounter(broker) as counter:
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=patient) as counter:
         return _preview(counter, step, counter.calls.prepare(step))
 
 

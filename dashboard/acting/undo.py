@@ -17,10 +17,8 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.rabbitmq.operations.calls import OperationCalls, identify, state_of
-from brokers.rabbitmq.operations.cascade import bindings_of_exchange
 from brokers.rabbitmq.operations.documents import value_of
-from brokers.rabbitmq.operations.lookups import binding_key
-from brokers.rabbitmq.operations.operation import FieldKind, Operation, Right, Step, subject_of
+from brokers.rabbitmq.operations.operation import FieldKind, Operation, Record, Right, Step, subject_of
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import SealedError
 from brokers.registry.models import Broker
@@ -35,9 +33,10 @@ from dashboard.acting.steps import StepRunner
 from dashboard.confirmations.allowance import Allowance
 from dashboard.confirmations.contract import NO_CONSENT, Consent, authorize
 from dashboard.confirmations.preview import Destructive, Preview, describe_messages
-from dashboard.queries.operations.effects import count_of
+from dashboard.queries.operations.effects import count_of, list_some
 from dashboard.queries.operations.losses import count_with
 from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.queries.operations.side_effects import find_side_effects
 
 KIND: Final = "operations.undo"
 _CHANGED_SINCE: Final = "Someone has changed {} since. Nothing was undone, so their change stays."
@@ -46,7 +45,7 @@ _CHANGED_SINCE: Final = "Someone has changed {} since. Nothing was undone, so th
 def preview(actor: Actor, broker: Broker, entry_id: int) -> Preview:
     """Return what an undo would destroy. Raises what `undo` raises."""
     entry, undo_steps = _load(actor, broker, entry_id)
-    with failures.as_refusal(actor.rights, broker), QueueCounter(broker) as counter:
+    with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
         return _preview(counter, entry, undo_steps)
 
 
@@ -61,10 +60,15 @@ def undo(
     steps = [undo_step.step for undo_step in undo_steps]
     with failures.as_refusal(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
         counted = _preview(counter, entry, undo_steps)
-        # Released API calls never deleted a queue that was in use, so only policies are exempt from a confirmation.
-        if any(step.operation == "queue.delete" for step in steps):
+        # Released API calls never deleted a queue that was in use, so that always needs a confirmation.
+        deleted = {(step.values["vhost"], step.values["name"]) for step in steps if step.operation == "queue.delete"}
+        if any(
+            (loss.vhost, loss.name) in deleted and (loss.messages, loss.consumers) != (0, 0) for loss in counted.losses
+        ):
             consent = replace(consent, unchecked=False)
         allowance = authorize(actor, counted, consent)
+        if allowance.unlimited and deleted:
+            allowance = Allowance.of(counted.losses)
         intent = {"undoes": entry.pk, **allowance.for_audit()}
         with audited(actor, broker, f"{entry.action}.undo", _widest(steps), _place(entry), **intent) as done:
             if in_job and len(steps) > step_report.AT_ONCE:
@@ -140,7 +144,7 @@ def _widest(steps: Sequence[Step]) -> Operation:
 def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[UndoStep]) -> Preview:
     steps = [undo_step.step for undo_step in undo_steps]
     _refuse_later_changes(counter.calls, entry, undo_steps)
-    _refuse_later_bindings(counter.calls, steps)
+    later = _describe_later_additions(counter.calls, steps)
     losses = count_with(counter, steps)
     change = f"The change: {entry.sentence}" if entry.outcome == ActOutcome.DONE else ""
     # An action records this if its undo has consequences that the steps don't show.
@@ -152,8 +156,8 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
         title="Undo this change",
         losses=losses,
         typed="undo" if losses else "",
-        notes=tuple(filter(None, (change, consequences))),
-        always=bool(consequences),
+        notes=tuple(filter(None, (change, consequences, *later))),
+        always=bool(consequences or later),
         undo="An undo can’t be undone.",
     )
 
@@ -195,22 +199,35 @@ def _released_digest(calls: OperationCalls, undo_steps: Sequence[UndoStep]) -> s
     return hashlib.sha256(json.dumps(redacted(settings), sort_keys=True).encode()).hexdigest()
 
 
-def _refuse_later_bindings(calls: OperationCalls, steps: Sequence[Step]) -> None:
-    """Raise ActRefusedError if an exchange that would be deleted has a binding that the action didn't add."""
-    own = {binding_key(identify(step)) for step in steps if step.operation == "binding.delete"}
+def _describe_later_additions(calls: OperationCalls, steps: Sequence[Step]) -> list[str]:
+    """Return sentences about what others have added to the objects that the steps delete.
+
+    Raises ActRefusedError if that is a binding from an exchange, since its queue would stop receiving messages.
+    """
     deleted = {
         (step.values["vhost"], step.operation.partition(".")[0], step.values["name"])
         for step in steps
         if step.operation in {"queue.delete", "exchange.delete"}
     }
-    for vhost, kind, name in deleted:
-        for binding in bindings_of_exchange(calls.read, vhost, name) if kind == "exchange" else ():
-            ends = {
-                (vhost, "exchange", binding["source"]),
-                (vhost, binding["destination_type"], binding["destination"]),
-            }
-            if binding_key(binding) not in own and not ends <= deleted:
+    effects = find_side_effects(calls, steps)
+    # A binding between two deleted objects needs no step of its own.
+    effects.bindings = [binding for binding in effects.bindings if not set(_ends(binding)) <= deleted]
+    for binding in effects.bindings:
+        for _, kind, name in deleted.intersection(_ends(binding)):
+            if kind == "exchange":
                 raise ActRefusedError(f"Exchange {name} has new bindings. Nothing was undone. Delete it on its page.")
+    notes = list(effects.notes())
+    users = {step.values["name"] for step in steps if step.operation == "user.delete"}
+    own = {(step.values["user"], step.values["vhost"]) for step in steps if step.operation == "permission.delete"}
+    granted = [(row["user"], row["vhost"]) for row in (calls.read("permissions") if users else None) or ()]
+    if later := [f"{user} in {vhost}" for user, vhost in granted if user in users and (user, vhost) not in own]:
+        notes.append(f"This also deletes the permissions of {list_some(later)}.")
+    return notes
+
+
+def _ends(binding: Record) -> tuple[tuple[str, str, str], ...]:
+    vhost = binding["vhost"]
+    return (vhost, "exchange", binding["source"]), (vhost, binding["destination_type"], binding["destination"])
 
 
 def _create_job(actor: Actor, broker: Broker, entry: AuditEntry, steps: Sequence[Step], allowance: Allowance) -> Job:

@@ -91,6 +91,9 @@ def _add(operation: Operation) -> None:
         person = rights(request)
         broker = broker_or_404(person, broker_id)
         values = body.dict(exclude=CONFIRMATION_FIELDS, exclude_unset=operation.keeps_omitted)
+        if "password_hash" in values:
+            # A new hash without its algorithm has the default one, and not that of the old hash.
+            values.setdefault("hashing_algorithm", None)
         if "vhost" in values:
             check_vhost(person, broker, values["vhost"])
         try:

@@ -90,7 +90,7 @@ def policies(request: HttpRequest, broker_id: int) -> HttpResponse:
     allowed, preview = may(rights, operation, broker.pk, vhost), None
     if allowed and usable and policy is not None:
         try:
-            preview = acting.preview(by_request(request), broker, operation, _values(policy))
+            preview = acting.preview(by_request(request), broker, operation, _values(policy), patient=False)
         except (ActRefusedError, InvalidValuesError) as error:
             problem = problem or str(error)
     context = {

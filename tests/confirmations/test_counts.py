@@ -66,6 +66,7 @@ def test_policy_preview_matches_what_rabbitmq_drops(broker, vhost, amqp):
     assert (ready("quorum"), ready("capped")) == (20, 4)
 
 
+@pytest.mark.slow
 def test_unacked_messages_count_even_without_amqp(broker, vhost, amqp):
     shop, channel = watched(broker), fill(amqp, "orders", 10)
     fill(amqp, "quorum", 4, x_queue_type="quorum")
@@ -77,7 +78,7 @@ def test_unacked_messages_count_even_without_amqp(broker, vhost, amqp):
     shop.refresh_from_db()
     assert operations.preview(by_command(), shop, DELETE, {"vhost": vhost, "name": "orders"}).messages == 10
     [loss] = operations.preview(by_command(), shop, DELETE, {"vhost": vhost, "name": "quorum"}).losses
-    assert loss.messages in {4, None} or "last statistics" in loss.detail
+    assert (loss.messages, "last statistics" in loss.detail) == (4, True)
 
 
 @pytest.mark.slow
@@ -86,7 +87,7 @@ def test_messages_that_a_consumer_has_just_received_are_not_deleted(broker, vhos
     shop, queue = watched(broker), {"vhost": vhost, "name": "orders"}
     channel = fill(amqp, "orders", 0, x_queue_type=kind)
     channel.basic_consume("orders", lambda *_: None)
-    token = issue_token(by_command(), operations.preview(by_command(), shop, DELETE, queue))
+    token = issue_token(by_command(), operations.preview(by_command(), shop, DELETE, queue, patient=False))
     for _ in range(5):
         channel.basic_publish("", "orders", b"held")
     with pytest.raises(ConfirmationRequiredError, match="would now lose 5 messages"):
@@ -147,3 +148,73 @@ def test_token_is_only_for_its_user_request_broker_and_hour(any_broker, vhost, a
     assert channel.queue_declare("orders", passive=True).method.message_count == 2
     # A released call has neither a token nor a count.
     assert purge().json()["deleted_messages"] == 2
+
+
+OTHER_KEYS = {
+    "initial-cluster-size": 1, "queue-leader-locator": "client-local", "queue-master-locator": "random",
+    "delivery-limit": 3, "dead-letter-strategy": "at-most-once", "target-group-size": 1, "max-age": "1D",
+    "queue-mode": "lazy", "queue-version": 2, "ha-mode": "all", "consumer-timeout": 600_000, "expires": 600_000,
+    "max-in-memory-length": 5, "stream-max-segment-size-bytes": 10**6, "alternate-exchange": "x",
+    "message-ttl": 600_000, "dead-letter-exchange": "x", "dead-letter-routing-key": "x", "overflow": "drop-head",
+}
+
+
+@pytest.mark.slow
+def test_no_key_makes_the_preview_miss_a_policy(broker, vhost, amqp):
+    """RabbitMQ ignores a policy with a key that a queue's type doesn't support, and applies the next one."""
+    names = []
+    for key, value in OTHER_KEYS.items():
+        for role, extra in (("above", {}), ("own", {"max-length": 1})):
+            prefix = f"{role}.{key}."
+            for kind in ("classic", "quorum"):
+                channel = fill(amqp, prefix + kind, 3, x_queue_type=kind)
+                names.append(prefix + kind)
+            policy = {"pattern": f"^{prefix}", "apply-to": "queues", "priority": 9, "definition": {key: value, **extra}}
+            if role == "above":
+                broker.api("PUT", f"policies/{vhost}/{prefix}", policy, expect=(400,))
+    changes = {
+        "low": {"pattern": "^above", "definition": {"max-length": 1}},
+        **{
+            key: {"pattern": f"^own.{key}[.]", "definition": {key: value, "max-length": 1}}
+            for key, value in OTHER_KEYS.items()
+        },
+    }
+    steps = [Step("policy.set", {"vhost": vhost, "name": name}, body) for name, body in changes.items()]
+    announced = {loss.name for loss in count_losses(watched(broker), steps)}
+    for name, body in changes.items():
+        broker.api("PUT", f"policies/{vhost}/{name}", body, expect=(400,))
+
+    def cut():
+        return {name for name in names if channel.queue_declare(name, passive=True).method.message_count < 3}
+
+    wait_until(lambda: "own.overflow.quorum" in cut(), 30, "the last policy applies")
+    assert "above.initial-cluster-size.classic" in cut()
+    assert cut() <= announced
+    assert "above.message-ttl.quorum" not in announced
+
+
+@pytest.mark.slow
+def test_counts_that_depend_on_statistics_wait_for_them(broker, vhost, amqp):
+    shop, channel = watched(broker), fill(amqp, "orders", 10)
+    channel.queue_declare("temporary", durable=True, auto_delete=True)
+    channel.basic_publish("", "temporary", b"x")
+    fill(amqp, "log", 4, x_queue_type="stream")
+
+    def listed():
+        sizes = broker.api("GET", f"queues/{vhost}/orders").get("message_bytes_ready")
+        return sizes and [row["name"] for row in broker.api("GET", "connections") if row["vhost"] == vhost]
+
+    [connection] = wait_until(listed, 60, "RabbitMQ reports the first sizes and the connection")
+    channel.basic_publish("", "orders", b"x" * 100_000)
+    channel.basic_publish("", "log", b"x")
+    channel.basic_consume("temporary", lambda *_: None)
+    steps = [
+        Step(
+            "policy.set",
+            {"vhost": vhost, "name": "cap", "pattern": "^orders", "definition": {"max-length-bytes": 5000}},
+        ),
+        Step("connection.close", {"vhost": vhost, "name": connection}),
+        Step("queue.delete", {"vhost": vhost, "name": "log"}),
+    ]
+    losses = {loss.name: loss.messages for loss in count_losses(shop, steps, patient=True)}
+    assert losses == {"orders": 11, "temporary": 1, "log": 5}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from brokers.rabbitmq.errors import unwrapped
 from brokers.rabbitmq.secrets import MaskedSecretError, hide_secrets, restore_secrets
 from tests.support.cases import all_cases
 
@@ -17,6 +18,12 @@ from tests.support.cases import all_cases
             "amqps://host:5671/v?heartbeat=5&password=********&verify=no",
         ),
         ("amqps://u:pw@far?password=a@b", "amqps://u:********@far?password=********"),
+        ("amqp://me@corp.com:S3<C>R ET@h", "amqp://me@corp.com:********@h"),
+        ("amqp:/u:S3CRET@h", "amqp:/u:********@h"),
+        ("amqp://a:1@x amqp://b:2@y", "amqp://a:********@x amqp://b:********@y"),
+        ('"amqp://u:S3 CRET@h" failed on rabbit@node', '"amqp://u:********@h" failed on rabbit@node'),
+        ("amqp://h:5672 refused rabbit@node", "amqp://h:5672 refused rabbit@node"),
+        ("http://h:15672/api/nodes/rabbit@node", "http://h:15672/api/nodes/rabbit@node"),
         ("amqp://a:1@x,amqp://b:2@y", "amqp://a:********@x,amqp://b:********@y"),
         (["amqp://a:1@x", "amqp:///shop"], ["amqp://a:********@x", "amqp:///shop"]),
         ({"value": {"uri": "amqp://a:1@x", "n": 1}}, {"value": {"uri": "amqp://a:********@x", "n": 1}}),
@@ -25,6 +32,14 @@ from tests.support.cases import all_cases
 def test_hide_and_restore(uri, shown):
     assert hide_secrets(uri) == shown
     assert restore_secrets(shown, uri) == uri
+
+
+def test_escaped_reason_of_a_broker_is_masked():
+    assert "S3CRET" not in unwrapped('<<"amqp://h?heartbeat=x&amp;password=S3CRET">> is not valid')
+
+
+def test_one_is_not_true():
+    assert restore_secrets({"on": True}, {"on": 1})["on"] is True
 
 
 def test_password_survives_an_edit_of_the_vhost_or_the_order():

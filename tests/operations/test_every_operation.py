@@ -222,6 +222,25 @@ def _try(broker: TestBroker, admin: Api, viewer: Api, base: str, name: str, case
     assert AuditEntry.objects.filter(action=f"{name}.undo", outcome="done").exists()
 
 
+def test_bad_values_are_named_and_a_new_hash_has_the_default_algorithm(any_broker: TestBroker, vhost: str) -> None:
+    base = f"/brokers/{register(any_broker).pk}/operations"
+    admin, user = api_of(make_user("root", Role.ADMINISTRATOR)), f"user-{vhost}"
+    deep: dict[str, Any] = {}
+    for _ in range(200):
+        deep = {"a": deep}
+    for bad in ({"name": ""}, {"pattern": "\ud800"}, {"definition": deep}, {"apply-to": "queues"}):
+        answer = admin.call("POST", f"{base}/policy.set", {"vhost": vhost, **POLICY, **bad})
+        assert (answer.status_code, list(answer.json()["errors"])) == (422, list(bad))
+    stored = {"password": "x", "tags": "a", "hashing_algorithm": "rabbit_password_hashing_sha512"}
+    any_broker.api("PUT", f"users/{user}", stored)
+    try:
+        assert admin.status(f"{base}/user.set", "POST", {"name": user, "password_hash": "AAAAAAAA"}) == 200
+        saved = any_broker.api("GET", f"users/{user}")
+        assert (saved["hashing_algorithm"], saved["tags"]) == ("rabbit_password_hashing_sha256", ["a"])
+    finally:
+        any_broker.delete_user(user)
+
+
 def _in_vhost(name: str, values: Mapping[str, Any], vhost: str) -> Mapping[str, Any]:
     return {"vhost": vhost, **values} if "vhost" in {one.name for one in OPERATIONS[name].fields} else values
 

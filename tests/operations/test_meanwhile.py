@@ -16,7 +16,7 @@ from dashboard.accounts.audit import ActRefusedError, by_command
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.acting import operations
 from dashboard.acting.undo import undo
-from dashboard.confirmations.contract import UNCHECKED
+from dashboard.confirmations.contract import UNCHECKED, ConfirmationRequiredError
 from tests.support.builders import make_user
 from tests.support.letters import watched
 from tests.support.pages import Page, signed_in
@@ -139,3 +139,25 @@ def test_undo_steps_are_encrypted_survive_key_rotation_and_expire(any_broker, vh
     AuditStep.objects.filter(entry=done.entry_id).update(created_at=timezone.now() - timedelta(days=31))
     undo_log.delete_expired()
     assert [row.entry.action for row in AuditStep.objects.all()] == ["global_parameter.set.undo"]
+
+
+def test_undo_asks_before_it_deletes_what_was_added_later(any_broker, vhost):
+    shop, user = watched(any_broker), f"user-{vhost}"
+    queue = operations.run(by_command(), shop, OPERATIONS["queue.declare"], {"vhost": vhost, "name": "mails"})
+    any_broker.api("PUT", f"exchanges/{vhost}/orders", {"type": "topic", "auto_delete": True})
+    any_broker.api("POST", f"bindings/{vhost}/e/orders/q/mails", {})
+    created = operations.run(by_command(), shop, OPERATIONS["user.set"], {"name": user})
+    try:
+        any_broker.api("PUT", f"permissions/{vhost}/{user}", {"configure": "", "write": "", "read": ""})
+        notes = []
+        for done in (queue, created):
+            with pytest.raises(ConfirmationRequiredError) as asked:
+                undo(by_command(), shop, done.entry_id)
+            notes += asked.value.preview.notes[1:]
+    finally:
+        any_broker.delete_user(user)
+    assert notes == [
+        "This also deletes 1 binding: orders → mails.",
+        "RabbitMQ then deletes 1 auto-delete exchange with no bindings left: orders.",
+        f"This also deletes the permissions of {user} in {vhost}.",
+    ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -19,6 +20,7 @@ Read = Callable[..., Any]
 # A name has at most 255 bytes.
 LONGEST_NAME: Final = 255
 OLDEST_VERSION: Final = (3, 10)
+_MAX_DEPTH: Final = 50
 
 
 class Right(StrEnum):
@@ -84,9 +86,24 @@ class Field:
         expected, sentence = _KINDS[self.kind]
         if not isinstance(value, expected) or (expected is int and isinstance(value, bool)):
             raise ValueError(sentence)
+        _check_json(value)
         if self.kind is FieldKind.NAME and len(str(value).encode("utf-8", "replace")) > LONGEST_NAME:
             raise ValueError(f"This is longer than {LONGEST_NAME} bytes.")
         return value
+
+
+def _check_json(value: Any) -> None:
+    """Raise ValueError for a value that can't be sent as JSON."""
+    level = [value]
+    for _ in range(_MAX_DEPTH):
+        nested = (item.values() if isinstance(item, dict) else item for item in level if isinstance(item, dict | list))
+        level = [child for children in nested for child in children]
+    if level:
+        raise ValueError(f"This is nested more than {_MAX_DEPTH} levels deep.")
+    try:
+        json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
+    except ValueError:
+        raise ValueError("This has an invalid character or number.") from None
 
 
 _KINDS: dict[FieldKind, tuple[type, str]] = {
@@ -207,7 +224,8 @@ class Operation:
         must_have = self.named if required is None else required
         for field in self.fields:
             value = entered.get(field.name)
-            if value is None and field.required and (field in must_have or field.name in entered):
+            is_missing = value is None or (value == "" and field.name in self.addressed)
+            if is_missing and field.required and (field in must_have or field.name in entered):
                 errors[field.name] = "Required."
             elif field.name in entered:
                 try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -32,7 +33,8 @@ def plan_undo(read: Read, operation: Operation, values: Values, record: Record |
         return UndoPlan((Step(inverse.name, {field.name: values[field.name] for field in inverse.fields}),))
     if operation.deletes:
         return _plan_restore(read, inverse, values, record)
-    if not operation.edits or (document := document_of(operation, record)) == body:
+    document = document_of(operation, record)
+    if not operation.edits or json.dumps(document, sort_keys=True) == json.dumps(body, sort_keys=True):
         return UndoPlan()
     if "default_queue_type" in body:
         # RabbitMQ keeps the default queue type if the key is missing.

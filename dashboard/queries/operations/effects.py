@@ -27,9 +27,9 @@ def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> I
     bindings = list(plan.cascade.bindings.values())
     if bindings and kind != "binding":
         ends = [_other_end(binding, values["name"]) for binding in bindings]
-        yield f"This also deletes {count_of(len(bindings), 'binding')}: {_some(ends)}."
+        yield f"This also deletes {count_of(len(bindings), 'binding')}: {list_some(ends)}."
     if exchanges := list(plan.cascade.exchanges):
-        yield f"RabbitMQ then deletes {count_of(len(exchanges), 'auto-delete exchange')}: {_some(exchanges)}."
+        yield f"RabbitMQ then deletes {count_of(len(exchanges), 'auto-delete exchange')}: {list_some(exchanges)}."
     if kind == "node":
         listed = calls.read("queues", disable_stats="true", columns="type,members") or ()
         members = [queue.get("members") or () for queue in listed if queue.get("type") == "quorum"]
@@ -55,6 +55,7 @@ def _other_end(binding: Record, name: str) -> str:
     return f"{other} ({binding['routing_key']})" if binding["routing_key"] else str(other)
 
 
-def _some(names: Sequence[str]) -> str:
+def list_some(names: Sequence[str]) -> str:
+    """Return the first few names, and how many more there are."""
     more = f" and {len(names) - _NAMED:,} more" if len(names) > _NAMED else ""
     return ", ".join(names[:_NAMED]) + more

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from brokers.rabbitmq.operations.documents import why_not_restorable
@@ -121,28 +121,33 @@ def _queues_of_user(counter: QueueCounter, user: str) -> Iterator[Loss]:
         yield from _queues_of_connections(counter, vhost, names)
 
 
-def _queues_of_connections(counter: QueueCounter, vhost: str, connections: Collection[str]) -> Iterator[Loss]:
+def _queues_of_connections(counter: QueueCounter, vhost: str, connections: set[str]) -> Iterator[Loss]:
     """Yield the exclusive and auto-delete queues that RabbitMQ deletes, with messages, when these connections close."""
     temporary = [
         queue
         for queue in counter.queues(vhost).values()
         if (queue.get("exclusive") or queue.get("auto_delete")) and queue.get("messages") != 0
     ]
-    if not temporary:
-        return
-    consuming: dict[str, list[str]] = defaultdict(list)
-    for consumer in counter.consumers(vhost):
-        consuming[consumer["queue"]["name"]].append((consumer.get("channel_details") or {}).get("connection_name", ""))
     for queue in temporary:
-        if queue.get("exclusive"):
-            if counter.owner(vhost, queue["name"]) in connections:
-                yield _deletion(counter, queue, "This exclusive queue is deleted with its connection.")
-        elif _all_among(consuming[queue["name"]], connections):
-            yield _deletion(counter, queue, "This auto-delete queue is deleted with its last consumer.")
+        users = _connections_of(counter, queue)
+        if users is None and counter.await_statistics():
+            users = _connections_of(counter, queue)
+        if users and users <= connections:
+            kind = "exclusive queue is deleted with its connection"
+            kind = kind if queue.get("exclusive") else "auto-delete queue is deleted with its last consumer"
+            yield _deletion(counter, queue, f"This {kind}.")
 
 
-def _all_among(names: Iterable[str], connections: Collection[str]) -> bool:
-    return {name in connections for name in names} == {True}
+def _connections_of(counter: QueueCounter, queue: Record) -> set[str] | None:
+    """Return the connections that keep a temporary queue alive, or None if RabbitMQ has not reported them all yet."""
+    vhost, name = queue["vhost"], queue["name"]
+    if queue.get("exclusive"):
+        owner = counter.owner(vhost, name)
+        return {owner} if owner else None
+    listed = counter.consumers(vhost).get(name, [])
+    if "" in listed or len(listed) < (counter.count(queue, with_unacked=False).consumers or 0):
+        return None
+    return set(listed)
 
 
 def _size(loss: Loss) -> tuple[bool, int, bool, int]:

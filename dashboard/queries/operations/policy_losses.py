@@ -73,8 +73,10 @@ def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) 
         return None, "The queue gets a lower limit, and can't be counted now."
     if queue.get("type") == "stream":
         return count.ready, "The stream gets a shorter retention, which deletes its oldest segments."
-    if "max-length-bytes" in limits and (
-        why := _exceeds_bytes(counter, queue, count.ready, limits["max-length-bytes"])
+    if (
+        count.ready
+        and "max-length-bytes" in limits
+        and (why := _exceeds_bytes(counter, queue, count.ready, limits["max-length-bytes"]))
     ):
         return count.ready, why
     if "max-length" in limits:
@@ -86,6 +88,8 @@ def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) 
 def _exceeds_bytes(counter: QueueCounter, queue: Record, ready: int, limit: float) -> str:
     """Return why a queue may be over a size limit, or "". Sizes vary, so any of its messages may then be dropped."""
     listed = counter.statistics(queue["vhost"]).get(queue["name"], {})
+    if listed.get("messages_ready") != ready and counter.await_statistics():
+        listed = counter.statistics(queue["vhost"]).get(queue["name"], {})
     size, counted = listed.get("message_bytes_ready"), listed.get("messages_ready")
     prefix = f"{ready:,} ready. The new max-length-bytes is {limit:,.0f}"
     if not size or not counted:

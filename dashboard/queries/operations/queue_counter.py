@@ -8,6 +8,7 @@ count of a quorum queue's unacked messages or of a stream's messages [measured o
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Self
@@ -46,7 +47,7 @@ class QueueCount:
 class QueueCounter:
     """Counts on one broker, over one AMQP connection at a time. Methods raise BrokerError if the HTTP API fails.
 
-    With `patient` it waits once for new statistics before it relies on them. That is for the check before a deletion.
+    With `patient` it waits once for new statistics before it relies on them.
     """
 
     def __init__(self, broker: Broker, *, patient: bool = False) -> None:
@@ -85,9 +86,17 @@ class QueueCounter:
         )
         return rows
 
-    def consumers(self, vhost: str) -> list[Record]:
-        """Return a vhost's consumers."""
-        return list(self._reuse("consumers", vhost, lambda: self.monitor_read("consumers", vhost) or ()))
+    def consumers(self, vhost: str) -> dict[str, list[str]]:
+        """Return the connection of each consumer in a vhost, by queue. It is "" until RabbitMQ has reported it."""
+
+        def read() -> dict[str, list[str]]:
+            by_queue = defaultdict(list)
+            for row in self.monitor_read("consumers", vhost) or ():
+                by_queue[row["queue"]["name"]].append((row.get("channel_details") or {}).get("connection_name", ""))
+            return by_queue
+
+        connections: dict[str, list[str]] = self._reuse("consumers", vhost, read)
+        return connections
 
     def owner(self, vhost: str, name: str) -> str:
         """Return the connection that owns an exclusive queue, or "" if RabbitMQ has not reported it yet."""
@@ -111,11 +120,11 @@ class QueueCounter:
             return QueueCount(None, None, None)
         ready, consumers = self._declare_passively(queue)
         if kind == "stream":
-            self._await_statistics()
+            self.await_statistics()
             listed = self.statistics(vhost).get(name, {})
             return QueueCount(listed.get("messages"), 0, listed.get("consumers", consumers), is_live=False)
         needs_statistics = kind != "classic" and (ready is None or (with_unacked and consumers != 0))
-        if needs_statistics and self._await_statistics():
+        if needs_statistics and self.await_statistics():
             return self.count(self.queue(vhost, name) or queue, with_unacked=with_unacked)
         unacked = queue.get("messages_unacknowledged")
         if ready is not None:
@@ -148,7 +157,7 @@ class QueueCounter:
         except BrokerError:
             return None, None
 
-    def _await_statistics(self) -> bool:
+    def await_statistics(self) -> bool:
         """Wait until statistics are newer than this counter. Return whether that took any time."""
         remaining = self._statistics_due - time.monotonic()
         if remaining > 0:
