@@ -28,8 +28,6 @@ _DROPPED_WITHIN_S = 1.0
 # A quorum queue keeps the order of returned messages that came by basic.get only up to 32 on a channel [measured on
 # 4.0 and 4.3].
 _ON_A_CHANNEL = 30
-# A parked consumer is cancelled for a moment to acknowledge. To keep these moments rare, acknowledgements are batched.
-_PARKED_BATCH, _PARKED_BATCH_S = 50, 0.5
 
 
 @dataclass(slots=True)
@@ -50,7 +48,6 @@ class ConsumerChannel:
     due: list[int] = field(default_factory=list)
     held: set[int] = field(default_factory=set)
     parked: bytes | None = None
-    parked_at: float = 0.0
 
     @property
     def unacknowledged(self) -> int:
@@ -124,10 +121,7 @@ class Reader:
         consumer.due.extend(tags)
         if consumer.parked is None:
             self._acknowledge(consumer)
-        elif (
-            len(consumer.due) >= min(_PARKED_BATCH, consumer.unacknowledged - len(consumer.held))
-            or time.monotonic() - consumer.parked_at > _PARKED_BATCH_S
-        ):
+        else:
             self._repark(consumer)
 
     def hold(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
@@ -142,7 +136,12 @@ class Reader:
     @property
     def owes(self) -> bool:
         """Tell whether acknowledgements wait until the last messages have been read."""
-        return any(consumer.due and consumer.tag is not None for consumer in self._consumers)
+        return any(consumer.due for consumer in self._consumers)
+
+    @property
+    def is_parked(self) -> bool:
+        """Whether a consumer is parked. Each `done` cancels it for a moment, so acknowledge in batches."""
+        return any(consumer.parked is not None for consumer in self._consumers)
 
     def widen(self, window: int) -> None:
         """Hold so many messages on a channel from the next one on."""
@@ -181,7 +180,7 @@ class Reader:
         for consumer in self._consumers:
             self._stop(consumer)
         for consumer in self._consumers:
-            if consumer.due or not by_closing:
+            if not by_closing:
                 self._unpark(consumer)
             last = max([*consumer.held, *(letter.tag for letter in consumer.channel.deliveries)], default=0)
             if last and not by_closing:
@@ -286,7 +285,7 @@ class Reader:
         channel.prefetch(1)
         self._unpark(consumer)
         if tag is not None and consumer.unacknowledged > 0 and not channel.cancelled:
-            consumer.parked, consumer.parked_at = channel.consume(self.queue, tag=tag), time.monotonic()
+            consumer.parked = channel.consume(self.queue, tag=tag)
 
     def _acknowledge(self, consumer: ConsumerChannel) -> None:
         due = consumer.due

@@ -31,7 +31,7 @@ def return_what_was_not_confirmed(job_id: int) -> None:
 class InboxSource:
     """The letters of a queue that are in the inbox, up to the row `newest`, the oldest first."""
 
-    one_at_a_time = owes = False
+    one_at_a_time = owes = prefers_batches = False
 
     def __init__(self, running: RunningJob, vhost: str, queue: str, newest: int | None, *, settles: bool) -> None:
         self.exhausted = False

@@ -37,6 +37,8 @@ FIRST_PAGE = 20
 PASS_AT_MOST_S = 600.0
 _CONFIRMED_WITHIN_S = 60.0
 _LINGER_S = 5.0
+# If its source prefers batches, a replay with a rate sends a page only this often, or once this many messages are due.
+_BATCH_S, _BATCH = 0.25, 50
 FAILED: Final = frozenset({LetterOutcome.UNROUTABLE, LetterOutcome.REFUSED})
 
 
@@ -103,7 +105,7 @@ class Mover:
         self._pages: deque[Page] = deque()
         # Letters that a crash had left in doubt, and that are at their target: to be written down, then forgotten.
         self._arrived: dict[tuple[int, int], SourceLetter] = {}
-        self._began_at = time.monotonic()
+        self._began_at = self._paged_at = time.monotonic()
 
     def run(self) -> None:
         """Move all there is to move. Raises Stop, and BrokerError where a connection or channel ended."""
@@ -192,7 +194,10 @@ class Mover:
         if blocked:
             self.running.save(progress={"waits_for": f"The target takes no messages now: {blocked}."})
             return 0
-        room = min(PAGE if self.flight.proved else FIRST_PAGE, self._pace.allowed())
+        allowed = self._pace.allowed()
+        if allowed < _BATCH and time.monotonic() - self._paged_at < _BATCH_S and self.source.prefers_batches:
+            return 0
+        room = min(PAGE if self.flight.proved else FIRST_PAGE, allowed)
         if self._limits.may_fail is not None:
             # So that no more than these can fail.
             room = min(room, self._limits.may_fail - self.failed - sum(len(page.letters) for page in self._pages))
@@ -307,6 +312,7 @@ class Mover:
         if coming:
             self._pages.append(following)
             self._number += 1
+            self._paged_at = time.monotonic()
         self.source.forget(tuple(arrived.values()))
         for page in done:
             self._let_go(page)

@@ -83,6 +83,10 @@ class LetterSource(Protocol):
     def one_at_a_time(self) -> bool:
         """Whether a letter has to be done with before the next one is read."""
 
+    @property
+    def prefers_batches(self) -> bool:
+        """Whether messages should be forgotten in few calls."""
+
     def beat(self) -> None:
         """Keep the right to read the source. Raises QueueBusyError."""
 

@@ -92,6 +92,11 @@ class QueueSource:
         return self.reader.window == 1
 
     @property
+    def prefers_batches(self) -> bool:
+        """Whether acknowledging has a risk: see `Reader.is_parked`."""
+        return self.reader.is_parked
+
+    @property
     def spends_last_return(self) -> bool:
         """Whether letters that go back now can't go back again."""
         left = self.plan.returns_left
