@@ -19,6 +19,14 @@ from tests.support.markup_lines import faults
         (".html", "{% if a %}\n  <p>\n{% endif %}", [(3, "{% endif %} closes p of line 2")]),
         (".html", "{% if a %}\n  {% if b %}B{% endif %}", [(1, "if is never closed")]),
         (".html", "<b>A</b> \n<i>B</i>", [(1, "a space at the end of a line is not on the page: write &#32;")]),
+        (".html", '<section\n    class="wide card{% if a == "b" %} on{% endif %}"></section>', [(1, "use {% card %}")]),
+        (".html", '<div>\n  <header class="card__h"></header>\n</div>', [(2, "use {% card %}")]),
+        (".html", '<table class="tbl tbl--wrap"></table>', [(1, "use {% table %}")]),
+        (".html", '<header class="ph"></header>', [(1, "use {% page_header %}")]),
+        (".html", '<nav class="tabs"></nav>', [(1, "use {% tabs %}")]),
+        (".html", '<a rel="next" href="?page=2">Next</a>', [(1, "use {% pager %}")]),
+        (".html", "<dialog></dialog>", [(1, "use {% dialog %}")]),
+        (".html", '<summary class="card__h">TLS</summary>\n<p class="card__b tbl__x">Text</p>', []),
     ],
 )
 def test_it_names_the_line(suffix: str, source: str, found: list[tuple[int, str]]) -> None:

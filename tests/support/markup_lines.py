@@ -1,7 +1,8 @@
 """`python -m tests.support.markup_lines`: whether templates, style sheets and scripts can be read line by line.
 
 A line has at most 120 characters. Templates have one element a line, and a closing tag stands under its opening one.
-Style sheets have one declaration a line. `make lint` runs it.
+Style sheets have one declaration a line. Markup that a component renders is not written by hand.
+`make lint` runs it.
 """
 
 from __future__ import annotations
@@ -20,17 +21,28 @@ _QUOTED = re.compile(r""""[^"]*"|'[^']*'""")
 _COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
 # Something after a declaration or a rule.
 _MORE = re.compile(r"[;}]\s*[^\s;}]")
+# The markup of each component of dashboard/templatetags/components.py: element, and class or `rel`.
+_COMPONENTS = {
+    "card": r"(section|article) class=card|(?!summary)\w+ class=card__h",
+    "table": r"\w+ class=(tw|tbl)",
+    "page_header": r"\w+ class=(ph|ph__t|crumb)",
+    "tabs": r"\w+ class=tabs",
+    "pager": r"a rel=(prev|next)",
+    "dialog": r"dialog|\w+ class=dialog(__\w)?",
+}
+# The live lists swap a frame that holds either a table or an empty state.
+_OWN_TABLE = {Path("templates/lists/table.html"), Path("templates/dead_letters/list_table.html")}
 
 # A line's number and a sentence.
 Fault = tuple[int, str]
 
 
-def faults(suffix: str, source: str) -> list[Fault]:
+def faults(suffix: str, source: str, *, own_table: bool = False) -> list[Fault]:
     """Return what is wrong with a file of a kind: `.html`, `.css` or `.js`."""
     lines = source.split("\n")
     found = [(number, f"{len(line)} characters") for number, line in enumerate(lines, 1) if len(line) > WIDTH]
     if suffix == ".html":
-        found += [*_crowded(lines), *_misplaced(source)]
+        found += [*_crowded(lines), *_misplaced(source), *_raw_components(source, own_table=own_table)]
     elif suffix == ".css":
         plain = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), _QUOTED.sub("", source)).split("\n")
         found += [(number, "2 declarations") for number, line in enumerate(plain, 1) if _MORE.search(line)]
@@ -46,6 +58,18 @@ def _crowded(lines: list[str]) -> Iterator[Fault]:
             yield number, "2 elements"
         if line != line.rstrip():
             yield number, "a space at the end of a line is not on the page: write &#32;"
+
+
+def _raw_components(source: str, *, own_table: bool) -> Iterator[Fault]:
+    """Yield elements that a component should render."""
+    for tag in _TAG.finditer(source):
+        if not (element := re.match(r"<(\w+)", tag[0])):
+            continue
+        attributes = re.findall(r"""\s(class|rel)=["']([^"']*)""", re.sub(DJANGO_TAG, " ", tag[0], flags=re.DOTALL))
+        marks = [element[1], *(f"{element[1]} {name}={one}" for name, value in attributes for one in value.split())]
+        for component, pattern in _COMPONENTS.items():
+            if any(re.fullmatch(pattern, mark) for mark in marks) and not (own_table and component == "table"):
+                yield source.count("\n", 0, tag.start()) + 1, f"use {{% {component} %}}"
 
 
 def _misplaced(source: str) -> Iterator[Fault]:
@@ -77,7 +101,7 @@ def main(folders: list[str]) -> int:
         for folder in folders
         for path in sorted(Path(folder).rglob("*"))
         if path.suffix in {".html", ".css", ".js"}
-        for number, sentence in faults(path.suffix, path.read_text())
+        for number, sentence in faults(path.suffix, path.read_text(), own_table=path in _OWN_TABLE)
     ]
     sys.stdout.writelines(f"{line}\n" for line in found)
     return bool(found)
