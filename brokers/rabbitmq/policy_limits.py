@@ -13,13 +13,17 @@ from typing import Any, Final
 from brokers.rabbitmq.policy import in_effect, matching, merged, pattern_matches
 from brokers.rabbitmq.structs import Policy
 
+# Not a number, but like a limit of 0 once it is off: the dead letters that the queue still holds are then dropped.
+AT_LEAST_ONCE: Final = "dead-letter-strategy"
 # A new message TTL is not among these: it applies only to messages that arrive later [measured].
 _LIMITS: Final = {
     "classic": ("max-length", "max-length-bytes", "expires"),
-    "quorum": ("max-length", "max-length-bytes", "expires"),
+    "quorum": ("max-length", "max-length-bytes", "expires", AT_LEAST_ONCE),
     "stream": ("max-length-bytes", "max-age"),
 }
-RELEVANT_KEYS: Final = frozenset({"overflow", *(key for keys in _LIMITS.values() for key in keys)})
+RELEVANT_KEYS: Final = frozenset(
+    {"overflow", "dead-letter-exchange", *(key for keys in _LIMITS.values() for key in keys)}
+)
 _COMMON_KEYS: Final = frozenset(
     {"max-length", "max-length-bytes", "expires", "overflow", "message-ttl", "dead-letter-exchange"}
     | {"dead-letter-routing-key", "alternate-exchange", "federation-upstream", "federation-upstream-set"}
@@ -100,7 +104,11 @@ def _possible_limits(
         keeps = kind == "quorum" and in_effect("overflow", arguments, definition, kind, version) == "reject-publish"
         for key, limits in possible.items():
             value = in_effect(key, arguments, definition, kind, version)
-            limits.add(math.inf if keeps and key != "expires" else _number(value))
+            if key == AT_LEAST_ONCE:
+                has_exchange = in_effect("dead-letter-exchange", arguments, definition, kind, version) is not None
+                limits.add(math.inf if keeps and has_exchange and value == "at-least-once" else 0)
+            else:
+                limits.add(math.inf if keeps and key != "expires" else _number(value))
     return possible
 
 

@@ -16,6 +16,7 @@ from brokers.registry.credentials import SECRETS, SealedError, Secrets
 from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput, input_of
 from brokers.series.read import history_starts_ms
+from brokers.topology.models import DefinitionsCopy
 from dashboard import formats
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import Place, require
@@ -135,6 +136,8 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
         history = formats.duration(time.time() - began_ms / 1000)
         deleted.append(f"{history} of history ({snapshots} snapshots, {events} events)")
     notes = [f"This deletes {' and '.join(deleted)}."]
+    if backups := DefinitionsCopy.objects.filter(broker=broker).count():
+        notes.append(f"It deletes {backups:,} nightly backup{'s' * (backups != 1)} of the broker’s definitions.")
     if grants := broker.grants.count():
         notes[0] += f" It also removes {grants:,} grant{'s' * (grants != 1)} on the broker."
     losses = count_archived(broker)

@@ -21,7 +21,7 @@ from dashboard.acting.monitoring_access import grant_monitoring_access
 from dashboard.acting.steps import StepRunner, UnverifiedChangeError, refuse_unsafe
 from dashboard.confirmations.contract import NO_CONSENT, Consent, authorize
 from dashboard.confirmations.preview import Destructive, Preview, describe_messages
-from dashboard.queries.operations.effects import describe_effects, describe_undo
+from dashboard.queries.operations.effects import describe_effects, describe_policy, describe_undo
 from dashboard.queries.operations.losses import count_with
 from dashboard.queries.operations.queue_counter import QueueCounter
 
@@ -156,6 +156,8 @@ def _preview(counter: QueueCounter, step: Step, change: Change) -> Preview:
     operation, plan = change.operation, counter.calls.plan_undo(change)
     notes = tuple(describe_effects(counter.calls, change, plan)) if operation.deletes else ()
     counted = replace(_bare_preview(counter.broker, step, change), losses=count_with(counter, [step]), notes=notes)
+    if operation.kind in {"policy", "operator_policy"}:
+        counted = replace(counted, notes=(*notes, *describe_policy(change, drops_messages=bool(counted.losses))))
     undo = describe_undo(operation, plan) if operation.deletes or operation.lasting or plan.steps else ""
     if counted.messages != 0 and plan.steps and not operation.loses_messages:
         undo = f"Undo restores the {operation.kind.replace('_', ' ')} settings, but not the messages."
@@ -168,5 +170,7 @@ def _describe_result(change: Change, row: AuditStep) -> str:
     sentence = change.operation.done.format_map(change.values)
     if row.deleted_messages == 0 and not change.operation.loses_messages:
         return sentence
-    at_most = "" if change.operation.loses_messages or row.deleted_messages is None else "up to "
-    return f"{sentence} This deleted {at_most}{describe_messages(row.deleted_messages)}."
+    if change.operation.loses_messages:
+        return f"{sentence} This deleted {describe_messages(row.deleted_messages)}."
+    at_most = "" if row.deleted_messages is None else "up to "
+    return f"{sentence} RabbitMQ drops {at_most}{describe_messages(row.deleted_messages)} as a result."

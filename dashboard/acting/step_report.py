@@ -34,7 +34,7 @@ class StepReport:
         """Count one more step."""
         self.states[row.state] += 1
         if row.problem:
-            named = row.problem.startswith(f"{row.subject} ")
+            named = row.problem.startswith(f"“{row.subject}” ")
             self.problems.append(row.problem if named else f"{row.subject}: {row.problem}")
         if row.state == State.DONE:
             unknown = self.deleted is None or row.deleted_messages is None

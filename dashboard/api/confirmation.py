@@ -25,6 +25,7 @@ class Confirmable(StrictSchema):
     )
     confirmation: str = Field(
         default="",
+        min_length=1,
         max_length=100,
         description="The token from a dry run of the same request. It works once, within an hour, "
         "and limits the call to the counts of that preview.",

@@ -78,6 +78,8 @@ def schema_of(operation: Operation) -> type[Schema]:
         kind = Literal[field.choices] if field.choices else _TYPES[field.kind]
         says = field.says or f"{field.label}."
         usual = ... if field.required else field.default
+        if field.required and operation.keeps_omitted and field not in operation.named:
+            usual, says = None, f"{says} Required unless the {operation.kind.replace('_', ' ')} exists."
         fields[field.name] = (kind | None if usual is None else kind), Field(usual, description=says)
     name = operation.name.replace(".", " ").replace("_", " ").title().replace(" ", "")
     return create_model(name, __base__=Confirmable, __doc__=operation.says, **fields)

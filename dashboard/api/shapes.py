@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import math
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, Generic, Literal, TypeVar
 
@@ -100,6 +101,12 @@ def plain(body: Mapping[str, Any]) -> HttpResponse:
 
 def refuse_unknown(request: HttpRequest, *allowed: type[Schema] | str) -> None:
     """Raise ProblemError (422) for a query parameter that there is not: a misspelt filter would answer everything."""
+    # A DELETE has no body. Ignoring one of these there would delete what the caller meant to protect.
+    misplaced = (
+        re.findall(rb"dry_run|expected_messages|confirmation", request.body) if request.method == "DELETE" else []
+    )
+    if misplaced:
+        raise ProblemError(422, errors={name.decode(): "Send this as a query parameter." for name in misplaced})
     names = {name for source in allowed for name in ([source] if isinstance(source, str) else _aliases(source))}
     strange = [name for name in request.GET if name not in names]
     if strange:

@@ -65,11 +65,11 @@ class Allowance(msgspec.Struct):
             messages, consumers = self.limits.get(loss.key, (0, 0))
             if messages is not None and (loss.messages is None or loss.messages > messages + self.spare):
                 raise MoreThanConfirmedError(
-                    f"{loss.name} would now lose {describe_messages(loss.messages)}, "
+                    f"“{loss.name}” would now lose {describe_messages(loss.messages)}, "
                     f"but only {messages + self.spare:,} {'was' if messages + self.spare == 1 else 'were'} confirmed."
                 )
             if consumers is not None and (loss.consumers is None or loss.consumers > consumers):
-                raise MoreThanConfirmedError(f"{loss.name} has more consumers now than the confirmation showed.")
+                raise MoreThanConfirmedError(f"“{loss.name}” has more consumers now than the confirmation showed.")
             if messages is not None and loss.messages is not None and loss.messages > messages:
                 self.spare -= loss.messages - messages
                 self.limits[loss.key] = (loss.messages, consumers)

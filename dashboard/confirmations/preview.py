@@ -93,6 +93,8 @@ class Preview:
     def summary(self) -> str:
         """One sentence with the total and the broker."""
         where = f" on {self.broker_names}" if self.brokers else ""
+        if self.brokers and {loss.kind for loss in self.losses} == {"archive"}:
+            where = f" from Warren’s archive of {self.broker_names}"
         if self.messages == 0:
             return f"No messages will be deleted{where}."
         if self.messages is not None:

@@ -6,15 +6,19 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
+from urllib.parse import urlencode
 
 import numpy as np
+from django.urls import reverse
 
 from brokers import leases
 from brokers.rabbitmq.errors import AnswerError
 from brokers.rabbitmq.links import Link, LinkKind, LinkState, federation_links, shovels
 from brokers.rabbitmq.management import NO_SUCH_ADDRESS, Management
 from brokers.rabbitmq.operations.operation import Operation
+from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, Plain
@@ -84,6 +88,8 @@ class LinkLine(BrokerLine):
 
     at_ms: int | None
     link: Link
+    # The form that edits the shovel or the link's upstream, if the user may.
+    edit_url: str = ""
 
     @property
     def key(self) -> str:
@@ -246,7 +252,7 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
         return Row(
             key=line.key,
             name=line.link.name,
-            url=_url(line),
+            url=line.edit_url or _url(line),
             vhost=line.link.vhost,
             broker=line.broker if several else "",
             edge="critical" if line.link.state is LinkState.FAILED else "",
@@ -289,6 +295,15 @@ def _url(line: LinkLine) -> str:
     return (queue_url if kind == "queue" else exchange_url)(line.broker_id, line.link.vhost, name)
 
 
+def _edit_url(rights: Rights, broker_id: int, link: Link) -> str:
+    is_shovel = link.kind is LinkKind.SHOVEL
+    operation = OPERATIONS["shovel.declare" if is_shovel else "federation_upstream.set"]
+    if not link.vhost or not may(rights, operation, broker_id, link.vhost):
+        return ""
+    query = urlencode({"vhost": link.vhost, "name": link.id if is_shovel else link.name})
+    return f"{reverse('pages:operation', args=[broker_id, operation.name])}?{query}"
+
+
 def _without_hosts(link: Link) -> Link:
     """Return a link as people see it who don't see the whole broker."""
     source, target = ("another broker" if uri else "" for uri in (link.source_uri, link.target_uri))
@@ -305,7 +320,9 @@ def _rows(rights: Rights, all_facts: Sequence[BrokerFacts], patience_s: float) -
         for link in reading.links if reading is not None else ():
             if sees(link.vhost):
                 visible = link if facts.sees_all_vhosts else _without_hosts(link)
-                lines.append(LinkLine(facts, reading.at_ms if reading else None, visible))
+                lines.append(
+                    LinkLine(facts, reading.at_ms if reading else None, visible, _edit_url(rights, facts.id, link))
+                )
     return LinkRows(lines, [(facts, readings.get(facts.id)) for facts in all_facts])
 
 

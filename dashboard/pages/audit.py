@@ -33,9 +33,6 @@ def audit(request: HttpRequest) -> HttpResponse:
     rights = rights_for(request)
     filters = trail.Filter.from_query(request.GET.dict())
     page = trail.page(rights, filters)
-    query = request.GET.copy()
-    for key in ("before", "after"):
-        query.pop(key, None)
     rows = []
     for entry in page.entries:
         icon, level, word = _STATES[trail.state_of(entry)]
@@ -59,7 +56,6 @@ def audit(request: HttpRequest) -> HttpResponse:
             "wanted": filters,
             "choices": trail.choices(rights),
             "outcomes": trail.OUTCOMES,
-            "query": query.urlencode(),
             "sees_all": rights.administers_all,
         },
     )

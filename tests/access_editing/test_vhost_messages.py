@@ -24,7 +24,7 @@ def test_job_stops_at_a_vhost_that_has_more_messages_than_confirmed(any_place, m
     job = go_on(plan.job)
 
     assert job.state == "failed"
-    assert "late would now lose 1 message, but only 0 were confirmed" in job.sentence
+    assert "“late” would now lose 1 message, but only 0 were confirmed" in job.sentence
     assert any_place.real.api("GET", f"vhosts/{vhost}")
 
 

@@ -150,6 +150,45 @@ class Client:
             return 0
 
 
+def start_blocked_shovel(scene: Scene):
+    """Start a shovel that reads the auto-delete queue `orders`, and whose target rejects everything."""
+    api, vhost = scene.rabbit.api, scene.vhost
+    if "rabbitmq_shovel_management" not in api("GET", "nodes")[0].get("enabled_plugins", ()):
+        pytest.skip("This broker doesn't have the shovel plugins.")
+    api("DELETE", f"queues/{vhost}/{QUEUE}")
+    api("PUT", f"queues/{vhost}/{QUEUE}", {"durable": True, "auto_delete": True})
+    api(
+        "PUT",
+        f"queues/{vhost}/full",
+        {"durable": True, "arguments": {"x-max-length": 0, "x-overflow": "reject-publish"}},
+    )
+    ends = {"src-uri": f"amqp:///{vhost}", "src-queue": QUEUE, "dest-uri": f"amqp:///{vhost}", "dest-queue": "full"}
+    api("PUT", f"parameters/shovel/{vhost}/{vhost}", {"value": {**ends, "src-prefetch-count": 1}})
+
+    def is_listed():
+        return sum(row["vhost"] == vhost for row in api("GET", "connections")) >= 2
+
+    wait_until(lambda: is_listed() and api("GET", f"consumers/{vhost}"), 60, "the shovel consumes")
+
+
+def count_with_unacked(scene: Scene) -> int:
+    queues = scene.rabbit.api("GET", f"queues/{scene.vhost}?disable_stats=true&enable_queue_totals=true")
+    return sum(queue.get("messages") or 0 for queue in queues if queue["name"] == QUEUE)
+
+
+def shovel_case(operation: str, **values) -> Case:
+    preview = by_token(operation, name=lambda scene: scene.vhost, **values)
+    return Case(
+        operation,
+        OPERATION,
+        preview,
+        start_blocked_shovel,
+        count=count_with_unacked,
+        operations=(operation,),
+        slow=True,
+    )
+
+
 OPERATION, BULK, UNDO = Destructive.OPERATION, Destructive.BULK_OPERATION, Destructive.UNDO
 CLIENT = Client()
 policy_case = partial(Case, count=count_after_policy)
@@ -166,6 +205,7 @@ CASES = [
         OPERATION,
         lambda scene: confirm_page(form(scene, "queue.delete", name=QUEUE), f"Delete {QUEUE}"),
         prepare=make_quorum,
+        slow=True,
         operations=("queue.delete",),
     ),
     Case("purge API, expected count", OPERATION, by_count),
@@ -214,6 +254,9 @@ CASES = [
     client_case(
         "delete a user", preview=by_token("user.delete", name=lambda _: CLIENT.user), operations=("user.delete",)
     ),
+    shovel_case("shovel.delete"),
+    shovel_case("shovel.restart"),
+    shovel_case("shovel.declare", target_queue="other"),
     Case("bulk delete", BULK, partial(bulk, operation="queue.delete", button="Delete 1 queue"), prepare=poll),
     Case("bulk purge in a job", BULK, bulk_job, prepare=poll),
     policy_case("undo a raised limit", UNDO, undo_page, prepare=raise_a_limit),

@@ -119,7 +119,7 @@ def test_growing_queue_is_purged_only_after_the_user_includes_new_messages(any_b
     assert "in the meantime" not in page.text
     channel.basic_publish("", "orders", b"new")
     page = page.press("Purge orders", typed="orders")
-    assert "orders would now lose 3 messages, but only 2 were confirmed." in page.text
+    assert "“orders” would now lose 3 messages, but only 2 were confirmed." in page.text
     assert "Also delete messages that arrive in the meantime" in page.text
     channel.basic_publish("", "orders", b"newer")
     assert "This deleted 4 messages." in page.press("Purge orders", typed="orders", include_new="1").text
@@ -145,17 +145,34 @@ def test_token_is_only_for_its_user_request_broker_and_hour(any_broker, vhost, a
     Confirmation.objects.update(expires_at=timezone.now() - timedelta(seconds=1))
     assert purge(confirmation=old).status_code == 409
     assert purge(if_empty=True).status_code == 422
+    assert purge(confirmation="").status_code == 422
+    url = f"/brokers/{shop.pk}/queues/{vhost}/orders/messages?confirm=orders"
+    assert root.call("DELETE", url, {"dry_run": True}).status_code == 422
     assert channel.queue_declare("orders", passive=True).method.message_count == 2
     # A released call has neither a token nor a count.
     assert purge().json()["deleted_messages"] == 2
 
 
 OTHER_KEYS = {
-    "initial-cluster-size": 1, "queue-leader-locator": "client-local", "queue-master-locator": "random",
-    "delivery-limit": 3, "dead-letter-strategy": "at-most-once", "target-group-size": 1, "max-age": "1D",
-    "queue-mode": "lazy", "queue-version": 2, "ha-mode": "all", "consumer-timeout": 600_000, "expires": 600_000,
-    "max-in-memory-length": 5, "stream-max-segment-size-bytes": 10**6, "alternate-exchange": "x",
-    "message-ttl": 600_000, "dead-letter-exchange": "x", "dead-letter-routing-key": "x", "overflow": "drop-head",
+    "initial-cluster-size": 1,
+    "queue-leader-locator": "client-local",
+    "queue-master-locator": "random",
+    "delivery-limit": 3,
+    "dead-letter-strategy": "at-most-once",
+    "target-group-size": 1,
+    "max-age": "1D",
+    "queue-mode": "lazy",
+    "queue-version": 2,
+    "ha-mode": "all",
+    "consumer-timeout": 600_000,
+    "expires": 600_000,
+    "max-in-memory-length": 5,
+    "stream-max-segment-size-bytes": 10**6,
+    "alternate-exchange": "x",
+    "message-ttl": 600_000,
+    "dead-letter-exchange": "x",
+    "dead-letter-routing-key": "x",
+    "overflow": "drop-head",
 }
 
 
@@ -218,3 +235,19 @@ def test_counts_that_depend_on_statistics_wait_for_them(broker, vhost, amqp):
     ]
     losses = {loss.name: loss.messages for loss in count_losses(shop, steps, patient=True)}
     assert losses == {"orders": 11, "temporary": 1, "log": 5}
+
+
+@pytest.mark.slow
+def test_dead_letters_that_a_quorum_queue_still_holds_are_counted(broker, vhost, amqp):
+    definition = {"dead-letter-strategy": "at-least-once", "overflow": "reject-publish", "dead-letter-exchange": "none"}
+    broker.api("PUT", f"policies/{vhost}/safe", {"pattern": "^orders$", "definition": definition})
+    shop, channel = watched(broker), fill(amqp, "orders", 12, x_queue_type="quorum")
+    for _ in range(10):
+        channel.basic_reject(channel.basic_get("orders")[0].delivery_tag, requeue=False)
+    for operation, name, messages in (
+        ("queue.delete", "orders", 12),
+        ("queue.purge", "orders", 12),
+        ("policy.delete", "safe", 10),
+    ):
+        preview = operations.preview(by_command(), shop, OPERATIONS[operation], {"vhost": vhost, "name": name})
+        assert preview.messages == messages

@@ -13,6 +13,7 @@ from dashboard.confirmations.preview import Destructive
 from tests.api.conftest import api_of
 from tests.confirmations.race import QUEUE, Scene
 from tests.support.builders import make_user
+from tests.support.collected import wait_until
 from tests.support.letters import watched
 from tests.support.pages import signed_in
 
@@ -26,7 +27,6 @@ CASES = [
 # A new operation fails a test below until it has a case or is listed here.
 HARMLESS_OPERATIONS = {
     *("queue.declare", "exchange.declare", "binding.add", "binding.delete", "super_stream.declare"),
-    *("shovel.declare", "shovel.delete", "shovel.restart"),
     *("federation_upstream.set", "federation_upstream.delete", "federation_link.restart"),
     *("global_parameter.set", "global_parameter.delete", "feature_flag.enable"),
     *("vhost.set", "vhost.protect", "vhost.unprotect", "vhost.start"),
@@ -66,7 +66,8 @@ def test_no_more_is_destroyed_than_was_confirmed(scene, case):
     # A new preview does run, so the case is a real one.
     shown, confirm = case.preview(scene)
     confirm()
-    assert 0 < left - case.count(scene) <= shown
+    wait_until(lambda: case.count(scene) < left, 10, "the messages are gone")
+    assert left - case.count(scene) <= shown
 
 
 def test_every_kind_of_confirmation_has_a_case():

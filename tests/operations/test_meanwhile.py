@@ -24,7 +24,7 @@ from tests.support.pages import Page, signed_in
 pytestmark = pytest.mark.django_db(transaction=True)
 
 
-@pytest.mark.parametrize("kind", ["classic", "quorum"])
+@pytest.mark.parametrize("kind", ["classic", pytest.param("quorum", marks=pytest.mark.slow)])
 def test_a_message_that_just_came_is_counted_and_undo_keeps_it(broker, vhost, amqp, kind):
     shop, queue = watched(broker), {"vhost": vhost, "name": "contents"}
     declared = {**queue, "arguments": {"x-queue-type": kind}}

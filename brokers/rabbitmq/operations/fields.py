@@ -111,8 +111,8 @@ SHOVEL = (
     ),
     Field(
         name="delete_after",
-        label="Ends",
-        says="`queue-length`: after the messages that are in the queue when it starts.",
+        label="Delete after",
+        says="`queue-length`: after moving the messages that are queued when it starts. A number counts messages.",
         key="value.src-delete-after",
         choices=("never", "queue-length"),
         default="never",

@@ -60,7 +60,7 @@ def _set_and_delete(
             says=says,
             call=f"PUT {address}",
             fields=fields,
-            done=f"{noun} {name} was {'saved' if verb == 'set' else 'declared'}.",
+            done=f"{noun} {name} was saved.",
             right=right,
             undo=deletion,
             keeps_omitted=bool(plugin),
@@ -195,7 +195,7 @@ _ALL = (
         "parameters/shovel/{vhost}/{name}",
         SHOVEL,
         "Let the broker move messages from one queue to another, also of another broker.",
-        "Stop a shovel and delete it. Messages that it has not moved stay in their queue.",
+        "Stop a shovel and delete it.",
         verb="declare",
         # Its URIs may lead into any vhost of the broker.
         right=Right.MANAGE_BROKER,
@@ -204,12 +204,12 @@ _ALL = (
     Operation(
         name="shovel.restart",
         title="Restart a shovel",
-        says="Connect a shovel anew. It goes on with the messages that are in its queue.",
+        says="Reconnect a shovel.",
         call="DELETE shovels/vhost/{vhost}/{name}/restart",
         fields=(VHOST, NAME),
         done="Shovel {name} was restarted.",
         find=find_shovel,
-        lasting="Nothing was changed.",
+        lasting="Its settings stay as they are.",
         plugin="rabbitmq_shovel_management",
     ),
     *_set_and_delete(

@@ -10,6 +10,7 @@ from brokers.rabbitmq.operations.operation import Operation, Record
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
 
 _NAMED: Final = 4
+_DROPS_LATER: Final = frozenset({"max-length", "max-length-bytes", "max-age", "message-ttl", "expires"})
 
 
 def describe_undo(operation: Operation, plan: UndoPlan | None = None) -> str:
@@ -38,11 +39,21 @@ def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> I
     if kind in {"policy", "operator_policy"}:
         queues = calls.read("queues", values["vhost"], columns=f"name,{kind}") or ()
         yield f"It applies to {count_of(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
-    settings = (change.record or {}).get("value")
-    if kind == "shovel" and isinstance(settings, dict) and "src-exchange" in settings:
-        yield "The shovel reads an exchange through a temporary queue. Messages that it has not moved yet are lost."
+    if kind == "shovel":
+        yield "A temporary or auto-delete source queue is deleted too. Warren can count only those on this broker."
     if kind == "federation_upstream":
         yield "Exchange links delete their queues on the upstream broker, with any messages that are waiting there."
+
+
+def describe_policy(change: Change, *, drops_messages: bool) -> Iterator[str]:
+    """Yield sentences about what a count of dropped messages leaves out."""
+    if drops_messages:
+        yield (
+            "A queue with a dead-letter exchange sends dropped messages there. "
+            "They can push older messages out of a dead-letter queue that has a length limit."
+        )
+    if later := sorted(_DROPS_LATER.intersection(change.body.get("definition") or ())):
+        yield f"The count is for the messages that are queued now. Later ones can be dropped too: {', '.join(later)}."
 
 
 def count_of(number: int, noun: str) -> str:

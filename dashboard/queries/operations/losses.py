@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from brokers.rabbitmq.operations.documents import why_not_restorable
@@ -60,6 +61,7 @@ def _count_in_vhost(counter: QueueCounter, vhost: str, steps: Sequence[Step]) ->
         yield from _queues_of_connections(counter, vhost, set(closed))
     for user in names("user.delete"):
         yield from _queues_of_user(counter, user)
+    yield from _queues_of_shovels(counter, vhost, steps)
     if edits := [edit for step in steps if (edit := policy_edit_of(counter.calls, step)) is not None]:
         yield from count_policy_losses(counter, vhost, edits)
 
@@ -75,8 +77,12 @@ def _purge(counter: QueueCounter, queue: Record) -> Loss:
     place = counter.broker.name, queue["vhost"], queue["name"]
     if queue.get("type") == "stream":
         return Loss(*place, 0, detail="Streams can't be purged.")
-    count = counter.count(queue, with_unacked=False)
-    return Loss(*place, count.ready, detail=_describe(count, queue, with_unacked=False))
+    strategy = (queue.get("effective_policy_definition") or {}).get("dead-letter-strategy")
+    at_least_once = "at-least-once" in (strategy, (queue.get("arguments") or {}).get("x-dead-letter-strategy"))
+    count = counter.count(queue, with_unacked=at_least_once)
+    # Newer versions also purge the dead letters that a quorum queue still holds [measured on 4.3].
+    messages = None if count.ready is None else count.ready + count.dead_lettering
+    return Loss(*place, messages, detail=_describe(count, queue, with_unacked=False))
 
 
 def _deletion(counter: QueueCounter, queue: Record, cause: str = "") -> Loss:
@@ -97,6 +103,8 @@ def _describe(count: QueueCount, queue: Record, *, with_unacked: bool) -> str:
     parts = [f"{count.ready:,} {'stored' if queue.get('type') == 'stream' else 'ready'}"]
     if with_unacked and count.unacked != 0:
         parts.append("unacked unknown" if count.unacked is None else f"{count.unacked:,} unacked")
+    if count.dead_lettering:
+        parts.append(f"{count.dead_lettering:,} awaiting dead lettering")
     if with_unacked:
         plural = "" if count.consumers == 1 else "s"
         parts.append("consumers unknown" if count.consumers is None else f"{count.consumers or 'no'} consumer{plural}")
@@ -121,6 +129,23 @@ def _queues_of_user(counter: QueueCounter, user: str) -> Iterator[Loss]:
         yield from _queues_of_connections(counter, vhost, names)
 
 
+def _queues_of_shovels(counter: QueueCounter, vhost: str, steps: Sequence[Step]) -> Iterator[Loss]:
+    """Yield the temporary source queues of the shovels that stop. Saving a shovel restarts it."""
+    # Whoever may only restart a shovel may not see the other vhosts that it reads from.
+    sees_all = {
+        f"Shovel {step.values['name']}": step.operation != "shovel.restart"
+        for step in steps
+        if step.operation.startswith("shovel.") or step.values.get("component") == "shovel"
+    }
+    by_vhost: dict[str, set[str]] = defaultdict(set)
+    for connection in counter.connections() if sees_all else ():
+        name = str((connection.get("client_properties") or {}).get("connection_name"))
+        if name in sees_all and (sees_all[name] or connection["vhost"] == vhost):
+            by_vhost[connection["vhost"]].add(connection["name"])
+    for own_vhost, names in by_vhost.items():
+        yield from _queues_of_connections(counter, own_vhost, names)
+
+
 def _queues_of_connections(counter: QueueCounter, vhost: str, connections: set[str]) -> Iterator[Loss]:
     """Yield the exclusive and auto-delete queues that RabbitMQ deletes, with messages, when these connections close."""
     temporary = [
@@ -129,13 +154,16 @@ def _queues_of_connections(counter: QueueCounter, vhost: str, connections: set[s
         if (queue.get("exclusive") or queue.get("auto_delete")) and queue.get("messages") != 0
     ]
     for queue in temporary:
+        counter.wait_until(partial(_is_reported, counter, queue))
         users = _connections_of(counter, queue)
-        if users is None and counter.await_statistics():
-            users = _connections_of(counter, queue)
         if users and users <= connections:
             kind = "exclusive queue is deleted with its connection"
             kind = kind if queue.get("exclusive") else "auto-delete queue is deleted with its last consumer"
             yield _deletion(counter, queue, f"This {kind}.")
+
+
+def _is_reported(counter: QueueCounter, queue: Record) -> bool:
+    return _connections_of(counter, queue) is not None
 
 
 def _connections_of(counter: QueueCounter, queue: Record) -> set[str] | None:

@@ -11,11 +11,11 @@ from brokers.rabbitmq.errors import RejectedError
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.rabbitmq.policy_limits import RELEVANT_KEYS, PolicyEdit, tightened_limits
+from brokers.rabbitmq.policy_limits import AT_LEAST_ONCE, RELEVANT_KEYS, PolicyEdit, tightened_limits
 from brokers.rabbitmq.structs import Policy
 from dashboard import formats
 from dashboard.confirmations.preview import Loss
-from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.queries.operations.queue_counter import QueueCount, QueueCounter
 
 # Policies are runtime parameters, so `parameter.set` can change them too.
 _COMPONENTS: Final = frozenset({"policy", "operator_policy"})
@@ -63,7 +63,17 @@ def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) 
     # A classic queue's totals in the list are live.
     if queue.get("type") == "classic" and queue.get("messages") == 0:
         return 0, ""
-    count = counter.count(queue, with_unacked=False)
+    count = counter.count(queue, with_unacked=AT_LEAST_ONCE in limits)
+    messages, detail = _over_limits(counter, queue, count, limits)
+    if AT_LEAST_ONCE in limits and count.dead_lettering and messages is not None and messages != count.total:
+        held = f"{count.dead_lettering:,} await at-least-once dead lettering, which this turns off."
+        return messages + count.dead_lettering, f"{detail if messages else ''} {held}".strip()
+    return messages, detail
+
+
+def _over_limits(
+    counter: QueueCounter, queue: Record, count: QueueCount, limits: Mapping[str, float]
+) -> tuple[int | None, str]:
     if "expires" in limits and not count.consumers:
         idle = formats.duration(limits["expires"] / 1000)
         return count.total, f"The queue has no consumers, so expires deletes it after {idle}."
@@ -81,15 +91,21 @@ def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) 
         return count.ready, why
     if "max-length" in limits:
         limit = int(limits["max-length"])
-        return max(0, count.ready - limit), f"{count.ready:,} ready. The new max-length is {limit:,}."
+        # Unacked messages count toward the limit again if they are requeued.
+        unacked = f", {count.unacked:,} unacked" if count.unacked else ""
+        detail = f"{count.ready:,} ready{unacked}. The new max-length is {limit:,}."
+        return max(0, count.ready + (count.unacked or 0) - limit), detail
     return 0, ""
 
 
 def _exceeds_bytes(counter: QueueCounter, queue: Record, ready: int, limit: float) -> str:
     """Return why a queue may be over a size limit, or "". Sizes vary, so any of its messages may then be dropped."""
-    listed = counter.statistics(queue["vhost"]).get(queue["name"], {})
-    if listed.get("messages_ready") != ready and counter.await_statistics():
-        listed = counter.statistics(queue["vhost"]).get(queue["name"], {})
+
+    def statistics() -> Record:
+        return counter.statistics(queue["vhost"]).get(queue["name"], {})
+
+    counter.wait_until(lambda: statistics().get("messages_ready") == ready)
+    listed = statistics()
     size, counted = listed.get("message_bytes_ready"), listed.get("messages_ready")
     prefix = f"{ready:,} ready. The new max-length-bytes is {limit:,.0f}"
     if not size or not counted:

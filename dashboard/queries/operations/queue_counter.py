@@ -36,12 +36,14 @@ class QueueCount:
     ready: int | None
     unacked: int | None
     consumers: int | None
+    # Rejected or expired, and held until their target confirms them (at-least-once dead lettering).
+    dead_lettering: int = 0
     is_live: bool = True
 
     @property
     def total(self) -> int | None:
-        """Ready and unacked messages together."""
-        return None if self.ready is None or self.unacked is None else self.ready + self.unacked
+        """All messages in the queue."""
+        return None if self.ready is None or self.unacked is None else self.ready + self.unacked + self.dead_lettering
 
 
 class QueueCounter:
@@ -53,7 +55,7 @@ class QueueCounter:
     def __init__(self, broker: Broker, *, patient: bool = False) -> None:
         self.broker = broker
         self.calls = OperationCalls(acting_client(broker))
-        self._statistics_due = time.monotonic() + STATISTICS_INTERVAL_S if patient else 0.0
+        self._patient, self._began = patient, time.monotonic()
         self._lists: dict[tuple[str, str], tuple[float, Any]] = {}
         self._owners: dict[tuple[str, str], str] = {}
         self._connection: Connection | None = None
@@ -86,6 +88,11 @@ class QueueCounter:
         )
         return rows
 
+    def connections(self) -> list[Record]:
+        """Return the name, vhost and client properties of each connection."""
+        columns = "name,vhost,client_properties"
+        return list(self._reuse("connections", "", lambda: self.monitor_read("connections", columns=columns) or ()))
+
     def consumers(self, vhost: str) -> dict[str, list[str]]:
         """Return the connection of each consumer in a vhost, by queue. It is "" until RabbitMQ has reported it."""
 
@@ -114,25 +121,26 @@ class QueueCounter:
         return {**self.queues(vhost).get(name, {}), **record}
 
     def count(self, queue: Record, *, with_unacked: bool = True) -> QueueCount:
-        """Count a queue that `queue` or `queues` has just returned."""
+        """Count a queue that `queue` or `queues` has just returned. Without `with_unacked`, that number may be old."""
         vhost, name, kind = queue["vhost"], queue["name"], queue.get("type", "classic")
         if queue.get("state") in {"down", "crashed", "stopped", "minority"}:
             return QueueCount(None, None, None)
         ready, consumers = self._declare_passively(queue)
         if kind == "stream":
-            self.await_statistics()
+            self.wait_until(lambda: False)
             listed = self.statistics(vhost).get(name, {})
             return QueueCount(listed.get("messages"), 0, listed.get("consumers", consumers), is_live=False)
-        needs_statistics = kind != "classic" and (ready is None or (with_unacked and consumers != 0))
-        if needs_statistics and self.await_statistics():
+        may_be_old = ready is None or (with_unacked and (consumers != 0 or ready != queue.get("messages_ready")))
+        if kind != "classic" and may_be_old and self._sleep(self._began + STATISTICS_INTERVAL_S):
             return self.count(self.queue(vhost, name) or queue, with_unacked=with_unacked)
-        unacked = queue.get("messages_unacknowledged")
+        total, listed_ready, unacked = (queue.get(f"messages{part}") for part in ("", "_ready", "_unacknowledged"))
+        dead_lettering = max(0, (total or 0) - (listed_ready or 0) - (unacked or 0))
         if ready is not None:
-            return QueueCount(ready, unacked, consumers)
-        listed = self.statistics(vhost).get(name, {})
+            return QueueCount(ready, unacked, consumers, dead_lettering)
+        consumers = self.statistics(vhost).get(name, {}).get("consumers")
         # A quorum queue's totals are 0 until its first statistics.
-        ready = queue.get("messages_ready") if kind == "classic" else listed.get("messages_ready")
-        return QueueCount(ready, unacked, listed.get("consumers"), is_live=kind == "classic")
+        is_known = kind == "classic" or self._patient or total
+        return QueueCount(listed_ready if is_known else None, unacked, consumers, dead_lettering, kind == "classic")
 
     def channel(self, vhost: str) -> Channel | None:
         """Return an open channel, or None if Warren can't reach this vhost over AMQP."""
@@ -157,9 +165,15 @@ class QueueCounter:
         except BrokerError:
             return None, None
 
-    def await_statistics(self) -> bool:
-        """Wait until statistics are newer than this counter. Return whether that took any time."""
-        remaining = self._statistics_due - time.monotonic()
+    def wait_until(self, is_reported: Callable[[], bool]) -> None:
+        """Wait until `statistics`, `consumers` or `owner` has caught up, which takes at most two intervals."""
+        deadline = self._began + 2 * STATISTICS_INTERVAL_S
+        while not is_reported() and self._sleep(min(deadline, time.monotonic() + 1)):
+            pass
+
+    def _sleep(self, until: float) -> bool:
+        """Return whether it waited at all."""
+        remaining = until - time.monotonic() if self._patient else 0
         if remaining > 0:
             time.sleep(remaining)
             self._lists.clear()
