@@ -7,6 +7,7 @@ are under way at most, so no more than their letters can be in doubt: one is con
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter, deque
 from collections.abc import Callable
@@ -105,7 +106,8 @@ class Mover:
         self._pages: deque[Page] = deque()
         # Letters that a crash had left in doubt, and that are at their target: to be written down, then forgotten.
         self._arrived: dict[tuple[int, int], SourceLetter] = {}
-        self._began_at = self._paged_at = time.monotonic()
+        self._began_at = time.monotonic()
+        self._paged_at = -math.inf
 
     def run(self) -> None:
         """Move all there is to move. Raises Stop, and BrokerError where a connection or channel ended."""
