@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from typing import Any
 
+from django.db.models import Q
 from django.http import HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
@@ -36,14 +37,14 @@ class Token(Schema):
 def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """Your own tokens, newest first. They are made and revoked on your account's page.
 
-    A token that is limited to one broker lists only tokens for that broker.
+    A token that is limited to one broker doesn't list the tokens for other brokers.
     """
     refuse_unknown(request, PageQuery)
     user = request.user
     assert isinstance(user, User)  # noqa: S101 - the API lets nobody else through
     only_broker_id = rights(request).only_broker_id
     owned = ApiToken.objects.filter(user=user).order_by("-pk")
-    rows = list(owned if only_broker_id is None else owned.filter(broker_id=only_broker_id))
+    rows = list(owned if only_broker_id is None else owned.filter(Q(broker_id=only_broker_id) | Q(broker=None)))
     own = user.token.pk if user.token else None
     return paged(request, query, [_token(row, own) for row in rows[query.span]], len(rows))
 

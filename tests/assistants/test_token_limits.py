@@ -36,7 +36,8 @@ def test_token_for_one_broker_sees_nothing_of_its_owner_elsewhere() -> None:
         changes = Assistant(limited).ask("changes")
         assert "Changes: 1." in changes
         assert "queue.declare" in changes
-        assert {token["name"] for token in Api(admin, limited, Client()).get("/tokens")["items"]} == {"staging"}
+        listed = Api(admin, limited, Client()).get("/tokens")["items"]
+        assert {token["name"] for token in listed} == {"staging", "everything"}
     assert "Changes: 3." in Assistant(unlimited).ask("changes")
     assert Api(admin, unlimited, Client()).get("/tokens")["total"] == 5
 

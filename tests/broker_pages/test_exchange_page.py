@@ -33,8 +33,8 @@ def exchange(broker: Broker, vhost: str, name: str, role: Role = Role.ADMINISTRA
 
 def test_it_shows_the_bindings_at_both_ends_and_the_settings(shop: Broker, vhost: str) -> None:
     page = exchange(shop, vhost, "orders", Role.VIEWER)
-    assert "Leads to 1 To Routing key Arguments mails paid.# region: eu" in page.text
-    assert "Gets from 1 From exchange Routing key Arguments amq.topic exchange shop.# none" in page.text
+    assert "Leads to 1 Leads to To Routing key Arguments mails paid.# region: eu" in page.text
+    assert "Gets from 1 Gets from From exchange Routing key Arguments amq.topic exchange shop.# none" in page.text
     assert "Type topic Features durable Policy none alternate-exchange unrouted" in page.text
     assert not page.links.keys() & {"Bind…", "Unbind…", "Delete…", "Publish…"}
     assert "orders exchange shop.#" in page.follow("amq.topic").text

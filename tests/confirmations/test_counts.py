@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import pika
 import pytest
 from django.utils import timezone
 
@@ -11,12 +12,12 @@ from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import by_command
+from dashboard.accounts.audit import ActRefusedError, by_command
 from dashboard.accounts.models import Role
 from dashboard.acting import operations
 from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, issue_token
 from dashboard.confirmations.models import Confirmation
-from dashboard.queries.operations.losses import count_losses
+from dashboard.queries.operations.losses import count_losses, count_vhost
 from tests.api.conftest import api_of
 from tests.support.builders import make_user
 from tests.support.collected import wait_until
@@ -251,3 +252,25 @@ def test_dead_letters_that_a_quorum_queue_still_holds_are_counted(broker, vhost,
     ):
         preview = operations.preview(by_command(), shop, OPERATIONS[operation], {"vhost": vhost, "name": name})
         assert preview.messages == messages
+
+
+@pytest.mark.faults
+def test_cluster_counts_on_the_leader_and_never_leaves_out_a_down_queue(local_cluster):
+    rabbit = local_cluster.start(2, prometheus=False)
+    shop, second = watched(rabbit), local_cluster.nodes[1]
+    wait_until(
+        lambda: second.amqp_port in [row["port"] for row in rabbit.api("GET", "overview")["listeners"]], 60, "AMQP"
+    )
+    with pika.BlockingConnection(pika.URLParameters(second.amqp)) as connection:
+        fill(connection, "classic", 20)
+        channel = fill(connection, "quorum", 9, x_queue_type="quorum")
+        channel.basic_consume("quorum", lambda *_: None)
+        assert operations.preview(by_command(), shop, DELETE, {"vhost": "/", "name": "quorum"}).messages == 9
+        channel.queue_delete("quorum")
+    local_cluster.kill(2)
+    wait_until(lambda: rabbit.api("GET", "queues")[0].get("state") == "down", 60, "the queue is down")
+    deletion = Step("queue.delete", {"vhost": "/", "name": "classic"})
+    for losses in (count_losses(shop, [deletion]), count_vhost(shop, "/")):
+        assert [(loss.name, loss.messages) for loss in losses] == [("classic", None)]
+    with pytest.raises(ActRefusedError, match=r"is down|unknown number"):
+        operations.run(by_command(), shop, DELETE, deletion.values)

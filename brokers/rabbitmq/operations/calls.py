@@ -77,6 +77,7 @@ class OperationCalls:
         self._require_version(operation)
         record = self.record(operation, values)
         if record is None and operation.deletes:
+            self._refuse_if_down(operation, values)
             raise self._missing(operation, values)
         if step.body is not None:
             return Change(operation, values, record, step.body)
@@ -141,6 +142,12 @@ class OperationCalls:
         if operation.since > OLDEST_VERSION and not operation.is_in(version := self.version()):
             reason = f"this requires RabbitMQ {operation.since[0]}.{operation.since[1]} or later, not {version}"
             raise RejectedError(self.client.endpoint.address, reason)
+
+    def _refuse_if_down(self, operation: Operation, values: Values) -> None:
+        """3.10 returns 404 for a queue whose node is down, but still lists it."""
+        listed = self.read("queues", values["vhost"], columns="name,state") if operation.kind == "queue" else None
+        if {"name": values.get("name"), "state": "down"} in (listed or ()):
+            raise RejectedError(self.client.endpoint.address, f"queue {values['name']} is down")
 
     def _missing(self, operation: Operation, values: Values) -> NotFoundError:
         if operation.kind == "vhost":

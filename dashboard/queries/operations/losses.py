@@ -116,7 +116,7 @@ def _delayed_messages(counter: QueueCounter, vhost: str, name: str) -> Iterator[
     if exchange is not None and exchange.get("type") == "x-delayed-message":
         held, detail = exchange.get("messages_delayed"), "Delayed messages that the exchange holds."
         # The plugin counts only on the node that responds [measured].
-        if len(counter.monitor_read("nodes", columns="name") or ()) != 1:
+        if counter.is_cluster():
             held, detail = None, f"{detail} RabbitMQ can't count them across a cluster."
         yield Loss(counter.broker.name, vhost, name, held, detail=detail, kind="exchange")
 

@@ -15,7 +15,7 @@ from typing import Any, Final, Self
 
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorisedError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorisedError
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record
 from brokers.registry.connections import acting_client, amqp_address, unsealed_clients
@@ -24,7 +24,7 @@ from brokers.registry.models import Broker
 # RabbitMQ's default interval, and a little more.
 STATISTICS_INTERVAL_S: Final = 5.5
 _TOTALS: Final = {"disable_stats": "true", "enable_queue_totals": "true"}
-_COLUMNS: Final = "name,consumers,messages,messages_ready,message_bytes_ready"
+_COLUMNS: Final = "name,consumers,messages,messages_ready,messages_unacknowledged,message_bytes_ready"
 # A vhost's list is reused for this many times as long as it took, so that a large bulk action stays linear.
 _REUSE_FACTOR: Final = 10
 
@@ -57,6 +57,7 @@ class QueueCounter:
         self.calls = OperationCalls(acting_client(broker))
         self._patient, self._began = patient, time.monotonic()
         self._lists: dict[tuple[str, str], tuple[float, Any]] = {}
+        self._is_cluster: bool | None = None
         self._owners: dict[tuple[str, str], str] = {}
         self._connection: Connection | None = None
         self._channel: Channel | None = None
@@ -76,10 +77,24 @@ class QueueCounter:
 
     def queues(self, vhost: str) -> dict[str, Record]:
         """Return a vhost's queues with their totals, by name."""
-        queues: dict[str, Record] = self._reuse(
-            "totals", vhost, lambda: _by_name(self.monitor_read("queues", vhost, **_TOTALS))
-        )
+
+        def read() -> dict[str, Record]:
+            # The list with totals leaves out a classic queue whose node is down [measured on 4.0].
+            every = _by_name(self.monitor_read("queues", vhost, disable_stats="true"))
+            down: dict[str, Record] = {name: {**queue, "state": "down"} for name, queue in every.items()}
+            return down | _by_name(self.monitor_read("queues", vhost, **_TOTALS))
+
+        queues: dict[str, Record] = self._reuse("totals", vhost, read)
         return queues
+
+    def is_cluster(self) -> bool:
+        """Return whether the broker may have more than one node."""
+        if self._is_cluster is None:
+            try:
+                self._is_cluster = len(self.monitor_read("nodes", columns="name") or ()) != 1
+            except (ForbiddenError, UnauthorisedError):
+                self._is_cluster = True
+        return self._is_cluster
 
     def statistics(self, vhost: str) -> dict[str, Record]:
         """Return the statistics of a vhost's queues, by name."""
@@ -114,11 +129,19 @@ class QueueCounter:
 
     def queue(self, vhost: str, name: str) -> Record | None:
         """Return a queue with its totals, or None if it doesn't exist."""
-        record: Record | None = self.calls.read("queues", vhost, name, **_TOTALS)
-        if record is None or "messages_ready" in record or record.get("type") == "stream":
+        try:
+            record: Record | None = self.calls.read("queues", vhost, name, **_TOTALS)
+        except ServerSideError:
+            record = None
+        if record is None:
+            # For a queue whose node is down, 3.10 returns 404 and 4.0 returns 500. Only the list has it.
+            return self.queues(vhost).get(name)
+        if "messages_ready" in record or record.get("type") == "stream":
             return record
         # 3.10 has totals only in the list.
-        return {**self.queues(vhost).get(name, {}), **record}
+        if name not in self.queues(vhost):
+            self._lists.clear()
+        return {**record, **self.queues(vhost).get(name, {})}
 
     def count(self, queue: Record, *, with_unacked: bool = True) -> QueueCount:
         """Count a queue that `queue` or `queues` has just returned. Without `with_unacked`, that number may be old."""
@@ -130,10 +153,13 @@ class QueueCounter:
             self.wait_until(lambda: False)
             listed = self.statistics(vhost).get(name, {})
             return QueueCount(listed.get("messages"), 0, listed.get("consumers", consumers), is_live=False)
-        may_be_old = ready is None or (with_unacked and (consumers != 0 or ready != queue.get("messages_ready")))
-        if kind != "classic" and may_be_old and self._sleep(self._began + STATISTICS_INTERVAL_S):
-            return self.count(self.queue(vhost, name) or queue, with_unacked=with_unacked)
-        total, listed_ready, unacked = (queue.get(f"messages{part}") for part in ("", "_ready", "_unacknowledged"))
+        totals = queue
+        if kind != "classic":
+            must_be_new = ready is None or (with_unacked and consumers != 0)
+            totals, has_waited = self._quorum_totals(queue, ready if with_unacked else None, must_be_new=must_be_new)
+            if has_waited:
+                ready, consumers = self._declare_passively(queue)
+        total, listed_ready, unacked = (totals.get(f"messages{part}") for part in ("", "_ready", "_unacknowledged"))
         dead_lettering = max(0, (total or 0) - (listed_ready or 0) - (unacked or 0))
         if ready is not None:
             return QueueCount(ready, unacked, consumers, dead_lettering)
@@ -141,6 +167,21 @@ class QueueCounter:
         # A quorum queue's totals are 0 until its first statistics.
         is_known = kind == "classic" or self._patient or total
         return QueueCount(listed_ready if is_known else None, unacked, consumers, dead_lettering, kind == "classic")
+
+    def _quorum_totals(self, queue: Record, ready: int | None, *, must_be_new: bool) -> tuple[Record, bool]:
+        """Return a quorum queue's totals, and whether it waited. They are current if they agree with `ready`."""
+        vhost, name = queue["vhost"], queue["name"]
+
+        def is_current(totals: Record) -> bool:
+            return not must_be_new and ready in {None, totals.get("messages_ready")}
+
+        # Only the leader's node has totals. Every other node returns 0.
+        if not queue.get("messages") and self.is_cluster():
+            has_waited = self.wait_until(lambda: is_current(self.statistics(vhost).get(name, {})))
+            return self.statistics(vhost).get(name, {}), has_waited
+        if not is_current(queue) and self._sleep(self._began + STATISTICS_INTERVAL_S):
+            return self._quorum_totals(self.queue(vhost, name) or queue, ready, must_be_new=must_be_new)[0], True
+        return queue, False
 
     def channel(self, vhost: str) -> Channel | None:
         """Return an open channel, or None if Warren can't reach this vhost over AMQP."""
@@ -165,11 +206,12 @@ class QueueCounter:
         except BrokerError:
             return None, None
 
-    def wait_until(self, is_reported: Callable[[], bool]) -> None:
-        """Wait until `statistics`, `consumers` or `owner` has caught up, which takes at most two intervals."""
-        deadline = self._began + 2 * STATISTICS_INTERVAL_S
+    def wait_until(self, is_reported: Callable[[], bool]) -> bool:
+        """Wait at most two intervals for `statistics`, `consumers` or `owner` to catch up. Return whether it waited."""
+        deadline, has_waited = self._began + 2 * STATISTICS_INTERVAL_S, False
         while not is_reported() and self._sleep(min(deadline, time.monotonic() + 1)):
-            pass
+            has_waited = True
+        return has_waited
 
     def _sleep(self, until: float) -> bool:
         """Return whether it waited at all."""
