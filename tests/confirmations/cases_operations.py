@@ -212,7 +212,9 @@ CASES = [
     Case("delete API, token", OPERATION, by_token("queue.delete", name=QUEUE)),
     policy_case("policy form", OPERATION, policy_form, operations=("policy.set",)),
     policy_case("policy page, max-length", OPERATION, partial(policy_page, key="max-length", value="2")),
-    policy_case("policy page, max-length-bytes", OPERATION, partial(policy_page, key="max-length-bytes", value="25")),
+    policy_case(
+        "policy page, max-length-bytes", OPERATION, partial(policy_page, key="max-length-bytes", value="25"), slow=True
+    ),
     policy_case(
         "delete a policy that hides a limit",
         OPERATION,

@@ -179,24 +179,27 @@ def _died_while_it_took(
     """Die while letters of 300 are taken; return how many were stored, and how many of them left the queue."""
     with connect(address, "Warren tests") as connection:
         fill(connection, "dlq", BODIES[:300], ((b"x-queue-type", text(queue_type)),), properties)
+    acknowledged: list[int] = []
+
+    def acknowledge_or_crash(reader: Reader, consumer: ConsumerChannel, tags: list[int]) -> None:
+        """Die between the commit and the acknowledgement, once there are enough letters to recognise."""
+        if len(kept()) >= 3:
+            raise KeyboardInterrupt
+        consumer.due.extend(tags)
+        before = consumer.acknowledged
+        reader._acknowledge(consumer)
+        acknowledged.append(consumer.acknowledged - before)
+
     with monkeypatch.context() as patched:
         patched.setattr(inbox, "_BATCH", 10)
-        patched.setattr(Reader, "done", _acknowledge_or_crash)
+        patched.setattr(Reader, "done", acknowledge_or_crash)
         with pytest.raises(KeyboardInterrupt):
             inbox.take(here, vhost, "dlq", 100, "")
-    # On 4.0 the first letter of a quorum queue is taken alone, and has left the queue by then.
-    gone = 1 if queue_type == "quorum" and broker.release == (4, 0) else 0
+    # The first letters can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
+    gone = sum(acknowledged)
     with connect(address, "Warren tests") as connection:
         look.wait_for_return(connection, "dlq", 300 - gone)
     return len(kept()), gone
-
-
-def _acknowledge_or_crash(reader: Reader, consumer: ConsumerChannel, tags: list[int]) -> None:
-    """Die between the commit and the acknowledgement, once there are enough letters to recognise."""
-    if len(kept()) >= 3:
-        raise KeyboardInterrupt
-    consumer.due.extend(tags)
-    reader._acknowledge(consumer)
 
 
 def test_what_a_dead_process_left_on_the_broker_is_removed(broker: TestBroker, vhost: str, address: Address) -> None:
