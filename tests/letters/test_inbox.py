@@ -180,15 +180,14 @@ def _died_while_it_took(
     with connect(address, "Warren tests") as connection:
         fill(connection, "dlq", BODIES[:300], ((b"x-queue-type", text(queue_type)),), properties)
     acknowledged: list[int] = []
+    done = Reader.done
 
     def acknowledge_or_crash(reader: Reader, consumer: ConsumerChannel, tags: list[int]) -> None:
         """Die between the commit and the acknowledgement, once there are enough letters to recognise."""
         if len(kept()) >= 3:
             raise KeyboardInterrupt
-        consumer.due.extend(tags)
-        before = consumer.acknowledged
-        reader._acknowledge(consumer)
-        acknowledged.append(consumer.acknowledged - before)
+        done(reader, consumer, tags)
+        acknowledged.extend(tags)
 
     with monkeypatch.context() as patched:
         patched.setattr(inbox, "_BATCH", 10)
@@ -196,7 +195,7 @@ def _died_while_it_took(
         with pytest.raises(KeyboardInterrupt):
             inbox.take(here, vhost, "dlq", 100, "")
     # The first letters can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
-    gone = sum(acknowledged)
+    gone = len(acknowledged)
     with connect(address, "Warren tests") as connection:
         look.wait_for_return(connection, "dlq", 300 - gone)
     return len(kept()), gone
