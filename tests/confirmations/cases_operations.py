@@ -153,8 +153,7 @@ class Client:
 def start_blocked_shovel(scene: Scene):
     """Start a shovel that reads the auto-delete queue `orders`, and whose target rejects everything."""
     api, vhost = scene.rabbit.api, scene.vhost
-    if "rabbitmq_shovel_management" not in api("GET", "nodes")[0].get("enabled_plugins", ()):
-        pytest.skip("This broker doesn't have the shovel plugins.")
+    scene.rabbit.skip_without("rabbitmq_shovel_management")
     api("DELETE", f"queues/{vhost}/{QUEUE}")
     api("PUT", f"queues/{vhost}/{QUEUE}", {"durable": True, "auto_delete": True})
     api(

@@ -13,6 +13,7 @@ from tests.support.collected import wait_until
 from tests.support.letters import watched
 
 pytestmark = pytest.mark.django_db(transaction=True)
+PLUGINS = ("rabbitmq_shovel_management", "rabbitmq_federation_management")
 
 
 def local_shovel(vhost):
@@ -21,6 +22,7 @@ def local_shovel(vhost):
 
 
 def test_vhost_administrator_changes_none_of_them_by_gateway_or_rest(broker, vhost):
+    broker.skip_without(*PLUGINS)
     policy = {"pattern": "^none$", "definition": {"max-length": 3}, "apply-to": "queues"}
     objects = {
         f"operator-policies/{vhost}/x": policy,
@@ -52,6 +54,7 @@ def test_vhost_administrator_changes_none_of_them_by_gateway_or_rest(broker, vho
 
 @pytest.mark.slow
 def test_vhost_user_sees_no_remote_end_and_no_node(broker, vhost, with_two_users):
+    broker.skip_without(*PLUGINS)
     row = with_two_users("administrator")
     broker.api("DELETE", f"permissions/{vhost}/{row.username}")
     broker.api("PUT", f"permissions/{vhost}/{row.acting_username}", {"configure": "", "write": "", "read": ""})

@@ -47,6 +47,6 @@ def test_failed_sign_in_of_warren_is_a_bad_gateway(broker, vhost, with_two_users
     broker.delete_user(row.acting_username)
     assert tool.call("GET", f"queues/{vhost}").status_code == 200
     broker.delete_user(row.username)
-    for method, path in (("GET", "users"), ("GET", "queues"), ("GET", "shovels"), ("PUT", f"queues/{vhost}/q")):
+    for method, path in (("GET", "users"), ("GET", "queues"), ("GET", "policies"), ("PUT", f"queues/{vhost}/q")):
         answer = tool.call(method, path, "{}")
         assert (answer.status_code, answer.json()["error"]) == (502, "broker_unavailable"), path

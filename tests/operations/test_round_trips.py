@@ -93,10 +93,6 @@ class Bench:
         self.base = f"/brokers/{watched(rabbit).pk}"
         self.client = signed_in(make_user("root", Role.ADMINISTRATOR))
 
-    def needs(self, plugin):
-        if plugin not in self.rabbit.api("GET", "nodes")[0].get("enabled_plugins", ()):
-            pytest.skip(f"This broker doesn't have {plugin}.")
-
     def form(self, operation, **names):
         page = Page.open(self.client, f"{self.base}/operations/{operation}", vhost=self.vhost, **names)
         assert PASSWORD not in self.client.get(page.address).content.decode()
@@ -148,7 +144,7 @@ def bench(broker, vhost):
 @few
 @given(value=SHOVELS)
 def test_shovel(bench, value):
-    bench.needs("rabbitmq_shovel")
+    bench.rabbit.skip_without("rabbitmq_shovel")
     path = f"parameters/shovel/{bench.vhost}/move"
     bench.rabbit.api("PUT", path, {"value": value})
     page, edit = bench.form("shovel.declare", name="move"), {"delete_after": "queue-length"}
@@ -159,7 +155,7 @@ def test_shovel(bench, value):
 @few
 @given(value=UPSTREAMS)
 def test_upstream(bench, value):
-    bench.needs("rabbitmq_federation")
+    bench.rabbit.skip_without("rabbitmq_federation")
     path = f"parameters/federation-upstream/{bench.vhost}/far"
     bench.rabbit.api("PUT", path, {"value": value})
     page = bench.form("federation_upstream.set", name="far")

@@ -24,6 +24,7 @@ from typing import Any, ClassVar
 from urllib.parse import quote, urlsplit
 
 import pika
+import pytest
 import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker, find_server, installed_version
@@ -80,6 +81,11 @@ class TestBroker:
             time.sleep(0.2)
         assert answer.ok or answer.status_code in expect, f"{method} {path}: {answer.status_code} {answer.text[:500]}"
         return answer.json() if answer.content and answer.ok else None
+
+    def skip_without(self, *plugins: str) -> None:
+        """Skip the test unless these plugins are enabled. The tests' own broker has only a few."""
+        if missing := set(plugins) - set(self.api("GET", "nodes")[0].get("enabled_plugins", ())):
+            pytest.skip(f"This broker doesn't have {', '.join(sorted(missing))}.")
 
     def make_vhost(self, prefix: str = "test") -> str:
         """Make a vhost with a random name and return the name."""
