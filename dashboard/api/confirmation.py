@@ -24,7 +24,7 @@ class Confirmable(StrictSchema):
         "it changes nothing and returns 409.",
     )
     confirmation: str = Field(
-        default="",
+        default_factory=str,
         min_length=1,
         max_length=100,
         description="The token from a dry run of the same request. It works once, within an hour, "
