@@ -141,7 +141,7 @@ def test_it_adds_series_as_one_types_and_compares(
     page.locator("#picked a[href*=unacked]", has_text="=cmd").first.press("Enter")
     page.wait_for_url("**unacked**")
     page.wait_for_selector(f"{PLOT} .main-svg")
-    expect(page.locator("[data-chart-table=explore] tbody tr")).to_have_count(2)
+    expect(page.locator("[data-chart-table=explore] tr")).to_have_count(2)
     page.get_by_role("link", name="Yesterday").click()
     page.wait_for_url("**compare=day**")
     page.wait_for_selector(f"{PLOT} .main-svg")
@@ -149,9 +149,9 @@ def test_it_adds_series_as_one_types_and_compares(
     page.wait_for_function(
         "() => document.querySelector('[data-chart=explore]').data?.some((one) => one.name.endsWith(', yesterday'))"
     )
-    page.locator("[data-chart-table=explore] tbody tr").nth(1).get_by_role("link", name="Remove").click()
+    page.locator("[data-chart-table=explore] tr").nth(1).get_by_role("link", name="Remove").click()
     page.wait_for_url(lambda url: "unacked" not in url)
-    expect(page.locator("[data-chart-table=explore] tbody tr")).to_have_count(1)
+    expect(page.locator("[data-chart-table=explore] tr")).to_have_count(1)
 
 
 def test_a_zoom_outlives_another_series_a_comparison_and_a_note(
