@@ -17,21 +17,20 @@ from tests.support.postgres import Postgres
 pytestmark = pytest.mark.slow
 
 _ROOT = Path(__file__).resolve().parents[2]
-_RELEASED = "d5c33e8"
 _HOUSE = str(Path(__file__).with_name("old_house.py"))
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The code of the released version."""
+@pytest.fixture(scope="module", params=["d5c33e8", "5bc6b26d"])
+def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The code of the oldest and of the newest released version."""
     found = subprocess.run(
-        ["git", "archive", _RELEASED, "manage.py", "brokers", "dashboard", "tests"],
+        ["git", "archive", request.param, "manage.py", "brokers", "dashboard", "tests"],
         cwd=_ROOT,
         capture_output=True,
         check=False,
     )
     if found.returncode != 0:
-        pytest.skip(f"This checkout has no history back to {_RELEASED}.")
+        pytest.skip(f"This checkout has no history back to {request.param}.")
     folder = tmp_path_factory.mktemp("released")
     with tarfile.open(fileobj=io.BytesIO(found.stdout)) as archive:
         archive.extractall(folder, filter="data")
