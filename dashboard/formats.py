@@ -1,8 +1,7 @@
-"""Figures and times as every page, cell and sentence shows them: pure functions from a number to a text.
+"""Number and time formats for every page, cell and message.
 
-The figure always stands in the same few shapes, so that a column can be read downwards: `32,949`, `42.1`, `794 s`,
-`7 min 11 s`, `72 MiB`, `0.9 %`, `23 Nov 03:04`. What is not known (NaN, infinity) is `—`; why it is not known is the
-caller's to say. Where rounding hides something, `exact_*` has the whole figure for hover and focus, else it is empty.
+Unknown values (NaN, infinity) are shown as `—`; the caller explains why. When a format rounds, the matching `exact_*`
+function returns the full value for a tooltip, and an empty string otherwise.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ def exact_count(value: float) -> str:
 
 
 def rate(value: float) -> str:
-    """Three digits, a second: `0.4`, `42.1`, `118`, `1,180`; below a tenth `0.04`, below a hundredth `<0.01`."""
+    """Format a rate without its unit: `<0.01`, `0.04`, `0.4`, `42.1`, `1,180`."""
     if not math.isfinite(value):
         return UNKNOWN
     magnitude = abs(value)
@@ -58,25 +57,30 @@ def rate(value: float) -> str:
     return _signed(f"{value:.2f}") if magnitude < 0.095 else _three_digits(value)
 
 
+def per_second(value: float) -> str:
+    """Format a rate with its unit: `4.6/s`."""
+    return f"{rate(value)}/s" if math.isfinite(value) else UNKNOWN
+
+
 def exact_rate(value: float) -> str:
     """Return the whole number where `rate` shortens it to millions, else nothing: `52,301,877`."""
     return exact_count(value)
 
 
 def percent(share: float) -> str:
-    """Say a share of 1: `61 %`, below ten `0.9 %`, and never `0 %` or `100 %` of what is neither."""
+    """Format a fraction: `61%`, `0.9%`. Only exactly 0 and 1 are shown as `0%` and `100%`."""
     if not math.isfinite(share):
         return UNKNOWN
     hundredths = share * 100
     if share == 0:
-        return "0 %"
+        return "0%"
     if 0 < hundredths < 0.05:
-        return "<0.1 %"
+        return "<0.1%"
     if hundredths < 9.95:
-        return _signed(f"{hundredths:.1f} %")
+        return _signed(f"{hundredths:.1f}%")
     if 99.5 <= hundredths < 100:
-        return f"{min(hundredths, 99.9):.1f} %"
-    return f"{hundredths:,.0f} %"
+        return f"{min(hundredths, 99.9):.1f}%"
+    return f"{hundredths:,.0f}%"
 
 
 def size(value: float) -> str:
@@ -98,7 +102,7 @@ def exact_size(value: float) -> str:
 
 
 def lag(seconds_behind: float) -> str:
-    """Seconds, since rules are in seconds: `3.2 s`, `794 s`, `7,943 s`; hours from 10 h up: `11 h`."""
+    """Format consumer lag: `3.2 s`, `42 s`, `13 min 14 s`, `2 h 12 min`."""
     if not math.isfinite(seconds_behind):
         return UNKNOWN
     behind = max(0.0, seconds_behind)
@@ -108,8 +112,7 @@ def lag(seconds_behind: float) -> str:
         return "<0.1 s"
     if behind < 9.95:
         return f"{behind:.1f} s"
-    rounded = round(behind)
-    return f"{rounded:,} s" if rounded < 10 * _HOUR else f"{rounded // _HOUR:,} h"
+    return duration(round(behind))
 
 
 def drain(seconds_left: float) -> str:

@@ -364,7 +364,7 @@ function lineEnds(figure, points, theme, top, plot) {
     if (value === null) continue;
     const at = trace.stacked ? stacked(figure, trace, points).at(-1) : value;
     if (at === null) continue;
-    ends.push({ trace, text: shape(value).replace(" /s", ""), y: tall - (at / top) * tall });
+    ends.push({ trace, text: shape(value).replace("/s", ""), y: tall - (at / top) * tall });
   }
   ends.sort((one, other) => one.y - other.y);
   const height = 15;
@@ -403,7 +403,7 @@ function roomAtEnd(figure, theme) {
   const names = figure.traces.map((trace) => widthOf(nameAtEnd(trace.name), theme.font));
   return Math.max(
     104,
-    23 + widthOf(`${formatter(figure.axis)(12345).replace(" /s", "")}\u00a0`, theme.font) + Math.max(...names),
+    23 + widthOf(`${formatter(figure.axis)(12345).replace("/s", "")}\u00a0`, theme.font) + Math.max(...names),
   );
 }
 

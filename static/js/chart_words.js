@@ -34,9 +34,9 @@ function seconds(value) {
 
 function share(value) {
   const hundredths = value * 100;
-  if (hundredths > 0 && hundredths < 0.05) return "<0.1 %";
-  if (hundredths >= 99.5 && hundredths < 100) return `${tenth.format(Math.min(hundredths, 99.9))} %`;
-  return `${(value !== 0 && Math.abs(hundredths) < 9.95 ? tenth : whole).format(hundredths)} %`;
+  if (hundredths > 0 && hundredths < 0.05) return "<0.1%";
+  if (hundredths >= 99.5 && hundredths < 100) return `${tenth.format(Math.min(hundredths, 99.9))}%`;
+  return `${(value !== 0 && Math.abs(hundredths) < 9.95 ? tenth : whole).format(hundredths)}%`;
 }
 
 // Figures that are stocks but not whole, as means are, keep a decimal while they are small.
@@ -50,7 +50,7 @@ const WORDS = {
 const worded = (words) => (value) => words[Math.round(value)] ?? String(value);
 
 const SHAPES = {
-  flow: (value) => `${value < 0 ? `\u2212${rate(-value)}` : rate(value)} /s`,
+  flow: (value) => `${value < 0 ? `\u2212${rate(-value)}` : rate(value)}/s`,
   bytes: size,
   seconds,
   share,

@@ -81,7 +81,7 @@ def test_it_shows_what_fires_with_its_value_of_now(shop, admin):
     assert "Alerts 1 firing" in said
     assert "payments on shop" in said
     assert "Waits long on capture" in said
-    assert "794 s" in said
+    assert "13 min 14 s" in said
     html = page.content.decode()
     assert f"/brokers/{shop.pk}/queue?vhost=payments&amp;name=capture" in html
     assert "name=capture.dlq" in html
@@ -196,7 +196,7 @@ def test_live_frames_say_what_the_page_says(shop, admin):
     rule = make_rule("Waits long")
     fire(rule, shop, "payments", "capture")
     view = TOPICS["alerts"].view(rights_of(make_user("x", Role.VIEWER)), {"tab": ""}, zone_named(""), now_ms())
-    assert view.cells[f"a.{rule.pk}.{shop.pk}.loud.value"].text == "794 s"
+    assert view.cells[f"a.{rule.pk}.{shop.pk}.loud.value"].text == "13 min 14 s"
     fire(rule, shop, "birch", "stock", slot=2, state=AlertPhase.PENDING, fired_ms=None)
     assert "Pending 1" in words(admin.get("/alerts/pending"))
     assert "stock" in words(admin.get("/alerts/pending"))
@@ -211,7 +211,7 @@ def test_it_begins_with_ready_rules(shop, admin):
     said = words(admin.get("/alerts"))
     assert "No rules yet: start with these" in said
     # What a rule would say now stands beside it.
-    assert re.search(r"Messages wait too long warning .*?2 queues now: capture \(7,940 s\), stock \(4,000 s\)", said)
+    assert re.search(r"Messages wait too long warning .*?2 queues now: capture \(2 h 12 min\), stock \(1 h 06 min\)", said)
     admin.post("/alerts/templates", {"template": ["2", "99"]})
     assert [rule.name for rule in Rule.objects.all()] == ["Messages wait too long"]
     assert "queues" in words(admin.get("/alerts/rules"))

@@ -41,11 +41,11 @@ def test_a_queue_leads_to_a_rule_that_can_be_saved_at_once(shop, admin):
     assert link in page
     form = admin.get(link.replace("&amp;", "&"))
     assert "1 queue matches now: pay.in." in words(form)
-    assert 'placeholder="Time lag above 300 s on pay.in"' in form.content.decode()
+    assert 'placeholder="Time lag above 5 min on pay.in"' in form.content.decode()
     assert not form.context["form"]["clear"].value()
     assert admin.post("/alerts/rules/new", ASKED | {"threshold": "300", "vhost": "v"}).url == "/alerts/rules"
     rule = Rule.objects.get()
-    assert (rule.name, rule.above, rule.for_ms) == ("Time lag above 300 s on pay.*", 300, 0)
+    assert (rule.name, rule.above, rule.for_ms) == ("Time lag above 5 min on pay.*", 300, 0)
     # What it has and the form has not stays.
     Rule.objects.update(enabled=False)
     admin.post(f"/alerts/rules/{rule.pk}", ASKED | {"name": "Slow", "for": "90s"})
@@ -70,7 +70,7 @@ def test_it_is_tested_on_what_was_stored(shop, admin):
     # It claims nothing of the 23 hours that it has no figures of.
     assert "It would have fired once in the 1 h of history." in said
     assert "for 10 min" in said
-    assert "pay.in on shop, up to 700 s" in said
+    assert "pay.in on shop, up to 11 min 40 s" in said
     assert "It would not have fired" in words(admin.get("/alerts/rules/past", ASKED | {"threshold": "900"}))
     assert "Nothing matches" in words(admin.get("/alerts/rules/past", ASKED | {"object": "none"}))
     below = ASKED | {"measure": "queue.ready", "compare": "below", "threshold": "5", "object": ""}
@@ -127,7 +127,7 @@ def test_a_save_does_not_undo_what_somebody_else_saved_meanwhile(admin):
         refused = admin.post(address, ASKED | opened | {"threshold": "300", "note": "Look here."} | wrong)
         assert refused.status_code == 422
         assert "anna changed this rule while you edited it" in words(refused)
-        assert "The rule is now “Slow”: time lag above 120 s, on queues pay.*; warning;" in words(refused)
+        assert "The rule is now “Slow”: time lag above 2 min, on queues pay.*; warning;" in words(refused)
         assert "Look here." in words(refused)
         assert 'name="threshold" value="300"' in refused.content.decode()
     rule.refresh_from_db()

@@ -60,5 +60,5 @@ def test_it_lists_channels_and_counts_the_others(number: int) -> None:
     told = Publishers(1_000, 60, channels[:number], channels[:number], number)
     shown, _ = publishing(facts(), PollState(publishers=encode(told)), dt.UTC)
     assert shown.waiting[0].figure == "40"
-    assert shown.bare[0].figure == "1.5 /s"
+    assert shown.bare[0].figure == "1.5/s"
     assert len(shown.bare) + shown.bare_more == number

@@ -44,7 +44,7 @@ def test_it_never_rounds_to_nothing_or_to_all(bare_page: Callable[..., Page]) ->
             return [0, 0.0004, 0.054, 0.5, 0.9996, 1].map(formatter('share')).concat(formatter('flow')(0.000278));
         }"""
     )
-    assert texts == ["0 %", "<0.1 %", "5.4 %", "50 %", "99.9 %", "100 %", "<0.01 /s"]
+    assert texts == ["0%", "<0.1%", "5.4%", "50%", "99.9%", "100%", "<0.01/s"]
 
 
 def test_moments_are_shown_by_the_clock_of_their_time(bare_page: Callable[..., Page]) -> None:

@@ -40,7 +40,7 @@ def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures
     ("found", "word", "says"),
     [
         (of(ConsumerState.IDLE), "Idle", "Nothing enters and nothing is there."),
-        (of(publish_rate=42.1, ack_rate=42.1), "Keeping up", "42.1 /s enter and 42.1 /s leave; nothing waits."),
+        (of(publish_rate=42.1, ack_rate=42.1), "Keeping up", "42.1/s enter and 42.1/s leave; nothing waits."),
         (of(ready=9, publish_rate=5, ack_rate=5), "Keeping up", "9 messages wait."),
         (
             of(ready=900, publish_rate=42, ack_rate=118, growth=-800),
@@ -50,7 +50,7 @@ def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures
         (
             of(ConsumerState.FALLING_BEHIND, ready=900, publish_rate=42, ack_rate=4, growth=800),
             "Falling behind",
-            "900 messages are there, 800 more a minute: 42.0 /s enter and 4.0 /s leave.",
+            "900 messages are there, 800 more a minute: 42.0/s enter and 4.0/s leave.",
         ),
         (
             of(ConsumerState.STALLED, ready=12, unacked=8, consumers=2, prefetch=8),
@@ -67,7 +67,7 @@ def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures
             "Stopped",
             "12 messages wait and nobody is subscribed: nothing leaves.",
         ),
-        (of(NAN, ready=1, consumers=0, publish_rate=3), "Stopped", "nothing leaves, and 3.0 /s enter."),
+        (of(NAN, ready=1, consumers=0, publish_rate=3), "Stopped", "nothing leaves, and 3.0/s enter."),
         (of(NAN, ready=NAN, unacked=NAN), "Unknown", "shop has not told its figures in the last 5 min."),
         (
             of(ConsumerState.STALLED, QueueDetail(type="classic", state="paused"), ready=3),

@@ -44,7 +44,7 @@ def test_letters_are_tried_and_then_replayed(
         expect(page.get_by_role("heading", name="Cancel the replay?")).to_be_visible()
         page.get_by_role("button", name="Continue").click()
         expect(badge).to_have_text("Done", timeout=150_000)
-        expect(page.locator("[data-live='page.share']").first).to_have_text("100 %")
+        expect(page.locator("[data-live='page.share']").first).to_have_text("100%")
         assert (shop.count("work"), shop.count("dead")) == (60, 0)
         page.get_by_role("link", name="Replays").first.click()
         expect(page.locator("tbody tr").first).to_contain_text("60 of 60")

@@ -191,7 +191,7 @@ def test_live_frames_say_what_the_page_says(watched_broker, vhost, shop, admin):
     rights = rights_of(make_user("mara", Role.VIEWER))
     zone = zone_named("")
     shown = TOPICS["replay"].view(rights, {"replay": job.pk}, zone, job.ended_ms)
-    assert (shown.cells["page.confirmed"].text, shown.cells["page.share"].text) == ("1", "100 %")
+    assert (shown.cells["page.confirmed"].text, shown.cells["page.share"].text) == ("1", "100%")
     listed = TOPICS["replays"].view(rights, {}, zone, job.ended_ms)
     assert listed.cells[f"r.{job.pk}.state"].text == "Done"
 

@@ -88,16 +88,16 @@ def test_it_gives_rates_three_digits(value: float, text: str) -> None:
         (0.02, "<0.1 s"),
         (3.24, "3.2 s"),
         (9.96, "10 s"),
-        (794, "794 s"),
-        (7_943, "7,943 s"),
-        (35_999.4, "35,999 s"),
+        (794, "13 min 14 s"),
+        (7_943, "2 h 12 min"),
+        (35_999.4, "9 h 59 min"),
         (35_999.7, "10 h"),
         (147_600, "41 h"),
         (-2, "0 s"),
         (math.nan, "—"),
     ],
 )
-def test_it_keeps_lag_in_seconds_since_rules_are_in_seconds(value: float, text: str) -> None:
+def test_lag_is_a_duration(value: float, text: str) -> None:
     assert formats.lag(value) == text
 
 
@@ -162,15 +162,15 @@ def test_it_gives_sizes_in_binary_units(value: float, text: str, exact: str) -> 
 @all_cases(
     ("value", "text"),
     [
-        (0, "0 %"),
-        (0.0001, "<0.1 %"),
-        (0.009, "0.9 %"),
-        (0.0996, "10 %"),
-        (0.61, "61 %"),
-        (0.997, "99.7 %"),
-        (0.99999, "99.9 %"),
-        (1, "100 %"),
-        (1.2, "120 %"),
+        (0, "0%"),
+        (0.0001, "<0.1%"),
+        (0.009, "0.9%"),
+        (0.0996, "10%"),
+        (0.61, "61%"),
+        (0.997, "99.7%"),
+        (0.99999, "99.9%"),
+        (1, "100%"),
+        (1.2, "120%"),
         (math.nan, "—"),
     ],
 )
@@ -215,7 +215,7 @@ def test_it_writes_every_number_as_a_figure_or_as_unknown(value: float) -> None:
 @given(figures)
 def test_it_never_shows_nothing_where_there_is_something(value: float) -> None:
     for text in (formats.rate(value), formats.percent(value), formats.lag(value), formats.seconds(value)):
-        assert (text.split()[0] == "0") == (value == 0)
+        assert (text.split()[0].removesuffix("%") == "0") == (value == 0)
 
 
 @given(figures)
@@ -238,7 +238,7 @@ def test_it_keeps_the_order_of_what_it_shortens(one: float, other: float) -> Non
     less, more = sorted((one, other))
     if (less >= 1e7) == (more >= 1e7):
         assert number(formats.count(less)) <= number(formats.count(more))
-    if more < 10 * 3600 - 1 and less >= 0.05:
+    if more < 59 and less >= 0.05:
         assert number(formats.lag(less)) <= number(formats.lag(more))
 
 

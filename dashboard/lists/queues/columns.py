@@ -190,7 +190,7 @@ _ALL: tuple[QueueColumn, ...] = (
     _measured(
         "prefetch_used",
         "Prefetch",
-        "Share of the consumers’ prefetch limit in use. At 100 % they receive no more messages.",
+        "Share of the consumers’ prefetch limit in use. At 100% they receive no more messages.",
         _share,
         usual=False,
     ),

@@ -97,6 +97,6 @@ def _line(figures: LoadFigures, seconds: int) -> str:
     latency = " / ".join("?" if ms is None else f"{ms:.1f}" for ms in (figures.p50_ms, figures.p95_ms, figures.p99_ms))
     nacked = f", {figures.nacked:,} nacked" if figures.nacked else ""
     return (
-        f"sent {figures.sent / seconds:>8,.0f} /s{nacked}, received {figures.received / seconds:>8,.0f} /s, "
+        f"sent {figures.sent / seconds:>8,.0f}/s{nacked}, received {figures.received / seconds:>8,.0f}/s, "
         f"latency {latency} ms (median / p95 / p99)"
     )

@@ -144,6 +144,6 @@ def written(kind: Kind, name: str, value: float) -> str:
         return formats.size(value)
     if unit == "ratio":
         return formats.percent(value)
-    suffix = {"s": " s", "/s": " /s", "/min": " /min"}.get(scale_of(kind, name).suffix, "")
+    suffix = {"s": " s", "/s": "/s", "/min": "/min"}.get(scale_of(kind, name).suffix, "")
     number = f"{value:,.0f}" if abs(value) >= 10 or value == round(value) else f"{value:,.3g}"
     return f"{number.replace('-', '−')}{suffix}"

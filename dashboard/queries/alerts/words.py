@@ -125,7 +125,7 @@ def label(rule: Rule) -> str:
 
 
 def value_text(rule: Rule, value: float) -> str:
-    """Write a value of a rule's measure with its unit: `794 s`, `12,345 messages`, `61 %`, `20 GiB`."""
+    """Write a value of a rule's measure with its unit: `13 min 14 s`, `12,345 messages`, `61%`, `20 GiB`."""
     spec = measure(Kind(rule.kind), rule.measure)
     unit = spec.unit if spec else "s"
     if abs(value) >= _NEVER:

@@ -226,7 +226,7 @@ def _flow_sentence(facts: BrokerFacts) -> str:
     entered, left, grown = facts.total("publish_rate"), facts.total("ack_rate"), grows(facts)
     if not facts.fresh or math.isnan(entered) or math.isnan(left) or max(entered, left) < 0.05:
         return ""
-    moves = f"{formats.rate(entered)} /s published, {formats.rate(left)} /s acknowledged"
+    moves = f"{formats.rate(entered)}/s published, {formats.rate(left)}/s acknowledged"
     if math.isnan(grown):
         return f"{moves}."
     if abs(grown) < 0.5:
@@ -297,14 +297,14 @@ def _confirmed(facts: BrokerFacts) -> str:
         return ""
     if expected < 0.05:
         return "no publisher uses confirms"
-    return f"{formats.rate(confirmed)} of {formats.rate(expected)} /s confirmed"
+    return f"{formats.rate(confirmed)} of {formats.rate(expected)}/s confirmed"
 
 
 def _unroutable(facts: BrokerFacts) -> str:
     returned, dropped = facts.total("return_rate"), facts.total("drop_rate")
     if not facts.fresh or math.isnan(returned) or math.isnan(dropped):
         return ""
-    return f"unroutable {formats.rate(returned + dropped)} /s"
+    return f"unroutable {formats.rate(returned + dropped)}/s"
 
 
 def _vhost_state(facts: BrokerFacts, vhost: VhostFigures) -> Cell:

@@ -139,5 +139,5 @@ def _waiting(publisher: Publisher) -> ListedChannel:
 
 
 def _bare(publisher: Publisher) -> ListedChannel:
-    rate = formats.UNKNOWN if publisher.rate is None else f"{formats.rate(publisher.rate)} /s"
+    rate = formats.UNKNOWN if publisher.rate is None else f"{formats.rate(publisher.rate)}/s"
     return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", rate)

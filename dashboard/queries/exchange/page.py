@@ -117,5 +117,5 @@ def _facts(exchange: Mapping[str, Any]) -> list[tuple[str, str]]:
         ("Features", ", ".join(features) or "none"),
         ("Policy", exchange.get("policy") or "none"),
         *((str(name), value_text(value)) for name, value in sorted(arguments.items())),
-        *((label, f"{formats.rate(rate)} /s") for label, rate in rates.items() if rate is not None),
+        *((label, f"{formats.rate(rate)}/s") for label, rate in rates.items() if rate is not None),
     ]

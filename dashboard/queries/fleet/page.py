@@ -223,7 +223,7 @@ def figures(all_facts: Sequence[BrokerFacts], zone: dt.tzinfo) -> Cells:
     cells["page.publish.spark"] = _line(summed_spark(fresh, "publish_rate"))
     confirmed = _total(seen_whole, "confirm_rate")
     cells["page.publish.detail"] = Cell(
-        text=f"confirmed {formats.rate(confirmed)} /s" if seen_whole and not math.isnan(confirmed) else without
+        text=f"confirmed {formats.rate(confirmed)}/s" if seen_whole and not math.isnan(confirmed) else without
     )
     cells["page.ack"] = cell_of.rate(sums["ack_rate"], why("ack_rate"))
     cells["page.ack.spark"] = _line(summed_spark(fresh, "ack_rate"))

@@ -35,7 +35,7 @@ def settings(load: Load) -> dict[str, str]:
         "Queue type": load.queue_type,
         "Producers": str(load.producers),
         "Consumers": str(load.consumers),
-        "Rate": f"{load.rate:,} /s per producer" if load.rate else "no limit",
+        "Rate": f"{load.rate:,}/s per producer" if load.rate else "no limit",
         "Messages": f"{formats.size(load.size)}, {'persistent' if load.is_persistent else 'transient'}",
         "Confirms": f"up to {load.window:,} unconfirmed" if load.window else "off",
         "Acknowledgements": "automatic" if load.auto_ack else "manual",
@@ -49,7 +49,7 @@ def results(run: LoadRun) -> dict[str, str]:
     total = run.total
     if total is None:
         return dict.fromkeys(_RESULTS, UNKNOWN)
-    rates = [f"{formats.rate(count / run.elapsed_s)} /s" for count in (total.sent, total.received)]
+    rates = [f"{formats.rate(count / run.elapsed_s)}/s" for count in (total.sent, total.received)]
     latencies = [
         UNKNOWN if ms is None else milliseconds(ms)
         for ms in (total.p50_ms, total.p95_ms, total.p99_ms, total.confirm_p99_ms)

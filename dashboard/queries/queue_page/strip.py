@@ -156,4 +156,4 @@ def balance(entered: float, left: float) -> str:
     difference = left - entered
     if abs(difference) < max(0.5, 0.02 * max(entered, left)):
         return "as much as published"
-    return f"{formats.rate(abs(difference))} /s {'more' if difference > 0 else 'less'} than published"
+    return f"{formats.rate(abs(difference))}/s {'more' if difference > 0 else 'less'} than published"

@@ -116,7 +116,7 @@ def _count(number: float) -> str:
 def _rate(number: float) -> str:
     if math.isnan(number):
         return "an unknown number"
-    return f"{number:,.0f} /s" if number == 0 or number >= 99.95 else f"{number:.1f} /s" if number >= 0.1 else "<0.1 /s"
+    return f"{number:,.0f}/s" if number == 0 or number >= 99.95 else f"{number:.1f}/s" if number >= 0.1 else "<0.1/s"
 
 
 def _span(seconds: float) -> str:

@@ -109,7 +109,7 @@ class Progress:
             sentence = f"{formats.count(self.taken)} of {counted(self.expected)}"
         if self.state != JobState.RUNNING or self.pace <= 0:
             return sentence
-        pace = f"{formats.rate(self.pace)} /s"
+        pace = f"{formats.rate(self.pace)}/s"
         if self.waiting:
             return f"{sentence}, {formats.duration(self.waiting / self.pace + 1)} left at {pace}"
         return f"{sentence}, {pace}"
