@@ -17,7 +17,6 @@ from dashboard.ids import id_of, number_of
 from dashboard.queries.alerts.visible_alerts import reads_rules
 
 _HOUR_MS = 3_600_000
-DURATIONS = (("1", "1 hour"), ("4", "4 hours"), ("24", "1 day"), ("168", "7 days"))
 
 
 class SilenceForm(Form):
@@ -25,26 +24,26 @@ class SilenceForm(Form):
 
     document: acting.SilenceDocument
 
-    vhost = fields.Text("Vhost", "Blank: all.", strip=False, mono=True, attrs={"maxlength": 255})
+    vhost = fields.Text("Vhost", "Leave blank for all vhosts.", strip=False, mono=True, attrs={"maxlength": 255})
     object = fields.Text(
-        "Queue, node or exchange", "A pattern such as payments.*; blank: all.", mono=True, attrs={"maxlength": 255}
+        "Queue, exchange or node", "A name or pattern, such as payments.*. Leave blank for all.", mono=True, attrs={"maxlength": 255}
     )
-    starts = fields.Moment("From", "Blank: now.")
-    ends = fields.Moment("Until", latest=True, attrs={"required": True})
+    starts = fields.Moment("Start", "Leave blank to start now.")
+    ends = fields.Moment("End", latest=True, attrs={"required": True})
     hours = fields.Text()
-    reason = fields.Text("Why", attrs={"maxlength": 2000})
+    reason = fields.Text("Reason", attrs={"maxlength": 2000})
 
     def __init__(self, rights: Rights, data: QueryDict | None = None) -> None:
         super().__init__(None if data is None else data.dict() | QueryDict(data.get("what")).dict())
         self.rights = rights
         operated = {scope.broker_id for scope in rights.scopes if scope.role >= Role.OPERATOR}
-        self.brokers = [("", "all brokers")] if rights.may(Role.OPERATOR) else []
+        self.brokers = [("", "All brokers")] if rights.may(Role.OPERATOR) else []
         self.brokers += [
             (str(one.pk), one.name) for one in Broker.objects.order_by("name") if operated & {None, one.pk}
         ]
         self.rules = list(Rule.objects.order_by("name").values_list("pk", "name")) if reads_rules(rights) else []
         self.fields["broker"] = fields.OpenChoice("Broker", choices=self.brokers)
-        self.fields["rule"] = fields.OpenChoice("Rule", choices=[("", "all rules"), *self.rules])
+        self.fields["rule"] = fields.OpenChoice("Rule", choices=[("", "All rules"), *self.rules])
 
     def clean(self) -> None:
         """Build the document."""
@@ -54,9 +53,9 @@ class SilenceForm(Form):
             ends_ms = (starts_ms or leases.now_ms()) + hours * _HOUR_MS
         broker_id = id_of(data["broker"]) if data["broker"] else None
         if broker_id is not None and not data["vhost"] and not self.rights.may(Role.OPERATOR, broker_id):
-            self.add_error("vhost", "Enter one of the vhosts that you operate.")
+            self.add_error("vhost", "Enter a vhost in which you have the operator role.")
         if ends_ms is None:
-            self.add_problems({"ends": "Enter a day and a time."})
+            self.add_problems({"ends": "Enter a date and time."})
         elif not self.errors:
             self.document = acting.SilenceDocument(
                 reason=data["reason"],

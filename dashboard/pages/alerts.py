@@ -22,7 +22,7 @@ from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import require, rule_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
-from dashboard.forms.silence import DURATIONS, SilenceForm
+from dashboard.forms.silence import SilenceForm
 from dashboard.ids import number_of
 from dashboard.queries.alerts.history import history
 from dashboard.queries.alerts.lists import channel_rows, rule_rows, sees_silence, silence_rows
@@ -53,8 +53,7 @@ def _show(request: HttpRequest, tab: Tab, *, status: int = 200, **more: Any) -> 
         "now_ms": now_ms,
         "may_change": rights.administers_all,
         "may_silence": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
-        "durations": DURATIONS,
-    }
+        }
     if reads and tab in {Tab.FIRING, Tab.RULES}:
         rows = rule_rows(now_ms)
         context["rules"] = rows[:_RULES_BESIDE] if tab is Tab.FIRING else rows

@@ -149,9 +149,9 @@ def test_acknowledging_a_card_leaves_what_is_held_back_by_a_cause(shop, admin):
     # One began before the node went down, and stands for itself.
     fire(rule, shop, "payments", "capture", slot=0, began_ms=now - 900_000)
     fire(rule, shop, "payments", "capture.dlq", slot=1, began_ms=now - 200_000)
-    assert "1 more alert is held back" in words(admin.get("/alerts"))
+    assert "1 more alert is suppressed" in words(admin.get("/alerts"))
     assert acknowledge_card(admin, "payments on shop") == {"capture"}
-    assert "1 more alert is held back" in words(admin.get("/alerts"))
+    assert "1 more alert is suppressed" in words(admin.get("/alerts"))
 
 
 def test_acknowledging_a_card_leaves_what_another_card_shows(shop, admin):
@@ -171,8 +171,8 @@ def test_what_follows_from_a_cause_stands_below_it(shop, admin):
     fire(rule, shop, "payments", "capture", slot=0)
     fire(rule, shop, "birch", "stock", slot=2)
     said = words(admin.get("/alerts"))
-    assert "2 more alerts are held back: the cause is above Waits long (2)" in said
-    assert said.index("No answer on shop") < said.index("held back: the cause")
+    assert "2 more alerts are suppressed by the alert above Waits long (2)" in said
+    assert said.index("No answer on shop") < said.index("suppressed by")
 
 
 def test_people_see_the_alerts_of_their_vhosts_alone(shop):

@@ -49,7 +49,7 @@ def test_a_silence_from_an_alert_covers_its_object_alone(admin, name):
     shop, rule = make_broker("shop"), make_rule("Waits long")
     alert = fire(rule, shop, "payments", name)
     page = admin.get("/alerts").content.decode()
-    what = unescape(re.search(r'<option value="(rule=[^"]*)"', page)[1])
+    what = unescape(re.search(r'name="what" value="([^"]*)" checked', page)[1])
     admin.post("/alerts/silence", {"broker": shop.pk, "what": what, "hours": "1", "reason": "known"})
     silence = Silence.objects.get()
     assert covers(silence, alert)

@@ -53,7 +53,7 @@ class FiringRow:
     icon: str
     tone: str
     count: int
-    # Where they are several: `12 queues`, `12 queues of 3 vhosts`.
+    # Where they are several: `12 queues`, `12 queues in 3 vhosts`.
     several: str
     objects: tuple[FiringObject, ...]
     says: str
@@ -77,6 +77,14 @@ class FiringRow:
         """The address of a runbook, where the rule's note is one."""
         note = self.rule.note.strip()
         return note if note.startswith(("https://", "http://")) and len(note.split()) == 1 else ""
+
+    @property
+    def silence_label(self) -> str:
+        """What a silence with `fields` covers. For several objects that is the rule, in their vhost if they share one."""
+        if self.count == 1:
+            return f"This alert only ({self.first.name})"
+        vhost = next(iter(self.vhosts)) if len(self.vhosts) == 1 else ""
+        return f"This rule in vhost {visible(vhost)}" if vhost else "This rule on this broker"
 
     @property
     def more(self) -> int:
@@ -208,7 +216,7 @@ def _worst_first(rule: Rule, kind: Kind, snapshot: LatestSnapshot | None, alerts
 
 def _several(kind: Kind, count: int, vhosts: frozenset[str]) -> str:
     number = plural(kind, count)
-    return f"{number} of {formats.count(len(vhosts))} vhosts" if len(vhosts) > 1 and kind is not Kind.VHOST else number
+    return f"{number} in {formats.count(len(vhosts))} vhosts" if len(vhosts) > 1 and kind is not Kind.VHOST else number
 
 
 def _object(row_key: str, alert: Alert, letters: Mapping[tuple[str, str], str]) -> FiringObject:
@@ -272,4 +280,4 @@ def _held_words(alerts: Iterable[Alert]) -> tuple[str, str]:
     named = [f"{name} ({formats.count(number)})" if number > 1 else name for name, number in sorted(by_rule.items())]
     more = f" and {len(named) - 5} more rules" if len(named) > 5 else ""
     subject = "1 more alert is" if count == 1 else f"{formats.count(count)} more alerts are"
-    return f"{subject} held back: the cause is above", f"{', '.join(named[:5])}{more}"
+    return f"{subject} suppressed by the alert above", f"{', '.join(named[:5])}{more}"

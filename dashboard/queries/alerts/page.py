@@ -82,7 +82,7 @@ class AlertsPage:
         counts = [
             (self.standings.get(Standing.ACKNOWLEDGED), "acknowledged"),
             (self.standings.get(Standing.SILENCED), "silenced"),
-            (self.standings.get(Standing.HELD_BACK), "held back by a cause"),
+            (self.standings.get(Standing.HELD_BACK), "suppressed"),
         ]
         return ", ".join(f"{formats.count(count)} {word}" for count, word in counts if count)
 
