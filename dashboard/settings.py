@@ -118,6 +118,7 @@ MIDDLEWARE = [
     "dashboard.security.ContentSecurityPolicyMiddleware",
     "dashboard.api.middleware.ApiMiddleware",
     "dashboard.static_files.StaticFilesMiddleware",
+    "dashboard.in_place.DialogRedirectMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
@@ -142,7 +143,7 @@ TEMPLATES = [
             "context_processors": [
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
-                "django.contrib.messages.context_processors.messages",
+                "dashboard.in_place.messages",
                 "dashboard.navigation.navigation",
             ],
             "builtins": ["dashboard.templatetags.addresses", "dashboard.templatetags.components"],

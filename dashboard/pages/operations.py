@@ -28,12 +28,13 @@ from dashboard.acting import undo as undoing
 from dashboard.acting.operation_form import fields_shown
 from dashboard.acting.outcome_checks import OutcomePendingError
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.in_place import page_behind
 from dashboard.pages.confirmation import confirmation_page, consent_of, prompt_for
 from dashboard.pages.operation_form_state import FormState
 from dashboard.pages.responses import local_path
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.operations.effects import describe_undo
-from dashboard.queries.operations.places import page_of, vhosts_of
+from dashboard.queries.operations.places import page_after, page_of, vhosts_of
 
 # These have a preview there.
 _UNDER_ACCESS = frozenset({"user", "permission", "topic_permission"})
@@ -49,11 +50,11 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
     if operation is None:
         raise Http404("There is no such operation.")
     params = (request.POST or request.GET).dict()
-    vhost, back = params.get("vhost", ""), local_path(params.get("back", ""))
+    vhost, back = params.get("vhost", ""), local_path(params.get("back", "")) or page_behind(request)
     if vhost:
         check_vhost(rights, broker, vhost)
     form = FormState(by_request(request), broker, operation, params)
-    cancel_url = back or page_of(broker.pk, operation, params, done=False)
+    cancel_url = back or page_of(broker.pk, operation, params)
     if request.method == "GET":
         form.fill(from_broker=may(rights, operation, broker_id, vhost))
         return _render(request, form, back, cancel_url)
@@ -69,7 +70,7 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
     except (InvalidValuesError, ActRefusedError) as error:
         form.reject(error)
         return _render(request, form, back, cancel_url)
-    return redirect(back or page_of(broker.pk, operation, params, done=True))
+    return redirect(page_after(broker.pk, operation, params, back))
 
 
 def _render(

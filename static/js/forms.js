@@ -38,6 +38,8 @@ const sent = new WeakMap();
 document.addEventListener("submit", (event) => {
   const form = event.target;
   if (event.defaultPrevented || form.method !== "post" || form.hasAttribute("hx-post")) return;
+  // dialogs.js knows when its request has ended.
+  if (form.closest("#dialog, [data-dialog]") || event.submitter?.matches("[data-dialog]")) return;
   const before = sent.get(form);
   const again = before?.button === event.submitter && performance.now() - before.at < AGAIN_MS;
   if (again) event.preventDefault();

@@ -3,6 +3,7 @@ import "./chosen.js";
 import "./confirm.js";
 import "./find.js";
 import "./forms.js";
+import "./dialogs.js";
 import "./keys.js";
 import "./live.js";
 import "./reading.js";

@@ -53,7 +53,8 @@ export function pageRefresher({ after, signedOut }) {
 
   async function fetchNow() {
     try {
-      const answer = await fetch(location.href, { headers: { Accept: "text/html" }, cache: "no-store" });
+      const headers = { Accept: "text/html", "Warren-Refresh": "1" };
+      const answer = await fetch(location.href, { headers, cache: "no-store" });
       if (answer.redirected && new URL(answer.url).pathname !== location.pathname) signedOut();
       else if (answer.ok) draw(await answer.text());
       else if (answer.status >= 500) {

@@ -26,6 +26,13 @@ export function toast(sentence) {
   setTimeout(() => note.remove(), KEEP_MS);
 }
 
+document.addEventListener("click", ({ target }) => {
+  const result = target.closest?.("[data-dismiss]")?.closest(".callout");
+  if (!result) return;
+  result.remove();
+  document.getElementById("main").focus({ preventScroll: true });
+});
+
 document.addEventListener("htmx:responseError", (event) => {
   const { status } = event.detail.xhr;
   // 401 comes with the address of the sign-in page, and htmx goes there.

@@ -1,0 +1,147 @@
+// The modal dialog that dialogs.js fills with another page's content.
+
+const FIELDS = "input:not([type=hidden], [type=checkbox], [type=radio], [readonly]), textarea:not([readonly])";
+
+let dialog = null;
+
+/** Return the open dialog, or null. */
+export function current() {
+  return dialog;
+}
+
+function element(name, className, ...children) {
+  const created = Object.assign(document.createElement(name), { className });
+  created.append(...children);
+  return created;
+}
+
+function open() {
+  // A menu closes when the dialog opens, so the focus has to return to the menu's button.
+  const menu = document.querySelector("[popover]:popover-open:not(.tip)");
+  menu?.hidePopover();
+  if (menu?.id) document.querySelector(`[popovertarget="${CSS.escape(menu.id)}"]`)?.focus();
+  for (const other of document.querySelectorAll("dialog[open]")) other.close();
+  const opened = element("dialog", "");
+  opened.id = "dialog";
+  opened.setAttribute("aria-labelledby", "dialog-title");
+  opened.addEventListener("cancel", (event) => {
+    if (event.target === opened && opened.ariaBusy) event.preventDefault();
+  });
+  opened.addEventListener("close", () => {
+    opened.remove();
+    if (dialog === opened) dialog = null;
+  });
+  // Outside of <main>, which live updates redraw. First, so that its labels find its fields if the page has the same IDs.
+  document.body.prepend(opened);
+  opened.showModal();
+  dialog = opened;
+}
+
+/** Return the page's `{% dialog %}`, or else its whole content arranged like one. */
+function contentOf(page) {
+  const main = page.getElementById("main");
+  const results = main.querySelector("#results")?.children ?? [];
+  let box = main.querySelector(".dialog--here:has(h1)");
+  if (box) {
+    box.querySelector(".dialog__b").prepend(...results);
+    box.classList.remove("dialog--here");
+    return box;
+  }
+  const title = element("h1", "dialog__h", main.querySelector("h1")?.textContent ?? page.title);
+  const body = element("div", "dialog__b stack", ...results);
+  for (const part of main.querySelectorAll("#results, #late, .ph, :scope > .tabs")) part.remove();
+  body.append(...main.childNodes);
+  box = element("div", "dialog dialog--wide", title, body);
+  return box;
+}
+
+/** Make URLs that are relative to the dialog's own page work from the page behind. */
+function resolveUrls(box, url) {
+  for (const link of box.querySelectorAll('a[href^="?"]')) link.href = new URL(link.getAttribute("href"), url);
+  for (const form of box.querySelectorAll("form")) {
+    form.setAttribute("action", new URL(form.getAttribute("action") ?? "", url));
+    // On its own page htmx submits such a form to keep what was typed. Here dialogs.js does.
+    if (form.hasAttribute("data-keeps-typed")) form.removeAttribute("hx-post");
+  }
+}
+
+/** The server never sends passwords and files back. */
+function keepSecrets(box) {
+  for (const old of dialog.querySelectorAll("input[type=password], input[type=file]")) {
+    const fresh = box.querySelector(`input[type=${old.type}][name="${CSS.escape(old.name)}"]`);
+    if (fresh && old.type === "file") fresh.files = old.files;
+    else if (fresh) fresh.value = old.value;
+  }
+}
+
+/** Load the page's style sheets or scripts that this document doesn't have yet. */
+function loadMissing(page, selector, attribute) {
+  const loaded = new Set([...document.querySelectorAll(selector)].map((one) => one.getAttribute(attribute)));
+  const missing = [...page.head.querySelectorAll(selector)].filter((one) => !loaded.has(one.getAttribute(attribute)));
+  return Promise.all(
+    missing.map((one) => {
+      // A script that DOMParser created never runs.
+      const copy = document.createElement(one.localName);
+      for (const { name, value } of one.attributes) copy.setAttribute(name, value);
+      copy.async = false;
+      document.head.append(copy);
+      return new Promise((resolve, reject) => Object.assign(copy, { onload: resolve, onerror: reject }));
+    }),
+  );
+}
+
+function fill(box) {
+  if (!dialog) open();
+  const heading = box.querySelector(".dialog__h");
+  const title = element("h2", "", ...heading.childNodes);
+  title.id = "dialog-title";
+  const close = document.getElementById("dialog-close").content.cloneNode(true);
+  heading.replaceWith(element("div", "dialog__h", title, close));
+  keepSecrets(box);
+  dialog.className = `${box.className} dialog--modal`;
+  dialog.replaceChildren(...box.childNodes);
+}
+
+function focusFirst() {
+  const visible = (selector) => [...dialog.querySelectorAll(selector)].filter((one) => one.checkVisibility());
+  const fields = visible(FIELDS);
+  const [target] = [
+    ...visible("[aria-invalid=true]"),
+    ...visible("[autofocus], [data-must-equal]"),
+    ...fields.filter((field) => !field.value),
+    ...fields,
+    ...visible(".dialog__f .btn--primary:enabled"),
+    ...visible(".dialog__f .btn:not(:disabled)"),
+    ...visible("[data-cancel]"),
+  ];
+  target.focus();
+  dialog.querySelector("[role=alert]")?.scrollIntoView({ block: "nearest" });
+}
+
+/** Show a page that was loaded from `url`. */
+export async function showPage(page, url) {
+  await loadMissing(page, "link[rel=stylesheet]", "href");
+  const box = document.adoptNode(contentOf(page));
+  resolveUrls(box, url);
+  fill(box);
+  const shown = dialog;
+  window.htmx.process(shown);
+  shown.dispatchEvent(new CustomEvent("htmx:load", { bubbles: true, detail: { elt: shown } }));
+  focusFirst();
+  await loadMissing(page, "script[src]", "src");
+}
+
+/** Show an error above the dialog's fields, which keep their values. Without a dialog, open one named `title`. */
+export function showError(title, ...message) {
+  if (!dialog) {
+    const cancel = Object.assign(element("button", "btn", "Cancel"), { type: "button" });
+    const parts = [element("h1", "dialog__h", title), element("div", "dialog__b"), element("div", "dialog__f", cancel)];
+    fill(element("div", "dialog", ...parts));
+    cancel.focus();
+  }
+  dialog.querySelector("[data-request-error]")?.remove();
+  const error = document.getElementById("dialog-error").content.firstElementChild.cloneNode(true);
+  error.querySelector("p").append(...message);
+  dialog.querySelector(".dialog__b").prepend(error);
+  error.scrollIntoView({ block: "nearest" });
+}

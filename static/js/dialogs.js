@@ -1,0 +1,128 @@
+// `data-dialog` on a link, form or submit button shows the response in a modal dialog over the current page. Forms in
+// the dialog submit in place. A redirect means success and ends the dialog. See dashboard/in_place.py.
+
+import { current, showError, showPage } from "./dialog_view.js";
+
+const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
+
+let busy = null;
+// Signing in again replaces the CSRF token.
+let tokenMayBeStale = false;
+
+const isCancel = (button) =>
+  button.matches("[data-cancel]") || (button.textContent.trim() === "Cancel" && !(button.form && button.type === "submit"));
+const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+
+function request(url, options = {}) {
+  const headers = { Accept: "text/html", "Warren-Dialog": location.pathname + location.search };
+  return fetch(url, { ...options, headers, cache: "no-store" });
+}
+
+/** Tell whether `url` is the page `other`, ignoring parameters that only `other` has, such as its tab or filters. */
+function isPage(url, other) {
+  const { pathname, searchParams } = new URL(other);
+  return url.pathname === pathname && [...url.searchParams].every(([name, value]) => searchParams.get(name) === value);
+}
+
+/** Follow a redirect. If the view only returns to where its Cancel link leads, stay on the current page instead. */
+function finish(url) {
+  const cancel = [...(current()?.querySelectorAll("a.btn[href]") ?? [])].find(isCancel);
+  const stays = isPage(url, location.href) || (cancel && url.href === cancel.href);
+  if (!stays) location.assign(url);
+  // Reloading keeps the scroll position, but would repeat a POST.
+  else if ("reloadable" in document.body.dataset) location.reload();
+  else location.replace(location.pathname + location.search);
+}
+
+async function refreshToken(body) {
+  const response = await request(location.href);
+  const headers = response.status === 200 && (await parse(response)).body.getAttribute("hx-headers");
+  if (headers) body.set("csrfmiddlewaretoken", JSON.parse(headers)["X-CSRFToken"]);
+}
+
+function describeFailure(status, page, isPost) {
+  const explanation = page.querySelector("#main .blank p")?.textContent.trim();
+  if (status < 500) return explanation || `The request was rejected (error ${status}). Reload the page and try again.`;
+  return `Warren returned error ${status}. ${isPost ? UNCERTAIN : "Try again."}`;
+}
+
+/** Return true if the browser is leaving the page. */
+async function handle(response, title, isPost) {
+  const target = response.status === 204 && response.headers.get("Location");
+  if (target) {
+    const url = new URL(target, response.url);
+    if (url.pathname !== document.getElementById("dialog-error").dataset.signIn) {
+      finish(url);
+      return true;
+    }
+    tokenMayBeStale = true;
+    const link = Object.assign(document.createElement("a"), { href: url.pathname, target: "_blank" });
+    link.textContent = "Sign in";
+    showError(title, "Your session has expired. ", link, " in a new tab, then try again here.");
+    return false;
+  }
+  const page = await parse(response);
+  const isForm = response.status < 500 && page.querySelector("#main .dialog--here, #main form[method=post]");
+  if (page.getElementById("main") && (response.ok || response.status === 422 || isForm)) {
+    await showPage(page, response.url);
+  } else {
+    tokenMayBeStale ||= response.status === 403;
+    showError(title, describeFailure(response.status, page, isPost));
+  }
+  return false;
+}
+
+function setBusy(elements) {
+  for (const element of busy ?? []) element.ariaBusy = null;
+  busy = elements;
+  for (const element of busy ?? []) element.ariaBusy = "true";
+}
+
+/** Load `url` into the dialog; with a `body`, by POST. One request runs at a time, so a double click submits once. */
+async function load(trigger, url, body) {
+  if (busy) return;
+  setBusy([trigger, current()].filter(Boolean));
+  const title = trigger.textContent.trim().replace(/…$/, "") || "Error";
+  let isLeaving = false;
+  try {
+    if (body && tokenMayBeStale) await refreshToken(body);
+    isLeaving = await handle(await request(url, body && { method: "POST", body }), title, Boolean(body));
+  } catch (error) {
+    console.warn(error);
+    showError(title, `Warren is not responding. ${body ? UNCERTAIN : "Check your connection and try again."}`);
+  }
+  if (!isLeaving) setBusy(null);
+}
+
+document.addEventListener("click", (event) => {
+  const target = event.target.closest?.("a[href], button");
+  if (!target || event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  if (current()?.contains(target) && isCancel(target) && !target.hasAttribute("popovertarget")) {
+    event.preventDefault();
+    if (!busy) current().close();
+  } else if (target.matches("a[data-dialog]")) {
+    event.preventDefault();
+    load(target, target.href);
+  }
+});
+
+document.addEventListener("submit", (event) => {
+  const { target: form, submitter } = event;
+  const isOurs = current()?.contains(form) || form.matches("[data-dialog]") || submitter?.matches("[data-dialog]");
+  // A field named "action" or "method" hides the form's property of that name.
+  const setting = (name) => submitter?.getAttribute(`form${name}`) ?? form.getAttribute(name) ?? "";
+  const method = setting("method").toLowerCase();
+  if (!isOurs || event.defaultPrevented || method === "dialog" || setting("target")) return;
+  event.preventDefault();
+  const url = new URL(setting("action"), location.href);
+  const data = new FormData(form, submitter);
+  if (method !== "post") url.search = new URLSearchParams(data);
+  load(submitter ?? form, url, method === "post" ? data : undefined);
+});
+
+// The Back button can restore the page as it was left, in the middle of a request.
+addEventListener("pageshow", (event) => {
+  if (!event.persisted) return;
+  setBusy(null);
+  current()?.close();
+});
