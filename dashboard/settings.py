@@ -146,7 +146,7 @@ TEMPLATES = [
                 "dashboard.in_place.messages",
                 "dashboard.navigation.navigation",
             ],
-            "builtins": ["dashboard.templatetags.addresses", "dashboard.templatetags.components"],
+            "builtins": [f"dashboard.templatetags.{name}" for name in ("addresses", "components", "shortcuts")],
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
         },
     }

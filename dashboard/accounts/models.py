@@ -133,6 +133,38 @@ class ApiToken(models.Model):
         return ", ".join(filter(None, (scope, "AI assistants may act" if self.assistants_act else "")))
 
 
+class Pin(models.Model):
+    """A member's favorite queue or exchange, or a saved view: a page's URL under a name.
+
+    `broker` and `vhost` decide who may see the pin. A view of all brokers or all vhosts leaves them empty.
+    """
+
+    class Kind(models.TextChoices):
+        """What is pinned. The values are also the names of the icons."""
+
+        QUEUE = "queue"
+        EXCHANGE = "exchange"
+        VIEW = "view"
+
+    user = models.ForeignKey(User, on_delete=models.CASCADE, related_name="pins")
+    kind = models.CharField(max_length=10, choices=Kind.choices)
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, null=True, related_name="pins")
+    vhost = models.CharField(max_length=255, blank=True, default="")
+    name = models.CharField(max_length=255, blank=True)
+    # The local path and query string of a saved view.
+    path = models.TextField(blank=True, default="")
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(
+                name="pin_once_per_object",
+                fields=["user", "kind", "broker", "vhost", "name"],
+                condition=~models.Q(kind="view"),
+            ),
+            models.UniqueConstraint(name="pin_view_name", fields=["user", "name"], condition=models.Q(kind="view")),
+        ]
+
+
 class AuditEntry(models.Model):
     """One act: its intent, written before it is done, and its outcome, written after.
 

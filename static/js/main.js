@@ -1,11 +1,13 @@
 // What every page runs.
 import "./chosen.js";
 import "./confirm.js";
+import "./copy.js";
 import "./find.js";
 import "./forms.js";
 import "./dialogs.js";
 import "./keys.js";
 import "./live.js";
+import "./pins.js";
 import "./reading.js";
 import "./theme.js";
 import "./tips.js";

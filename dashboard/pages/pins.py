@@ -1,0 +1,70 @@
+"""Adding and removing favorites and saved views. Each view returns the sidebar's block, or an error as plain text."""
+
+from __future__ import annotations
+
+from django.forms import Form
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_POST
+
+from dashboard.accounts import pins
+from dashboard.accounts.guards import broker_or_404
+from dashboard.accounts.models import Pin
+from dashboard.accounts.rights import rights_for
+from dashboard.forms.pins import FavoriteForm, SavedViewForm
+
+
+@require_POST
+def set_favorite(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Add or remove a favorite. The request names the wanted state, so repeating it is harmless."""
+    rights = rights_for(request)
+    broker = broker_or_404(rights, broker_id)
+    form = FavoriteForm(request.POST)
+    if not form.is_valid():
+        return _error(_first_error(form))
+    target = {field: form.cleaned_data[field] for field in ("kind", "vhost", "name")}
+    try:
+        if form.cleaned_data["favorite"]:
+            pins.add_favorite(rights, broker=broker, **target)
+        else:
+            Pin.objects.filter(user_id=rights.user_id, broker=broker, **target).delete()
+    except pins.PinError as error:
+        return _error(str(error))
+    return render(request, "shell/pins.html")
+
+
+@require_POST
+def save_view(request: HttpRequest) -> HttpResponse:
+    """Save a page's URL under a name."""
+    form = SavedViewForm(request.POST)
+    if not form.is_valid():
+        return _error(_first_error(form))
+    try:
+        pins.save_view(rights_for(request), **form.cleaned_data)
+    except pins.PinError as error:
+        return _error(str(error))
+    return render(request, "shell/pins.html")
+
+
+@require_POST
+def remove_pin(request: HttpRequest, pin_id: int) -> HttpResponse:
+    """Remove one of the member's own favorites or saved views."""
+    Pin.objects.filter(user_id=rights_for(request).user_id, pk=pin_id).delete()
+    return render(request, "shell/pins.html")
+
+
+def _first_error(form: Form) -> str:
+    return str(next(iter(form.errors.values()))[0])
+
+
+def _error(message: str) -> HttpResponse:
+    return HttpResponse(message, content_type="text/plain; charset=utf-8", status=422)
+
+
+urlpatterns: list[URLPattern] = [
+    path("brokers/<id:broker_id>/favorite", set_favorite, name="favorite"),
+    path("views", save_view, name="save_view"),
+    path("pins/<id:pin_id>/remove", remove_pin, name="remove_pin"),
+]
