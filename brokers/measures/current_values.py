@@ -97,7 +97,7 @@ def _computed(present: LatestSnapshot, kind: Kind, derived: Measure) -> NDArray[
     if derived.span_s:
         columns[PACE] = pace(present, kind, derived.span_s)
     if derived.compute is None:  # every derived measure has it; a stored one never comes here
-        raise ValueError(f"{derived.name} is not a derived measure")
+        raise ValueError(f"{derived.name} is not a derived metric")
     values = derived.compute(columns)
     if kind is Kind.QUEUE and derived.name.startswith("drain_time"):
         # What is in flight is no backlog where consumers keep up and no message waits.

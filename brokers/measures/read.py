@@ -159,7 +159,7 @@ def _measures(kind: Kind, names: Sequence[str]) -> list[Measure]:
     for name in names:
         measure = registry.measure(kind, name)
         if measure is None:
-            raise UnknownMeasureError(f"There is no measure {name!r} of a {kind}.")
+            raise UnknownMeasureError(f"There is no {kind} metric named {name!r}.")
         measures.append(measure)
     return measures
 
@@ -212,7 +212,7 @@ def _computed(derived: Measure, history: Series | SeriesByObject) -> tuple[Value
 
 def _compute(derived: Measure) -> Callable[[Columns], Values]:
     if derived.compute is None:
-        raise ValueError(f"{derived.name} is not a derived measure")
+        raise ValueError(f"{derived.name} is not a derived metric")
     return derived.compute
 
 

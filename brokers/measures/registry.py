@@ -116,9 +116,9 @@ def _sum_bounds(first: str, second: str) -> Callable[[Columns, Columns], tuple[V
     return lambda low, high: (low[first] + low[second], high[first] + high[second])
 
 
-_DEPTH = "depths as the broker tells them"
+_DEPTH = "queue depths reported by the broker"
 _COUNTS = "the broker's counters"
-_NODE = "the node's own figures"
+_NODE = "metrics reported by the node"
 
 
 def _ratio(part: str, limit: str) -> Callable[[Columns], Values]:
@@ -150,7 +150,7 @@ DERIVED: tuple[Measure, ...] = (
         "Messages",
         _STOCKED,
         "messages",
-        "All messages in the queue, whether they are ready or not",
+        "Total messages in the queue",
         "ready + unacked + held_back",
         STOCKS,
         total,
@@ -162,9 +162,9 @@ DERIVED: tuple[Measure, ...] = (
         "Growth",
         _STOCKED,
         "messages/min",
-        "How fast the backlog grows; below zero it shrinks",
-        "60 × slope of the least-squares line through total over the last minute; now: since the queue’s state "
-        "got better or worse, where that is less",
+        "How fast the backlog is growing; negative if it is shrinking",
+        "60 × least-squares slope of total over the last minute; the current value starts at the queue’s last "
+        "state change if that is more recent",
         STOCKS,
         lambda columns: growth(columns["pace"]),
         source=_DEPTH,
@@ -175,7 +175,7 @@ DERIVED: tuple[Measure, ...] = (
         "Drain time",
         _STOCKED,
         "s",
-        "How long it takes to empty at the pace of the last minute; never, where it grows or stands still",
+        "Time until empty at the last minute's rate; never if the backlog is not shrinking",
         "total / −(growth / 60)",
         STOCKS,
         _drain(NOW_SPAN_S),
@@ -184,11 +184,11 @@ DERIVED: tuple[Measure, ...] = (
     ),
     _derived(
         "drain_time_recent",
-        "Drain time, recent pace",
+        "Drain time (10 min trend)",
         _STOCKED,
         "s",
-        "How long it takes to empty at the pace of the last ten minutes; never, where it grows or stands still",
-        "total / −(slope of the least-squares line through total over the last ten minutes)",
+        "Time until empty at the rate of the last 10 minutes; never if the backlog is not shrinking",
+        "total / −(least-squares slope of total over the last 10 minutes)",
         STOCKS,
         _drain(RECENT_SPAN_S),
         source=_DEPTH,
@@ -196,10 +196,10 @@ DERIVED: tuple[Measure, ...] = (
     ),
     _derived(
         "redeliver_ratio",
-        "Redelivered",
+        "Redelivery ratio",
         _STOCKED,
         "ratio",
-        "Share of the deliveries that were not a message's first",
+        "Fraction of deliveries that are redeliveries",
         "redeliver_rate / deliver_rate",
         ("redeliver_rate", "deliver_rate"),
         _ratio("redeliver_rate", "deliver_rate"),
@@ -210,11 +210,11 @@ DERIVED: tuple[Measure, ...] = (
         "Prefetch used",
         (_QUEUE,),
         "ratio",
-        "Share of what the consumers may hold unacknowledged that they do hold; at 1 they get no more",
+        "Fraction of the total prefetch count in use; at 1, deliveries pause",
         "unacked / prefetch",
         ("unacked", "prefetch"),
         _ratio("unacked", "prefetch"),
-        source="depths as the broker tells them, prefetch of its channels",
+        source="queue depths and channel prefetch counts",
         bounds=_ratio_bounds("unacked", "prefetch"),
     ),
     _derived(
@@ -222,7 +222,7 @@ DERIVED: tuple[Measure, ...] = (
         "Confirm gap",
         (_BROKER,),
         "messages/s",
-        "How much faster publishers that asked for confirms publish than they get them",
+        "Publish rate minus confirm rate, for publishers that use confirms",
         "received_confirm_rate − confirm_rate",
         ("received_confirm_rate", "confirm_rate"),
         _minus("received_confirm_rate", "confirm_rate"),
@@ -233,7 +233,7 @@ DERIVED: tuple[Measure, ...] = (
         "Not confirmed",
         (_VHOST, _EXCHANGE),
         "messages/s",
-        "How much faster messages are published than confirmed; publishers without confirms count in full",
+        "Publish rate minus confirm rate, including publishers that don't use confirms",
         "publish_rate − confirm_rate",
         ("publish_rate", "confirm_rate"),
         _minus("publish_rate", "confirm_rate"),
@@ -244,7 +244,7 @@ DERIVED: tuple[Measure, ...] = (
         "Without confirms",
         (_BROKER,),
         "messages/s",
-        "Messages published by publishers that did not ask for confirms: nobody tells them when one is lost",
+        "Messages published without confirms; their publishers can't detect a loss",
         "publish_rate − received_confirm_rate",
         ("publish_rate", "received_confirm_rate"),
         lambda columns: np.maximum(columns["publish_rate"] - columns["received_confirm_rate"], 0.0),
@@ -255,22 +255,28 @@ DERIVED: tuple[Measure, ...] = (
         "Unroutable",
         (_VHOST, _EXCHANGE, _BROKER),
         "messages/s",
-        "Messages that led to no queue: returned to their publisher or dropped",
+        "Messages that matched no queue and were returned or dropped",
         "return_rate + drop_rate",
         ("return_rate", "drop_rate"),
         _sum("return_rate", "drop_rate"),
         source=_COUNTS,
         bounds=_sum_bounds("return_rate", "drop_rate"),
     ),
-    _share("memory_share", "Memory used", "memory_used", "memory_limit", "Memory used, of that at which it blocks"),
-    _share("fd_share", "File descriptors used", "fd_used", "fd_limit", "File descriptors in use, of those there are"),
-    _share("processes_share", "Processes used", "processes_used", "processes_limit", "Erlang processes, of the most"),
+    _share("memory_share", "Memory used", "memory_used", "memory_limit", "Fraction of the memory limit in use"),
+    _share("fd_share", "File descriptors used", "fd_used", "fd_limit", "Fraction of file descriptors in use"),
+    _share(
+        "processes_share",
+        "Processes used",
+        "processes_used",
+        "processes_limit",
+        "Fraction of the Erlang process limit in use",
+    ),
     _share(
         "disk_margin",
         "Disk margin",
         "disk_free",
         "disk_limit",
-        "Free disk, of the limit below which the node blocks publishers",
+        "Free disk space as a multiple of the limit at which publishers are blocked",
     ),
 )
 
@@ -293,15 +299,15 @@ _GREATEST = frozenset(
 _LEAST = frozenset({"capacity", "running", "uptime"})
 
 _LABELS = {
-    "unacked": "Unacknowledged",
-    "time_lag": "Time lag",
-    "lag_source": "Source of the time lag",
-    "uncounted": "Not counted by queue",
+    "unacked": "Unacked",
+    "time_lag": "Consumer lag",
+    "lag_source": "Consumer lag source",
+    "uncounted": "Uncounted traffic",
     "stream_lag": "Stream lag",
     "fd_used": "File descriptors in use",
     "fd_limit": "File descriptor limit",
-    "probe_time": "Flow probe",
-    "probe_failed": "Flow probe fails",
+    "probe_time": "Flow probe duration",
+    "probe_failed": "Flow probe failed",
     "publish_rate": "Published",
     "confirm_rate": "Confirmed",
     "deliver_rate": "Delivered",
@@ -315,7 +321,7 @@ _LABELS = {
     "dead_letter_maxlen_rate": "Dead-lettered: queue full",
     "dead_letter_delivery_limit_rate": "Dead-lettered: delivery limit",
     "receive_rate": "Received",
-    "received_confirm_rate": "Received, confirm asked for",
+    "received_confirm_rate": "Received with confirms",
     "connection_open_rate": "Connections opened",
     "connection_close_rate": "Connections closed",
     "channel_open_rate": "Channels opened",
@@ -324,33 +330,33 @@ _LABELS = {
     "queue_delete_rate": "Queues deleted",
 }
 _PROBE = "the flow probe, which sends a message through each node"
-_SLOWEST_NODE = "on the slowest node; unknown while the probe fails, or if none was sent in the last three minutes"
-_COMPUTED_AT_THE_TICK = {
+_SLOWEST_NODE = "on the slowest node; unknown if the probe is failing or has not run in the last 3 minutes"
+_COMPUTED_AT_POLL = {
     "time_lag": (
-        "now − the time at which as many messages had entered as have left by now",
-        "depths and counters since the head entered; head_message_timestamp or stream offsets where lag_source says so",
+        "now − the time when total messages in equaled the current total messages out",
+        "queue depths and counters, head_message_timestamp or stream offsets; see lag_source",
     ),
     "lag_source": (
-        "0 counters, 1 timestamp of the head, 2 stream offsets, 3 at least, 4 about: see below",
+        "0 counters, 1 head message timestamp, 2 stream offsets, 3 lower bound, 4 estimate",
         "computed with time_lag",
     ),
     "consumer_state": (
         "0 idle, 1 ok, 2 falling behind, 3 starved by prefetch, 4 stalled, 5 stopped",
-        "computed at each poll from depths, consumers and counters of a sliding window",
+        "computed at each poll from depths, consumers and counters in a sliding window",
     ),
     "statistics_interval": (
         "the shortest time between two changes of one queue's depth",
-        "seen from depths; no answer of the broker names it",
+        "inferred from queue depths; the broker does not report it",
     ),
     "probe_time": (_SLOWEST_NODE, _PROBE),
-    "probe_failed": ("1 if it fails on any node; unknown if none was sent in the last three minutes", _PROBE),
+    "probe_failed": ("1 if the probe failed on any node; unknown if it has not run in the last 3 minutes", _PROBE),
     "uncounted": (
-        "0 nothing, 1 what enters, 2 what leaves, 3 both",
+        "0 none, 1 incoming, 2 outgoing, 3 both",
         "computed at each poll from the nodes' counts by protocol, the queue's consumers and its depth",
     ),
 }
-_ACCUMULATED = "counted by the broker, accumulated over its restarts"
-_AS_COUNTED = "as the broker counts it: it begins anew where the broker does, or the object is declared anew"
+_ACCUMULATED = "counted by the broker, accumulated across restarts"
+_AS_COUNTED = "counted by the broker; resets with the broker's counter or when the object is redeclared"
 _FORMS = {Shape.GAUGE: Form.GAUGE, Shape.COUNTER: Form.COUNTER, Shape.STATE: Form.STATE}
 
 
@@ -359,7 +365,7 @@ def _label(name: str) -> str:
 
 
 def _stored(kind: Kind, metric: Metric) -> Measure:
-    formula, source = _COMPUTED_AT_THE_TICK.get(metric.name, ("as the broker tells it", "the broker"))
+    formula, source = _COMPUTED_AT_POLL.get(metric.name, ("as reported by the broker", "the broker"))
     if metric.shape is Shape.COUNTER:
         formula, source = _ACCUMULATED if kind in {_BROKER, _VHOST} else _AS_COUNTED, _COUNTS
     over = Over.MAX if metric.name in _GREATEST else Over.MIN if metric.name in _LEAST else Over.SUM
@@ -372,8 +378,8 @@ def _rate(kind: Kind, rate: str, counter: Metric) -> Measure:
         rate,
         (kind,),
         f"{counter.unit}/s",
-        f"{counter.says}, a second",
-        f"what {counter.name} grew by, a second, since a reading at least 9 s before",
+        f"{counter.says}, per second",
+        f"per-second increase of {counter.name} since a sample at least 9 s earlier",
         _COUNTS,
         Form.RATE,
         Over.SUM,

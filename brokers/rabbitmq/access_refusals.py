@@ -31,7 +31,7 @@ def access_refused(url: str, reason: str, endpoint: Endpoint) -> AnswerError | N
     if "access virtual host" in reason:
         return NoPermissionRowError(vhost, endpoint.username, where, status=401, remedy=GRANT_LEVEL)
     if "access object" in reason and collection in _SETTINGS:
-        needs = "the tag policymaker and a permission row"
+        needs = "the policymaker tag and permissions in the vhost"
         return PermissionRefusedError(user, needs, collection.replace("-", " "), vhost, where, status=401)
     if not reason.startswith("Access refused"):
         return None
@@ -47,7 +47,7 @@ def missing_row_hint(url: str, endpoint: Endpoint) -> str:
     collection, rest = _split(url, endpoint)
     if not rest or collection not in {"queues", "exchanges", "bindings", *_SETTINGS}:
         return ""
-    return f" Also check that {endpoint.username or 'the token'} has a permission row in vhost {quoted(rest[0])}."
+    return f" Also check that {endpoint.username or 'the token'} has permissions in vhost {quoted(rest[0])}."
 
 
 def _split(url: str, endpoint: Endpoint) -> tuple[str, list[str]]:

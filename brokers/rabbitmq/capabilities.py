@@ -78,17 +78,17 @@ def _escapes(version: str) -> bool:
 
 def no_listener_reason(overview: Overview) -> tuple[str, str]:
     """Return why no Prometheus listener is known, and what to do."""
-    enter = "Enter the nodes' Prometheus addresses in the broker's settings."
+    enter = "Enter each node's Prometheus URL in the broker settings."
     if overview.disable_stats:
-        return "A broker that keeps no statistics does not report where its Prometheus listens.", enter
+        return "The broker has statistics disabled, so it does not report its Prometheus port.", enter
     if overview.listeners is None:
         return (
-            "The broker tells its listeners to users with the tag monitoring only.",
-            f"Give the user the tag. {enter}",
+            "Only users with the monitoring tag can list the broker's listeners.",
+            f"Give the user that tag. {enter}",
         )
     return (
         "The broker has no Prometheus endpoint.",
-        "Switch the plugin on, on every node: rabbitmq-plugins enable rabbitmq_prometheus",
+        "Enable the plugin on every node: rabbitmq-plugins enable rabbitmq_prometheus",
     )
 
 
@@ -165,17 +165,19 @@ def _product(overview: Overview) -> tuple[str, str]:
 
 def _remarks(product: str, version: str, release: tuple[int, ...], overview: Overview) -> Iterable[str]:
     if product != "RabbitMQ":
-        yield f"{product} speaks a part of RabbitMQ's API: figures that it does not report stay unknown."
+        yield (
+            f"{product} implements only part of the RabbitMQ API. Metrics that it does not report are shown as unknown."
+        )
     elif not release:
-        yield "The broker does not report its version, so nothing that depends on it is asked."
+        yield "The broker does not report its version, so version-specific features are disabled."
     elif release < OLDEST:
-        yield f"RabbitMQ {version} is older than 3.10, the oldest that Warren is tested with."
+        yield f"RabbitMQ {version} is older than 3.10, the oldest version that Warren is tested with."
     elif release > NEWEST:
-        yield f"RabbitMQ {version} is newer than 4.3, the newest that Warren is tested with."
+        yield f"RabbitMQ {version} is newer than 4.3, the newest version that Warren is tested with."
     if overview.rates_mode == "none":
-        yield "The broker was set to count no messages (management.rates_mode = none): management shows no rates."
+        yield "Message rates are disabled in the management API (management.rates_mode = none)."
     if overview.disable_stats:
         yield (
-            "The broker was set to keep no statistics for the management API "
-            "(management_agent.disable_metrics_collector = true): what only that tells is unknown."
+            "Management API statistics are disabled (management_agent.disable_metrics_collector = true). "
+            "Metrics that depend on them are unknown."
         )

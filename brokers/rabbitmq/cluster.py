@@ -9,8 +9,8 @@ from brokers.rabbitmq.structs import ApiStruct
 # RabbitMQ's health checks: address, and what is checked.
 HEALTH_CHECKS: Final = {
     "alarms": "No node has a memory or disk alarm",
-    "virtual-hosts": "All vhosts run",
-    "node-is-quorum-critical": "The node is not critical for a quorum",
+    "virtual-hosts": "All vhosts are running",
+    "node-is-quorum-critical": "The node is not quorum-critical",
     "quorum-queues-without-elected-leaders/all-vhosts": "Every quorum queue has a leader",
     "metadata-store/initialized": "The metadata store is ready",
     "is-in-service": "The node is in service",

@@ -51,7 +51,7 @@ class Call(threading.local):
         """Return the seconds that are left. Raises TimeoutError when there are none."""
         left = self.ends_at - time.monotonic()
         if left <= 0:
-            raise TimeoutError("the call's time is up")
+            raise TimeoutError("the request timed out")
         return left
 
     def patience(self) -> float:
@@ -118,8 +118,8 @@ def resolve(host: str, port: int, timeout: float) -> list[Address]:
     if failure and isinstance(failure[0], socket.gaierror):
         raise failure[0]
     if failure:
-        raise socket.gaierror(socket.EAI_NONAME, "not a name that can be resolved")
-    raise socket.gaierror(socket.EAI_AGAIN, f"no answer from the resolver within {timeout:.1f} s")
+        raise socket.gaierror(socket.EAI_NONAME, "invalid host name")
+    raise socket.gaierror(socket.EAI_AGAIN, f"no response from the resolver within {timeout:.1f} s")
 
 
 def gives_credentials(address: str) -> bool:
@@ -160,7 +160,7 @@ def open_socket(connection: HTTPConnection) -> DeadlineSocket:
     except socket.gaierror as error:
         raise NameResolutionError(connection.host, connection, error) from error
     except TimeoutError as error:
-        raise ConnectTimeoutError(connection, f"connecting to {connection.host} took too long") from error
+        raise ConnectTimeoutError(connection, f"connecting to {connection.host} timed out") from error
     except OSError as error:
         raise NewConnectionError(connection, str(error)) from error
 

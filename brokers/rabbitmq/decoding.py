@@ -54,7 +54,7 @@ def decode_one(body: bytes | msgspec.Raw, shape: type[S]) -> S:
         raw = _parse(_repaired(bytes(body)), msgspec.Raw)
         lenient = _lenient(raw, shape)
         if lenient is None:
-            raise MalformedError("it is no object") from None
+            raise MalformedError("expected a JSON object") from None
         return lenient
     return struct
 

@@ -14,16 +14,16 @@ DEFAULT_PORTS = {"http": 15672, "https": 15671}
 # The same of AMQP ("Networking").
 AMQP_PORTS = {"amqp": 5672, "amqps": 5671}
 _UNSAFE = re.compile(r"[\x00-\x20\x7f<>\"\\^`{|}]")
-_EXAMPLE = "Enter it like http://rabbit.example.org:15672 or https://example.org/rabbit."
-_AMQP_EXAMPLE = "Enter it like amqp://rabbit.example.org:5672, or amqps://rabbit.example.org:5671 for TLS."
+_EXAMPLE = "Use a URL such as http://rabbit.example.org:15672 or https://example.org/rabbit."
+_AMQP_EXAMPLE = "Use a URL such as amqp://rabbit.example.org:5672, or amqps://rabbit.example.org:5671 for TLS."
 # Characters that end user and password in a URL, or can't stand in one: where they do, a part of the password would be
 # taken for the path, the port or the broker's name.
 _ENDS_CREDENTIALS = re.compile(r"[\s/?#\[\]\\]")
 # Credentials, host and port are whole, and the name behind them may have an @ of its own: `#rabbit@berlin`.
 _NAMED = re.compile(r"[^\s/?#@\[\]\\]*@[^\s/?#@\[\]\\]+:\d+(/[^\s?#@]*)?#[^\s/:][^\s:]*")
 _ENCODE = (
-    "Percent-encode the password: %23 for #, %2F for /, %3F for ?, %40 for @, %25 for %, %20 for a space. "
-    "An @ in a name or a path is %40, too."
+    "Percent-encode the password: %23 for #, %2F for /, %3F for ?, %40 for @, %25 for %, %20 for a space. Also "
+    "use %40 for an @ in a username or path."
 )
 
 
@@ -60,11 +60,11 @@ class Endpoint:
         if username:
             raise BadEndpointError(
                 ErrorKind.BAD_URL,
-                "The management address has credentials in it.",
-                "Enter user name and password in their own fields.",
+                "The management URL contains credentials.",
+                "Enter the username and password in their own fields.",
             )
         object.__setattr__(self, "management_url", url)
-        checked = tuple(split_url(url, what="Prometheus address", default_ports={})[0] for url in self.prometheus_urls)
+        checked = tuple(split_url(url, what="Prometheus URL", default_ports={})[0] for url in self.prometheus_urls)
         object.__setattr__(self, "prometheus_urls", checked)
         object.__setattr__(self, "amqp_urls", tuple(amqp_url(url) for url in self.amqp_urls))
 
@@ -128,7 +128,7 @@ class Endpoint:
 
 def split_url(
     text: str,
-    what: str = "management address",
+    what: str = "management URL",
     default_ports: dict[str, int] | None = None,
 ) -> tuple[str, str, str]:
     """Return (URL without credentials, user name, password) of an http or https URL.
@@ -141,15 +141,15 @@ def split_url(
         raise _bad(f"The {what} is empty.")
     place = text.partition("://")[2]
     if _ENDS_CREDENTIALS.search(place.rpartition("@")[0]) and not _NAMED.fullmatch(place):
-        sentence = f"A character before the last @ of the {what} has to be percent-encoded."
+        sentence = f"The {what} contains a character before the last @ that must be percent-encoded."
         raise BadEndpointError(ErrorKind.BAD_URL, sentence, _ENCODE)
     parts = _split(text, what)
     username, password = unquote(parts.username or ""), unquote(parts.password or "")
     if parts.query:
-        raise _bad(f"The {what} has a query (?…) in it.")
+        raise _bad(f"The {what} must not contain a query string (?…).")
     path = parts.path.rstrip("/").removesuffix("/api")
     if _UNSAFE.search(path):
-        raise _bad(f"The path of the {what} has a character that can't stand in a URL.")
+        raise _bad(f"The path of the {what} contains an invalid character.")
     host = bracketed(parts.hostname or "")
     ports = DEFAULT_PORTS if default_ports is None else default_ports
     port = parts.port
@@ -158,11 +158,11 @@ def split_url(
     return f"{parts.scheme}://{host}{'' if port is None else f':{port}'}{path}", username, password
 
 
-def amqp_url(text: str, what: str = "AMQP address") -> str:
+def amqp_url(text: str, what: str = "AMQP URL") -> str:
     """Return an address as `amqp://host:port` or `amqps://host:port`. Raises BadEndpointError."""
     parts = _split(text.strip(), what, tuple(AMQP_PORTS), _AMQP_EXAMPLE)
     if parts.path.strip("/") or parts.query or parts.fragment or "@" in parts.netloc:
-        raise _bad(f"The {what} has more in it than host and port: Warren adds user and vhost.", _AMQP_EXAMPLE)
+        raise _bad(f"The {what} must contain only a host and port. Warren adds the user and vhost.", _AMQP_EXAMPLE)
     return f"{parts.scheme}://{bracketed(parts.hostname or '')}:{parts.port or AMQP_PORTS[parts.scheme]}"
 
 
@@ -201,24 +201,24 @@ def _split(text: str, what: str, schemes: tuple[str, ...] = ("http", "https"), e
         parts = urlsplit(text)
         port = parts.port
     except ValueError as error:
-        raise _bad(f"The {what} is not a URL: {_reason(error)}.", example) from None
+        raise _bad(f"The {what} is invalid: {_reason(error)}.", example) from None
     if parts.scheme in AMQP_PORTS and parts.scheme not in schemes:
         raise BadEndpointError(
             ErrorKind.BAD_URL,
-            f"The {what} is an AMQP address ({parts.scheme}://…).",
-            "Enter the address of the management API: the same host with http and port 15672, unless it was changed.",
+            f"The {what} is an AMQP URL ({parts.scheme}://…).",
+            "Enter the management API's URL. By default, it uses http and port 15672 on the same host.",
         )
     if parts.scheme not in schemes:
-        raise _bad(f"The {what} does not begin with {' or '.join(f'{scheme}://' for scheme in schemes)}.", example)
+        raise _bad(f"The {what} must start with {' or '.join(f'{scheme}://' for scheme in schemes)}.", example)
     host = parts.hostname or ""
     if not host:
-        raise _bad(f"The {what} names no host.", example)
+        raise _bad(f"The {what} has no host.", example)
     labels = host.removesuffix(".").split(".")
     if _UNSAFE.search(host) or "%" in host or len(host) > 253 or not all(0 < len(label) < 64 for label in labels):
         # It is not repeated: where the @ is missing or encoded, the password stands in it.
-        raise _bad(f"The host in the {what} can't be a host name.", example)
+        raise _bad(f"The {what} has an invalid host name.", example)
     if port == 0:
-        raise _bad(f"The port in the {what} is 0.", example)
+        raise _bad(f"The port in the {what} must not be 0.", example)
     return parts
 
 
@@ -229,7 +229,7 @@ def _reason(error: ValueError) -> str:
         return "the port is not a number from 1 to 65535"
     if "IPv6" in text or "bracket" in text.lower() or "IPv4" in text:
         return "the address in brackets is not an IPv6 address"
-    return "it can't be taken apart"
+    return "it can't be parsed"
 
 
 def _bad(sentence: str, example: str = _EXAMPLE) -> BadEndpointError:

@@ -113,8 +113,8 @@ class RejectedError(AnswerError):
     def __init__(self, where: str, reason: str) -> None:
         super().__init__(
             ErrorKind.REFUSED_REQUEST,
-            f"{where} refused the call: {reason.rstrip('.')}.",
-            "Correct that, and try again.",
+            f"{where} rejected the request: {reason.rstrip('.')}.",
+            "Correct the request and try again.",
             status=400,
         )
         self.reason = reason
@@ -129,7 +129,7 @@ class NoPermissionRowError(AnswerError):
     def __init__(self, vhost: str, username: str, where: str, *, status: int | None = None, remedy: str = "") -> None:
         super().__init__(
             ErrorKind.NO_PERMISSION_ROW,
-            f"{username or 'The user'} has no permission row in the vhost {quoted(vhost)} of {where}.",
+            f"{username or 'The user'} has no permissions in vhost {quoted(vhost)} on {where}.",
             remedy or f"Run {grant_command(vhost, username)}",
             status=status,
         )

@@ -100,7 +100,7 @@ def _text(value: bytes) -> str:
 def check_complete(body: bytes) -> None:
     """Raise TruncatedExpositionError where a body is cut off."""
     if not body.endswith(b"\n"):
-        raise TruncatedExpositionError("The exposition ends in the middle of a line.")
+        raise TruncatedExpositionError("The Prometheus response ends in the middle of a line.")
 
 
 def _block(text: bytes, name: bytes) -> bytes:

@@ -39,7 +39,7 @@ class Certificate:
     def listed_names(self) -> str:
         """Return the names for a sentence."""
         if not self.names:
-            return "no host at all"
+            return "no host name"
         more = f" and {len(self.names) - 4} more" if len(self.names) > 4 else ""
         return clipped(", ".join(self.names[:4]), 200) + more
 
@@ -79,11 +79,11 @@ def explained(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> 
         sentence = f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}."
         return TLSError(error.kind, sentence, error.remedy)
     if error.kind is ErrorKind.TLS_EXPIRED and certificate.starts > now:
-        sentence = f"The certificate of {address} is valid from {certificate.starts:%Y-%m-%d %H:%M} UTC on."
+        sentence = f"The certificate of {address} is not valid until {certificate.starts:%Y-%m-%d %H:%M} UTC."
         return TLSError(error.kind, sentence, error.remedy)
     if error.kind is ErrorKind.TLS_WRONG_HOST:
         named = next((name for name in certificate.names if "*" not in name), "")
-        way = f"Enter {named} as the host" if named else "Enter the host by a name that it has"
+        way = f"Enter {named} as the host" if named else "Use a host name that the certificate covers"
         return TLSError(
             error.kind,
             f"The certificate of {address} is for {certificate.listed_names()}, not for {endpoint.host}.",
@@ -92,16 +92,16 @@ def explained(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> 
     if error.kind is ErrorKind.TLS_UNTRUSTED and certificate.self_signed:
         return TLSError(
             error.kind,
-            f"The certificate of {address} is signed by itself: nobody that is trusted here vouches for it.",
-            f"Compare it with the broker's own (SHA-256 {certificate.fingerprint}), then paste it as own authority: "
-            f"openssl s_client -connect {address} -showcerts",
+            f"The certificate of {address} is self-signed and not trusted.",
+            f"Compare its fingerprint (SHA-256 {certificate.fingerprint}) with the broker's certificate, then "
+            f"paste it as the CA certificate: openssl s_client -connect {address} -showcerts",
         )
     if error.kind is ErrorKind.TLS_UNTRUSTED:
-        who = "the pasted authority" if endpoint.ca_pem else "an authority that this system knows"
+        who = "the CA that you entered" if endpoint.ca_pem else "a CA that this system trusts"
         return TLSError(
             error.kind,
             f"The certificate of {address} is signed by {quoted(certificate.issuer)}, not by {who}.",
-            f"Paste the certificate of {quoted(certificate.issuer)} as own authority.",
+            f"Paste the CA certificate of {quoted(certificate.issuer)}.",
         )
     return error
 

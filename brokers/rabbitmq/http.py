@@ -140,8 +140,8 @@ class Client:
                 break
         raise AnswerError(
             ErrorKind.REDIRECTED,
-            f"{address_of(url)} sends the call from one address to the next without an end.",
-            "Enter the address that the official UI has in the browser's address bar.",
+            f"{address_of(url)} redirects too many times.",
+            "Enter the URL at which you open the RabbitMQ management UI.",
         )
 
     def _send(
@@ -192,7 +192,7 @@ def _read(raw: BaseHTTPResponse, url: str, max_bytes: int) -> tuple[bytes, int]:
     """Return (unpacked body, bytes on the wire). Raises AnswerError, urllib3's errors, OSError."""
     announced = _number(raw.headers.get("Content-Length", ""))
     if announced > max_bytes:
-        raise _too_large(url, max_bytes, f"announces {announced:,} bytes")
+        raise _too_large(url, max_bytes, f"announced {announced:,} bytes")
     coding = raw.headers.get("Content-Encoding", "").strip().lower()
     unpack = zlib.decompressobj(31) if coding in {"gzip", "x-gzip"} else None
     # It hands out what was written as it lies there: joining chunks would take the memory of a long answer twice.
@@ -204,14 +204,14 @@ def _read(raw: BaseHTTPResponse, url: str, max_bytes: int) -> tuple[bytes, int]:
             try:
                 chunk = unpack.decompress(chunk, max_bytes + 1 - size)  # noqa: PLW2901
             except zlib.error:
-                raise _truncated(url, "its gzip compression is damaged") from None
+                raise _truncated(url, "the gzip data is corrupt") from None
         size += len(chunk)
         if size > max_bytes or wire_bytes > max_bytes:
-            raise _too_large(url, max_bytes, "sends more")
+            raise _too_large(url, max_bytes, "sent too much data")
         content.write(chunk)
         CALL.remaining()
     if unpack is not None and wire_bytes and not unpack.eof:
-        raise _truncated(url, "its gzip compression ends in the middle")
+        raise _truncated(url, "the gzip data is truncated")
     return content.getvalue(), wire_bytes
 
 
@@ -223,21 +223,21 @@ def _number(text: str) -> int:
 def _too_large(url: str, max_bytes: int, how: str) -> AnswerError:
     return AnswerError(
         ErrorKind.TOO_LARGE,
-        f"{address_of(url)} {how} where at most {max_bytes:,} are accepted.",
-        "Check that the address is RabbitMQ's own, and what stands between.",
+        f"{address_of(url)} {how}. The limit is {max_bytes:,} bytes.",
+        "Check that the URL points to RabbitMQ, and check any proxy in between.",
     )
 
 
 def _truncated(url: str, why: str) -> AnswerError:
     return AnswerError(
         ErrorKind.TRUNCATED,
-        f"The answer of {address_of(url)} is not whole: {why}.",
-        "Look for a proxy that cuts answers, or a node that restarts.",
+        f"The response from {address_of(url)} is incomplete: {why}.",
+        "Check whether a proxy is truncating responses or the node is restarting.",
     )
 
 
 def _same_place(url: str, location: str, status: int) -> str:
-    old, destination = urlsplit(url), "another place"
+    old, destination = urlsplit(url), "another URL"
     try:
         target = urljoin(url, location)
         new = urlsplit(target)
@@ -249,8 +249,8 @@ def _same_place(url: str, location: str, status: int) -> str:
         pass  # no address at all: whatever it is, it is not the same place
     raise AnswerError(
         ErrorKind.REDIRECTED,
-        f"{address_of(url)} redirects to {destination} (HTTP {status}); credentials are not sent on to there.",
-        f"Enter {destination} as the address if that is the broker.",
+        f"{address_of(url)} redirects to {destination} (HTTP {status}). Warren does not send credentials there.",
+        f"If {destination} is the broker, enter that URL instead.",
         status=status,
     )
 

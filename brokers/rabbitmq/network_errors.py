@@ -55,33 +55,33 @@ def _connect_error(causes: list[BaseException], address: str, host: str) -> Unre
         if isinstance(cause, socket.gaierror) and cause.errno == socket.EAI_AGAIN:
             return UnreachableError(
                 ErrorKind.DNS,
-                f"No DNS server tells the address of {host}.",
+                f"The DNS lookup for {host} failed: no response from a DNS server.",
                 f"Check this machine's DNS: getent hosts {host}",
             )
     for cause in causes:
         if isinstance(cause, NameResolutionError | socket.gaierror):
             return UnreachableError(
                 ErrorKind.DNS,
-                f"The name {host} can't be resolved to an address.",
-                f"Check the spelling, and that this machine's DNS knows it: getent hosts {host}",
+                f"The host name {host} can't be resolved.",
+                f"Check the spelling and this machine's DNS: getent hosts {host}",
             )
         # urllib3's NewConnectionError, whatever its cause, is a ConnectTimeoutError too.
         if isinstance(cause, ConnectTimeoutError) and not isinstance(cause, NewConnectionError):
             return UnreachableError(
                 ErrorKind.CONNECT_TIMEOUT,
-                f"{address} does not accept a connection in time.",
-                "Check that the host is up, and firewalls in between that drop packets.",
+                f"The connection to {address} timed out.",
+                "Check that the host is up and that no firewall is dropping packets.",
             )
         if isinstance(cause, ConnectionRefusedError):
             return UnreachableError(
                 ErrorKind.REFUSED,
-                f"{address} refuses connections: nothing listens there.",
-                "Check that the broker runs, that its management plugin is on, and the port.",
+                f"{address} refused the connection.",
+                "Check the port, and that the broker is running with the management plugin enabled.",
             )
         if isinstance(cause, OSError) and cause.errno in _NO_ROUTE:
             return UnreachableError(
                 ErrorKind.NO_ROUTE,
-                f"There is no way to {address} from here ({errno.errorcode[cause.errno or 0]}).",
+                f"There is no route to {address} ({errno.errorcode[cause.errno or 0]}).",
                 "Check routes, VPN and firewalls between the two machines.",
             )
     return None
@@ -91,22 +91,21 @@ def _exchange_error(causes: list[BaseException], address: str, url: str, seconds
     if any(_is_timeout(cause) for cause in causes):
         return UnreachableError(
             ErrorKind.TOO_SLOW,
-            f"{address} accepted the call and did not finish answering within {seconds:.1f} s.",
-            "Look at the node's load and memory; a browser on the official UI would wait as long.",
+            f"{address} accepted the connection but did not finish responding within {seconds:.1f} s.",
+            "Check the node's load and memory.",
         )
     if any(isinstance(cause, _HALF) for cause in causes):
         return AnswerError(
             ErrorKind.TRUNCATED,
-            f"{address} ended its answer in the middle.",
-            "Look for a proxy that cuts answers, or a node that restarts.",
+            f"The response from {address} was cut off.",
+            "Check whether a proxy is truncating responses or the node is restarting.",
         )
     if any(isinstance(cause, (*_RESET, ssl.SSLEOFError, ssl.SSLZeroReturnError)) for cause in causes):
         return UnreachableError(
             ErrorKind.RESET,
-            f"{address} closed the connection without an answer.",
-            "Check that the port is the management API's (15672 unless it was changed; 5672 is AMQP's)"
-            # With TLS 1.3 a server that misses a client certificate may hang up before its alert is read.
-            f", and whether it wants {'https://' if url.startswith('http://') else 'a client certificate'}.",
+            f"{address} closed the connection without responding.",
+            "Check that this is the management port (15672 by default; 5672 is AMQP), and whether it requires "
+            f"{'https://' if url.startswith('http://') else 'a client certificate'}.",
         )
     for line in (cause.args[0] for cause in causes if isinstance(cause, BadStatusLine) and cause.args):
         wrong_port = from_first_bytes(str(line).encode("latin-1", "replace"), address)
@@ -115,13 +114,13 @@ def _exchange_error(causes: list[BaseException], address: str, url: str, seconds
     if any(isinstance(cause, HTTPException) for cause in causes):
         return AnswerError(
             ErrorKind.NOT_RABBITMQ,
-            f"{address} answers something that is not HTTP.",
-            "Enter the port of the management API (15672 unless it was changed), not that of AMQP (5672).",
+            f"The response from {address} is not HTTP.",
+            "Enter the management port (15672 by default), not the AMQP port (5672).",
         )
     return UnreachableError(
         ErrorKind.RESET,
-        f"The call to {address} failed: {type(causes[0]).__name__}.",
-        "Try again; if it stays, look at the broker's log at this minute.",
+        f"The request to {address} failed: {type(causes[0]).__name__}.",
+        "Try again. If the error persists, check the broker's log.",
     )
 
 

@@ -26,7 +26,7 @@ _IDENTITY = "rabbitmq_identity_info"
 _NO_FAMILY = "identity"
 # A cluster of eighty nodes, each with its own name, the entered host and an address; a server may tell of any number.
 _MOST = 240
-_PLUGIN = "Switch the plugin on: rabbitmq-plugins enable rabbitmq_prometheus"
+_PLUGIN = "Enable the plugin: rabbitmq-plugins enable rabbitmq_prometheus"
 
 
 class Prometheus:
@@ -87,8 +87,8 @@ class Prometheus:
         if self.node and identity.node != self.node:
             raise AnswerError(
                 ErrorKind.WRONG_NODE,
-                f"{address_of(url)} answers for the node {quoted(identity.node)}, not for {quoted(self.node)}.",
-                "Enter each node's own Prometheus address; behind a balancer the answers come from nodes by turns.",
+                f"{address_of(url)} returned metrics for node {quoted(identity.node)} instead of {quoted(self.node)}.",
+                "Enter each node's own Prometheus URL, not a load balancer's.",
                 status=answer.status,
             )
         if not may_be_one_cluster(self._home, identity):
@@ -102,7 +102,7 @@ def other_broker_error(address: str, identity: Identity) -> AnswerError:
     return AnswerError(
         ErrorKind.WRONG_CLUSTER,
         f"{address_of(address)} is the Prometheus endpoint of another broker ({who}).",
-        "Give each broker on the machine its own port (prometheus.tcp.port), or enter this one's Prometheus address.",
+        "Give each broker on the machine its own port (prometheus.tcp.port), or enter this broker's Prometheus URL.",
     )
 
 
@@ -110,8 +110,8 @@ def load_balancer_error(address: str) -> AnswerError:
     """Return the error of a Prometheus address behind which several nodes answer."""
     return AnswerError(
         ErrorKind.WRONG_NODE,
-        f"Different nodes answer at the Prometheus address {address_of(address)}, as behind a load balancer.",
-        "Enter each node's own Prometheus address.",
+        f"Different nodes respond at the Prometheus URL {address_of(address)}. It may be a load balancer.",
+        "Enter each node's own Prometheus URL.",
     )
 
 
@@ -166,23 +166,23 @@ def _read(
     if answer.status == HTTPStatus.NOT_FOUND:
         raise AnswerError(
             ErrorKind.PLUGIN_OFF,
-            f"{where} answers, but there is no Prometheus endpoint at {answer.url.partition('?')[0]} (404).",
-            f"{_PLUGIN}. Where its path was changed (prometheus.path) or a proxy adds one, enter the address with it.",
+            f"{where} is reachable, but there is no Prometheus endpoint at {answer.url.partition('?')[0]} (404).",
+            f"{_PLUGIN}. If prometheus.path or a proxy changes the path, enter the full URL.",
             status=answer.status,
         )
     if answer.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
         raise AnswerError(
             ErrorKind.FORBIDDEN,
-            f"{where} lets nobody read its Prometheus endpoint {_who(endpoint)} (HTTP {answer.status}).",
-            "Enter the user and password of the Prometheus endpoints in the broker's settings; those of the management "
-            "API are never sent there.",
+            f"{where} denied access to its Prometheus endpoint {_who(endpoint)} (HTTP {answer.status}).",
+            "Enter the Prometheus username and password in the broker settings. Warren never sends management "
+            "API credentials to Prometheus endpoints.",
             status=answer.status,
         )
     if answer.status != HTTPStatus.OK:
         raise AnswerError(
             ErrorKind.SERVER_ERROR if answer.status >= 500 else ErrorKind.REFUSED_REQUEST,
-            f"The Prometheus endpoint of {where} answers HTTP {answer.status}.",
-            "Look at the node's log at this minute.",
+            f"The Prometheus endpoint at {where} returned HTTP {answer.status}.",
+            "Check the node's log.",
             status=answer.status,
         )
     if answer.body.lstrip()[:1] in {b"<", b"{", b""} or "html" in answer.content_type:
@@ -192,15 +192,15 @@ def _read(
     except exposition.TruncatedExpositionError:
         raise AnswerError(
             ErrorKind.TRUNCATED,
-            f"The Prometheus endpoint of {where} ended its answer in the middle ({answer.bytes:,} bytes).",
-            "Look for a proxy that cuts answers, or a node that restarts.",
+            f"The Prometheus response from {where} was cut off after {answer.bytes:,} bytes.",
+            "Check whether a proxy is truncating responses or the node is restarting.",
             status=answer.status,
         ) from None
 
 
 def _who(endpoint: Endpoint) -> str:
     user = endpoint.prometheus_username
-    return f"as {quoted(user)} with the password that was entered" if user else "without signing in"
+    return f"for user {quoted(user)} with the saved password" if user else "without credentials"
 
 
 def _identity(answer: Answer, samples: Samples | None) -> Identity:
@@ -217,7 +217,7 @@ def _identity(answer: Answer, samples: Samples | None) -> Identity:
 def _not_rabbitmq(answer: Answer, how: str) -> AnswerError:
     return AnswerError(
         ErrorKind.NOT_RABBITMQ,
-        f"{address_of(answer.url)} answers {clipped(how)}, not RabbitMQ's Prometheus endpoint.",
-        f"Check the port: it is 15692 unless it was changed. {_PLUGIN}",
+        f"{address_of(answer.url)} is not a RabbitMQ Prometheus endpoint. It responded {clipped(how)}.",
+        f"Check the port (15692 by default). {_PLUGIN}",
         status=answer.status,
     )

@@ -47,58 +47,59 @@ def refusal(answer: Answer, endpoint: Endpoint, *, missing_tag: str = "managemen
         return access_refused(answer.url, reason, endpoint) or _unauthorised(where, who, reason, endpoint)
     if status == HTTPStatus.FORBIDDEN:
         return ForbiddenError(
-            f"{who} may not ask {where} for that{_because(reason)}.",
-            f"Give the user the tag {missing_tag}: rabbitmqctl set_user_tags {user} {missing_tag}",
+            f"{where} denied this request for {who}{_because(reason)}.",
+            f"Give the user the {missing_tag} tag: rabbitmqctl set_user_tags {user} {missing_tag}",
             missing_tag=missing_tag,
             status=status,
         )
     if status == HTTPStatus.NOT_FOUND and root:
         return AnswerError(
             ErrorKind.PLUGIN_OFF,
-            f"{where} answers, but there is no management API at {endpoint.management_url}/api/ (404).",
-            "Switch the plugin on: rabbitmq-plugins enable rabbitmq_management. Behind a proxy, add its path prefix.",
+            f"{where} is reachable, but there is no management API at {endpoint.management_url}/api/ (404).",
+            "Enable the plugin: rabbitmq-plugins enable rabbitmq_management. If you use a proxy, add its path "
+            "prefix to the URL.",
             status=status,
         )
     if status == HTTPStatus.NOT_FOUND:
         return NotFoundError(
             ErrorKind.NOT_FOUND,
-            f"{where} does not have that{_because(reason)} (404).",
-            "It may have been deleted meanwhile, or this version does not offer it."
+            f"Not found on {where}{_because(reason)} (404).",
+            "The object may have been deleted, or this RabbitMQ version may not support it."
             + missing_row_hint(answer.url, endpoint),
             status=status,
         )
     if status >= 500:
         return ServerSideError(
             ErrorKind.SERVER_ERROR,
-            f"{where} failed to answer: HTTP {status}{_because(reason)}.",
-            "Look at the broker's log at this minute. A proxy in front answers 502 to 504 when the broker does not.",
+            f"{where} returned HTTP {status}{_because(reason)}.",
+            "Check the broker's log. HTTP 502, 503 and 504 usually come from a proxy that can't reach the broker.",
             status=status,
         )
     if "page_out_of_range" in reason or "page out of range" in reason.lower():
         return AnswerError(
             ErrorKind.PAGE_OUT_OF_RANGE,
-            f"{where} has fewer pages than were asked for.",
-            "Ask for the first page again.",
+            f"The requested page does not exist on {where}.",
+            "Go back to the first page.",
             status=status,
         )
     if status == HTTPStatus.BAD_REQUEST and reason:
         return RejectedError(where, reason)
     return AnswerError(
         ErrorKind.REFUSED_REQUEST,
-        f"{where} refused the call: HTTP {status}{_because(reason)}.",
-        "Check that the address is the management API's.",
+        f"{where} rejected the request: HTTP {status}{_because(reason)}.",
+        "Check that the URL points to the management API.",
         status=status,
     )
 
 
 def missing(what: str, vhost: str | None, endpoint: Endpoint) -> NotFoundError:
     """Return the error for an object that is not there; `what` is its kind and repr of its name."""
-    inside = f" in the vhost {quoted(vhost)}" if vhost is not None else ""
+    inside = f" in vhost {quoted(vhost)}" if vhost is not None else ""
     kind, _, name = what.partition(" ")
     return NotFoundError(
         ErrorKind.NOT_FOUND,
         f"There is no {kind} {quoted(name.strip(chr(39)))}{inside} on {endpoint.address}.",
-        "It may have been deleted meanwhile.",
+        "It may have been deleted.",
         status=404,
     )
 
@@ -107,20 +108,21 @@ def unnameable(name: str, endpoint: Endpoint) -> AnswerError:
     """Return the error for what the API has no address for."""
     return AnswerError(
         ErrorKind.REFUSED_REQUEST,
-        f"The management API of {endpoint.address} can't be asked for {quoted(name)}: it takes that for a path.",
-        "Lists and figures have it; use rabbitmqctl for the rest.",
+        f"The management API at {endpoint.address} treats the name {quoted(name)} as a path, so Warren can't "
+        "request it.",
+        "Lists and metrics still include this object. Use rabbitmqctl to inspect or change it.",
     )
 
 
 def slashes_changed(endpoint: Endpoint, *, refused: bool = False) -> AnswerError:
     """Return the error for a proxy that decodes %2F in addresses, or that refuses it."""
-    does = "refuses addresses with %2F" if refused else "decodes %2F in addresses"
+    does = "rejects URLs that contain %2F" if refused else "decodes %2F in URLs"
     return AnswerError(
         ErrorKind.SLASHES_CHANGED,
-        f"A proxy between Warren and {endpoint.address} {does}. "
-        "Vhosts and queues with a slash in their name, such as the vhost “/”, can’t be asked for one by one.",
-        "Let the proxy pass addresses on unchanged. nginx: proxy_pass without a path behind the port. "
-        "Apache: AllowEncodedSlashes NoDecode, and nocanon behind ProxyPass.",
+        f"A proxy between Warren and {endpoint.address} {does}. Warren can't request vhosts and queues with a "
+        "slash in their name, such as the vhost “/”.",
+        "Configure the proxy to forward URLs unchanged. nginx: use proxy_pass without a path after the port. "
+        "Apache: set AllowEncodedSlashes NoDecode and add nocanon to ProxyPass.",
     )
 
 
@@ -139,21 +141,21 @@ def malformed(answer: Answer, error: Exception, endpoint: Endpoint) -> AnswerErr
     if isinstance(error, MalformedError) and error.truncated and answer.body.strip():
         return AnswerError(
             ErrorKind.TRUNCATED,
-            f"{where} ended its answer in the middle ({answer.bytes:,} bytes).",
-            "Look for a proxy that cuts answers, or a node that restarts.",
+            f"The response from {where} was cut off after {answer.bytes:,} bytes.",
+            "Check whether a proxy is truncating responses or the node is restarting.",
             status=answer.status,
         )
     if isinstance(error, MalformedError) and error.invalid and answer.body.lstrip()[:1] in {b"{", b"["}:
         return AnswerError(
             ErrorKind.TRUNCATED,
-            f"{where} answers JSON that can't be read: {clipped(str(error))}.",
-            "Look for a proxy that changes answers. If there is none, report this answer as a fault of the broker.",
+            f"{where} returned invalid JSON: {clipped(str(error))}.",
+            "Check whether a proxy is modifying responses. If not, report this as a broker bug.",
             status=answer.status,
         )
     return AnswerError(
         ErrorKind.NOT_RABBITMQ,
-        f"{where} answers {described(answer, endpoint)}, not RabbitMQ's management API.",
-        "Enter the address of the management API; it is the one of the official UI, up to the #.",
+        f"{where} is not a RabbitMQ management API. It responded {described(answer, endpoint)}.",
+        "Enter the URL of the RabbitMQ management UI, without the # and anything after it.",
         status=answer.status,
     )
 
@@ -175,16 +177,16 @@ def _unauthorised(where: str, who: str, reason: str, endpoint: Endpoint) -> Answ
     lowered = reason.lower()
     if "not management user" in lowered or "not_management" in lowered:
         return ForbiddenError(
-            f"{who} signed in to {where}, and has no tag that lets it use the management API.",
-            f"Give the user the tag monitoring: rabbitmqctl set_user_tags {endpoint.username or 'USER'} monitoring",
+            f"{who} signed in to {where}, but has no tag that allows access to the management API.",
+            f"Give the user the monitoring tag: rabbitmqctl set_user_tags {endpoint.username or 'USER'} monitoring",
             missing_tag="monitoring",
             status=401,
         )
     tag = _TAGS.get(_NOT_TAGGED.sub(r"\1", lowered))
     if tag is not None:
         return ForbiddenError(
-            f"{who} signed in to {where}, and may not ask for that without the tag {tag}.",
-            f"Give the user the tag {tag}: rabbitmqctl set_user_tags {endpoint.username or 'USER'} {tag}",
+            f"{who} signed in to {where}, but this request requires the {tag} tag.",
+            f"Give the user the {tag} tag: rabbitmqctl set_user_tags {endpoint.username or 'USER'} {tag}",
             missing_tag=tag,
             status=401,
         )
@@ -198,14 +200,14 @@ def _unauthorised(where: str, who: str, reason: str, endpoint: Endpoint) -> Answ
     if "loopback" in lowered or "can only log in via localhost" in lowered:
         return UnauthorisedError(
             ErrorKind.UNAUTHORISED,
-            f"{where} lets {who} sign in from its own machine only.",
-            "Make a user for Warren: rabbitmqctl add_user warren, then set_user_tags warren monitoring.",
+            f"{where} allows {who} to sign in from localhost only.",
+            "Create a user for Warren: rabbitmqctl add_user warren, then set_user_tags warren monitoring.",
             status=401,
         )
     return UnauthorisedError(
         ErrorKind.UNAUTHORISED,
         f"{where} does not accept the credentials of {who}{_because(reason, 'Login failed', 'Not_Authorized')}.",
-        "Check user name and password (or the token), and that the user exists: rabbitmqctl list_users",
+        "Check the username and password (or token), and that the user exists: rabbitmqctl list_users",
         status=401,
     )
 
@@ -223,5 +225,5 @@ def described(answer: Answer, endpoint: Endpoint) -> str:
         )
         return f"with an HTML page{named}"
     if not answer.body.strip():
-        return "with nothing"
-    return f"with something else ({clipped(endpoint.hiding(answer.content_type) or 'no content type', 60)})"
+        return "with an empty body"
+    return f"with unexpected content ({clipped(endpoint.hiding(answer.content_type) or 'no content type', 60)})"

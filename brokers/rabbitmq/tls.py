@@ -32,7 +32,7 @@ def context(endpoint: Endpoint) -> ssl.SSLContext:
     except (ssl.SSLError, ValueError) as error:
         raise _bad("The CA certificate", error) from None
     if endpoint.ca_pem and not ssl_context.cert_store_stats()["x509"]:
-        raise _bad("The CA certificate", ValueError("it holds no certificate"))
+        raise _bad("The CA certificate", ValueError("it contains no certificate"))
     if not endpoint.verify:
         ssl_context.check_hostname = False
         ssl_context.verify_mode = ssl.CERT_NONE
@@ -52,17 +52,17 @@ def _load_client_certificate(ssl_context: ssl.SSLContext, endpoint: Endpoint) ->
             # A key with a passphrase would make OpenSSL ask the terminal.
             ssl_context.load_cert_chain(pem, password="")
         except (ssl.SSLError, ValueError, OSError) as error:
-            raise _bad("The client certificate with its key", error) from None
+            raise _bad("The client certificate and key", error) from None
 
 
 def _bad(what: str, error: Exception) -> BadEndpointError:
-    reason = getattr(error, "reason", None) or "it is not PEM text that OpenSSL can read"
+    reason = getattr(error, "reason", None) or "OpenSSL can't read the text as PEM"
     if isinstance(error, ValueError) and not isinstance(error, ssl.SSLError):
         reason = str(error)
     return BadEndpointError(
         ErrorKind.BAD_CERTIFICATE_TEXT,
         f"{what} can't be used: {clipped(str(reason).lower().replace('_', ' '), 120)}.",
-        "Paste PEM text, from -----BEGIN … to -----END …, certificate and unencrypted key of the same pair.",
+        "Paste PEM text, from -----BEGIN … to -----END …. The key must be unencrypted and match the certificate.",
     )
 
 
@@ -76,29 +76,29 @@ def tls_error(error: ssl.SSLError, address: str) -> TLSError:
         return TLSError(
             ErrorKind.TLS_CLIENT_CERTIFICATE,
             f"{address} refused the TLS handshake: {_short(text)}.",
-            "The broker asks for a client certificate: enter one, with its key, that its CA has signed.",
+            "The broker requires a client certificate. Enter a certificate signed by the broker's CA, and its key.",
         )
     if "unknown ca" in text or "certificate unknown" in text or "certificate revoked" in text:
         return TLSError(
             ErrorKind.TLS_CLIENT_CERTIFICATE,
             f"{address} does not accept the client certificate: {_short(text)}.",
-            "Enter a client certificate that the broker's own CA has signed.",
+            "Enter a client certificate signed by the broker's CA.",
         )
     if "wrong version number" in text or "record layer" in text or "http request" in text or "packet length" in text:
         return TLSError(
             ErrorKind.TLS_NOT_SPOKEN,
-            f"{address} does not speak TLS on that port.",
-            "Use http:// there, or the port of the TLS listener (15671 unless it was changed).",
+            f"{address} does not use TLS on that port.",
+            "Use http://, or enter the TLS port (15671 by default).",
         )
     if "protocol version" in text or "unsupported protocol" in text or "no shared cipher" in text:
         return TLSError(
             ErrorKind.TLS,
-            f"{address} offers no TLS version or cipher that is still considered safe: {_short(text)}.",
+            f"{address} offers no secure TLS version or cipher: {_short(text)}.",
             "Enable TLS 1.2 or 1.3 on the broker (ssl_options.versions).",
         )
     return TLSError(
         ErrorKind.TLS,
-        f"TLS with {address} failed: {_short(text)}.",
+        f"The TLS connection to {address} failed: {_short(text)}.",
         "Check the TLS listener: openssl s_client -connect " + address,
     )
 
@@ -109,23 +109,23 @@ def _verification(error: ssl.SSLCertVerificationError, verify: str, address: str
         return TLSError(
             ErrorKind.TLS_EXPIRED,
             f"The certificate of {address} has expired.",
-            "Renew it on the broker. Until then calls fail, so that nobody in between can read along.",
+            "Renew the certificate on the broker.",
         )
     if error.verify_code == 9:
         return TLSError(
             ErrorKind.TLS_EXPIRED,
             f"The certificate of {address} is not valid yet.",
-            "Check the clocks of both machines, then the certificate's first day.",
+            "Check the clocks on both machines and the certificate's start date.",
         )
     if error.verify_code in {62, 64} or "mismatch" in text or "not valid for" in text:
         return TLSError(
             ErrorKind.TLS_WRONG_HOST,
             f"The certificate of {address} is for another host: {verify}.",
-            "Enter the host by a name that the certificate has, or give the broker a certificate with this one.",
+            "Use a host name that the certificate covers, or give the broker a certificate for this host.",
         )
     return TLSError(
         ErrorKind.TLS_UNTRUSTED,
-        f"The certificate of {address} is signed by nobody that is trusted here: {verify or 'verification failed'}.",
+        f"The certificate of {address} is not signed by a trusted CA: {verify or 'verification failed'}.",
         "Paste the certificate of the CA that signed it.",
     )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers.rabbitmq.errors import AnswerError, ErrorKind, TLSError, clipped
 
-_ENTER = "Enter the port of the management API: 15672, or 15671 with https://, unless it was changed."
+_ENTER = "Enter the management port: by default 15672, or 15671 with https://."
 # The first bytes of a TLS alert, and of what AMQP answers: its header, or a frame of channel 0.
 _ALERT, _AMQP = b"\x15\x03", (b"AMQP", b"\x01\x00\x00")
 
@@ -18,7 +18,7 @@ def from_first_bytes(start: bytes, address: str) -> AnswerError | TLSError | Non
 
 def speaks_tls(address: str) -> TLSError:
     """Return the error for an address with http:// at which TLS is expected."""
-    return TLSError(ErrorKind.TLS_EXPECTED, f"{address} expects TLS.", "Use https:// there.")
+    return TLSError(ErrorKind.TLS_EXPECTED, f"{address} expects TLS.", "Use https:// in the URL.")
 
 
 def speaks_amqp(address: str) -> AnswerError:

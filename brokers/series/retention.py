@@ -88,17 +88,21 @@ def check(retention: Retention) -> None:
     """Raise RetentionError where a retention can't be. Pure."""
     if retention.raw_h < LEAST_RAW_H:
         raise RetentionError(
-            f"Single polls must be kept for at least {LEAST_RAW_H} hours: the minutes are made of them."
+            f"Raw samples must be kept for at least {LEAST_RAW_H} hours, because 1-minute rollups are built from them."
         )
     if retention.minute_d < 1:
-        raise RetentionError("Minutes must be kept for at least a day: the ten minutes are made of them.")
+        raise RetentionError(
+            "1-minute rollups must be kept for at least 1 day, because 10-minute rollups are built from them."
+        )
     if retention.ten_minutes_d < 3:
-        raise RetentionError("Ten minutes must be kept for at least 3 days: the hours are made of them.")
+        raise RetentionError(
+            "10-minute rollups must be kept for at least 3 days, because hourly rollups are built from them."
+        )
     names = {
-        Level.RAW: "single polls",
-        Level.MINUTE: "minutes",
-        Level.TEN_MINUTES: "ten minutes",
-        Level.HOUR: "hours",
+        Level.RAW: "raw samples",
+        Level.MINUTE: "1-minute rollups",
+        Level.TEN_MINUTES: "10-minute rollups",
+        Level.HOUR: "hourly rollups",
     }
     for level in (Level.MINUTE, Level.TEN_MINUTES, Level.HOUR):
         if retention.lasts_ms(level) < retention.lasts_ms(level.finer):

@@ -30,5 +30,7 @@ def keep(broker_id: int) -> int:
         return upkeep.keep(broker_id)
     except OperationalError as error:
         # A full disk, or a database that is away: nothing was changed, and the next message finds the same due.
-        logger.warning("The history of broker %s is not compacted for now: %s. It goes on by itself.", broker_id, error)
+        logger.warning(
+            "History compaction for broker %s is postponed: %s. It will resume automatically.", broker_id, error
+        )
         return 0

@@ -59,7 +59,7 @@ def locate(endpoint: Endpoint, overview: Callable[[], Overview], vhost: str, nod
     if not user.username and not user.token:
         raise UnauthorisedError(
             ErrorKind.UNAUTHORISED,
-            f"No user is entered for {endpoint.address}, so nobody can sign in by AMQP.",
+            f"{endpoint.address} has no management user, so Warren can't connect over AMQP.",
             "Enter a management user on the broker's settings page.",
         )
     urls = list(endpoint.amqp_urls) or _listener_urls(endpoint, overview(), node)
@@ -115,20 +115,20 @@ def _listener_urls(endpoint: Endpoint, overview: Overview, node: str | None) -> 
     if not urls and overview.listeners is not None and not overview.disable_stats:
         raise UnreachableError(
             ErrorKind.REFUSED,
-            f"{endpoint.address} does not listen for AMQP now.",
-            "A node that starts does so last: try again in a moment.",
+            f"{endpoint.address} is not listening for AMQP connections.",
+            "The node may still be starting. Try again in a moment.",
         )
     if not urls:
         raise AnswerError(
             ErrorKind.NOT_FOUND,
-            f"{endpoint.address} does not report where it listens for AMQP.",
-            "Enter its AMQP URL on the broker's settings page, like amqp://rabbit.example.org:5672.",
+            f"{endpoint.address} does not report its AMQP port.",
+            "Enter the AMQP URL in the broker settings, such as amqp://rabbit.example.org:5672.",
         )
     if endpoint.scheme == "https" and urls[0].startswith("amqp:") and not is_loopback(endpoint.host):
         raise AnswerError(
             ErrorKind.TLS_NOT_SPOKEN,
-            f"{endpoint.address} listens for AMQP without TLS only: the password would cross the network in the clear.",
-            f"Add a TLS listener on the broker, or enter {urls[0]} on its settings page to use it all the same.",
+            f"{endpoint.address} has no TLS listener for AMQP, so the password would be sent unencrypted.",
+            f"Add a TLS listener on the broker, or enter {urls[0]} in the broker settings to connect without TLS.",
         )
     return urls
 

@@ -208,7 +208,7 @@ class Channel:
         """Close the channel: the broker returns what was not acknowledged."""
         if self.error is None:
             self.call(f.CHANNEL_CLOSE, b"\x00\xc8\x00\x00\x00\x00\x00", f.CHANNEL_CLOSE_OK)
-            self.error = closed(200, "it was closed here", self.connection.where, connection=False)
+            self.error = closed(200, "Warren closed the channel", self.connection.where, connection=False)
 
     def _settle(self, frames: Iterable[bytes]) -> None:
         self.connection.write(b"".join(frames))

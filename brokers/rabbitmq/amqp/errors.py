@@ -37,7 +37,7 @@ _NEEDED: dict[tuple[int, ...], dict[str, str]] = {
     (60, 40): {"exchange": "write", "topic": "write"},  # basic.publish
     (60, 70): {"queue": "read"},  # basic.get
 }
-_ENTER_URL = "Enter this broker's AMQP URL on its settings page, like amqp://rabbit.example.org:5673."
+_ENTER_URL = "Enter the AMQP URL in the broker settings, such as amqp://rabbit.example.org:5673."
 
 
 class ClosedError(UnreachableError):
@@ -61,18 +61,20 @@ def closed(code: int, text: str, where: str, *, connection: bool, method: tuple[
     reason = unwrapped(text, 300)
     if code == 403:
         return permission_refused(text, where, method) or ForbiddenError(
-            f"{where} refuses this: {reason}",
-            "Check the management user's permissions in this vhost. The broker's log has more.",
+            f"{where} denied the operation: {reason}",
+            "Check the management user's permissions in this vhost, and the broker's log.",
             missing_tag="",
             status=code,
         )
     if code == 404:
-        return NotFoundError(ErrorKind.NOT_FOUND, f"{where}: {reason}", "Check that it still exists.", status=code)
+        return NotFoundError(
+            ErrorKind.NOT_FOUND, f"{where}: {reason}", "Check that the queue or exchange still exists.", status=code
+        )
     if code == 320 or (connection and code in {541, 504}):
         return ClosedError(ErrorKind.RESET, f"{where} closed the connection: {reason}", "Try again.", status=code)
-    remedy = "The broker's log has more at this minute."
+    remedy = "Check the broker's log for details."
     if code == 405:
-        remedy = "Another consumer has the queue for itself. Stop it first."
+        remedy = "Another connection has exclusive use of the queue. Close that connection first."
     return ChannelClosedError(ErrorKind.REFUSED_REQUEST, f"{where}: {reason}", remedy, status=code)
 
 
@@ -105,7 +107,7 @@ def wrong_broker(where: str, management: str, vhost: str) -> UnverifiedBrokerErr
     return UnverifiedBrokerError(
         ErrorKind.WRONG_CLUSTER,
         f"AMQP at {where} is a different broker: it has no vhost {quoted(vhost)}, but the management API at "
-        f"{management} has.",
+        f"{management} does.",
         _ENTER_URL,
     )
 
@@ -113,7 +115,9 @@ def wrong_broker(where: str, management: str, vhost: str) -> UnverifiedBrokerErr
 def lost(where: str, why: str = "the connection ended") -> ClosedError:
     """Return the error for a connection that ended without a word."""
     return ClosedError(
-        ErrorKind.RESET, f"{where} is out of reach: {why}.", "Try again once the broker is reachable; look at its log."
+        ErrorKind.RESET,
+        f"{where} is unreachable: {why}.",
+        "Check the broker's log, and try again when the broker is reachable.",
     )
 
 
@@ -121,8 +125,8 @@ def too_slow(where: str, seconds: float) -> UnreachableError:
     """Return the error for an answer that did not come in time."""
     return UnreachableError(
         ErrorKind.TOO_SLOW,
-        f"{where} did not answer within {seconds:.0f} s.",
-        "Look at the node's load, and whether an alarm blocks its connections.",
+        f"{where} did not respond within {seconds:.0f} s.",
+        "Check the node's load, and whether an alarm is blocking connections.",
     )
 
 
@@ -130,8 +134,8 @@ def too_large(where: str, size: int, frame_max: int) -> TooLargeError:
     """Return the error for a message whose headers and properties take `size` bytes."""
     return TooLargeError(
         ErrorKind.REFUSED_REQUEST,
-        f"{where} takes headers and properties of {frame_max >> 10} KiB at most; this message has {size:,} bytes.",
-        "Shorten its headers.",
+        f"{where} accepts at most {frame_max >> 10} KiB of headers and properties. This message has {size:,} bytes.",
+        "Shorten the message's headers.",
     )
 
 
@@ -139,8 +143,8 @@ def too_large_headers(where: str, size: int) -> AnswerError:
     """Return the error for a message whose headers are larger than Warren reads."""
     return AnswerError(
         ErrorKind.TOO_LARGE,
-        f"{where} has sent a message with {size >> 20:,} MiB of headers, more than Warren reads.",
-        "Take this message out of its queue with another program.",
+        f"{where} sent a message with {size >> 20:,} MiB of headers, which exceeds Warren's limit.",
+        "Remove this message from the queue with another client.",
     )
 
 
@@ -148,8 +152,8 @@ def no_amqp(where: str) -> AnswerError:
     """Return the error for bytes that are no frames."""
     return AnswerError(
         ErrorKind.NOT_RABBITMQ,
-        f"{where} answers something that is not AMQP.",
-        "Check the port: 5672 is AMQP's unless it was changed, 5671 with TLS.",
+        f"The response from {where} is not AMQP.",
+        "Check the port. The default AMQP port is 5672, or 5671 with TLS.",
     )
 
 
@@ -157,9 +161,9 @@ def not_signed_in(where: str, username: str, reason: str) -> UnauthorisedError:
     """Return the error for a sign-in that was refused."""
     return UnauthorisedError(
         ErrorKind.UNAUTHORISED,
-        f"{where} does not let {username or 'this user'} sign in by AMQP: {unwrapped(reason)}",
-        "Check the username and password. A user without a password, and guest from another machine, can't sign in. "
-        "If this port belongs to a different broker, enter the AMQP URL on the settings page.",
+        f"{where} refused the AMQP login of {username or 'this user'}: {unwrapped(reason)}",
+        "Check the username and password. Users without a password can't sign in, and guest can sign in from "
+        "localhost only. If this port belongs to a different broker, enter the AMQP URL in the broker settings.",
     )
 
 

@@ -94,7 +94,7 @@ def decode_value(data: bytes) -> Field:
         field, end = _value(data, 0, len(data), 1)
         if end == len(data):
             return field
-    raise CodecError("The bytes are not one AMQP value.")
+    raise CodecError("The data is not a single AMQP value.")
 
 
 def encode_value(field: Field) -> bytes:
@@ -123,7 +123,7 @@ def _table(data: bytes, at: int, end: int, depth: int) -> Table:
         start = at + 1
         at = start + data[at]
         if at >= end:
-            raise CodecError("The field table ends within a header's name.")
+            raise CodecError("The field table is cut off in a header name.")
         name = data[start:at]
         field, at = _value(data, at, end, depth)
         entries.append((name, field))
@@ -146,7 +146,7 @@ def _value(data: bytes, at: int, end: int, depth: int) -> tuple[Field, int]:
         start = at + 4
         stop = start + int.from_bytes(data[at:start], "big")
         if start > end or stop > end:
-            raise CodecError("The field table ends within a value.")
+            raise CodecError("The field table is cut off in a value.")
         if letter == _STRING:
             return Field("S", data[start:stop]), stop
         return _long(data, letter, start, stop, depth), stop
@@ -155,7 +155,7 @@ def _value(data: bytes, at: int, end: int, depth: int) -> tuple[Field, int]:
         tag, unpack, size = number
         stop = at + size
         if stop > end:
-            raise CodecError("The field table ends within a value.")
+            raise CodecError("The field table is cut off in a value.")
         return Field(tag, unpack(data, at)[0]), stop
     return _other(data, letter, at, end)
 
@@ -175,7 +175,7 @@ def _other(data: bytes, letter: int, at: int, end: int) -> tuple[Field, int]:
         raise CodecError(f"RabbitMQ has no field type {chr(letter)!r}.")
     stop = at + size
     if stop > end:
-        raise CodecError("The field table ends within a value.")
+        raise CodecError("The field table is cut off in a value.")
     tag = chr(letter)
     if tag == "t":
         return Field(tag, bool(data[at]) if data[at] < 2 else data[at]), stop

@@ -46,7 +46,7 @@ _TAG = struct.Struct(">BHIIQB")
 def short(text: bytes) -> bytes:
     """Return a short string. Raises ValueError over 255 bytes."""
     if len(text) > 255:
-        raise ValueError(f"AMQP names have at most 255 bytes; this one has {len(text)}.")
+        raise ValueError(f"AMQP names are limited to 255 bytes; this name has {len(text)}.")
     return bytes((len(text),)) + text
 
 

@@ -81,7 +81,7 @@ def read_text(value: object, where: str) -> bytes:
         try:
             return value.encode()
         except UnicodeEncodeError as error:
-            raise LetterError(f"{where} has half a character (a lone surrogate) in it.") from error
+            raise LetterError(f"{where} contains an incomplete character (a lone surrogate).") from error
     if isinstance(value, Mapping) and value.keys() == {"base64"} and isinstance(value["base64"], str):
         try:
             return base64.b64decode(value["base64"], validate=True)
@@ -182,7 +182,7 @@ def _value_from_json(tag: str, value: Any, where: str, depth: int) -> Any:
         return _decimal(value, where)
     if tag == "V":
         if value is not None:
-            raise LetterError(f"{where} has the type void and so no value.")
+            raise LetterError(f"{where} has the type void, so it can't have a value.")
         return None
     if isinstance(value, bool) or (isinstance(value, int) and 2 <= value < 256):
         return value
@@ -194,7 +194,7 @@ def _integer(tag: str, value: object, where: str) -> int:
     if isinstance(value, bool) or not isinstance(value, int):
         raise LetterError(f"{where} must be a whole number.")
     if not least <= value <= most:
-        raise LetterError(f"{where} is {str(value)[:40]}, but {TYPES[tag]} goes from {least} to {most}.")
+        raise LetterError(f"{where} is {str(value)[:40]}, but {TYPES[tag]} must be between {least} and {most}.")
     return value
 
 
@@ -220,7 +220,7 @@ def _float(tag: str, value: object, where: str) -> float:
     try:
         number = float(value)
         if not math.isfinite(number):
-            raise LetterError(f"{where} is {number}; RabbitMQ closes the connection over NaN and infinity.")
+            raise LetterError(f"{where} is {number}, but RabbitMQ does not accept NaN or infinity.")
         return float(_FLOAT.unpack(_FLOAT.pack(number))[0]) if tag == "f" else number
     except OverflowError as error:
         raise LetterError(f"{where} is too large for the type {TYPES[tag]}.") from error
@@ -235,7 +235,10 @@ def _decimal(value: object, where: str) -> Decimal:
         digits = int(match[1] + fraction)
         if digits < 2**32:
             return Decimal(len(fraction), digits)
-    raise LetterError(f'{where} must be a decimal such as "1.20", not negative and with digits below 4294967296.')
+    raise LetterError(
+        f'{where} must be a non-negative decimal such as "1.20". Without the decimal point, it must be below '
+        "4294967296."
+    )
 
 
 def _array(value: object, where: str, depth: int) -> tuple[Field, ...]:

@@ -143,4 +143,4 @@ def _body(value: object, encoding: object) -> bytes:
     try:
         return base64.b64decode(value, validate=True)
     except (binascii.Error, ValueError) as error:
-        raise LetterError("body is not valid base64, though body_encoding says so.") from error
+        raise LetterError("body_encoding is base64, but body is not valid base64.") from error

@@ -185,7 +185,7 @@ def _segments(data: bytes) -> tuple[tuple[str, int, int, int], ...]:
             raise CodecError(f"The message's properties are cut off within {name}.")
         segments.append((name, size, start, at))
     if at != end:
-        raise CodecError("The message's properties are longer than their flags say.")
+        raise CodecError("The message's properties are longer than their flags specify.")
     return tuple(segments)
 
 
@@ -196,7 +196,7 @@ def _encoded(name: str, value: Any) -> bytes:
         return _LENGTH.pack(len(table)) + table
     if size:
         if not 0 <= value < 1 << 8 * size:
-            raise CodecError(f"The property {name} can't be {value}: it goes from 0 to {(1 << 8 * size) - 1}.")
+            raise CodecError(f"The property {name} must be between 0 and {(1 << 8 * size) - 1}, not {value}.")
         return int(value).to_bytes(size, "big")
     if len(value) > 255:
         raise CodecError(f"The property {name} has {len(value)} bytes; AMQP allows 255.")

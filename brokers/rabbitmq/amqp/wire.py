@@ -118,7 +118,7 @@ class Wire:
     def drop(self) -> None:
         """Cut the connection: the broker returns what was not acknowledged."""
         if self.error is None:
-            self.error = lost(self.where, "it was closed here")
+            self.error = lost(self.where, "Warren closed the connection")
         self._socket.close()
 
     def _read(self) -> None:
@@ -148,7 +148,7 @@ class Wire:
             end = position + 7 + size
             if kind == 0x41 and data[position : position + 4] == b"AMQP":
                 self.error = AnswerError(
-                    ErrorKind.NOT_RABBITMQ, f"{self.where} speaks another AMQP than 0-9-1.", "Check the port."
+                    ErrorKind.NOT_RABBITMQ, f"{self.where} does not support AMQP 0-9-1.", "Check the port."
                 )
                 return
             if size > (_HEADER_MAX if kind == f.HEADER else self.frame_max) or kind not in _KINDS:
@@ -197,11 +197,11 @@ class Wire:
             self.write(f.HEARTBEAT_FRAME)
             self.flush()
         if now - self._heard_at > self.heartbeat * 2.5:
-            self.error = lost(self.where, "it has sent no heartbeat")
+            self.error = lost(self.where, "the broker stopped sending heartbeats")
 
     def _lose(self, error: Exception | None) -> BrokerError:
         if self.error is None:
-            why = "the broker closed the connection" if error is None else f"the connection broke ({_reason(error)})"
+            why = "the broker closed the connection" if error is None else f"the connection was lost ({_reason(error)})"
             self.error = lost(self.where, why)
         return self.error
 

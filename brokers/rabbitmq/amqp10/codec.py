@@ -53,7 +53,7 @@ def encode(value: object) -> bytes:
             return _sized(0xD1, (2 * len(value)).to_bytes(4) + pairs)
         case Described():
             return bytes((0x00, 0x53, value.code)) + encode(value.value)
-    raise TypeError(f"{type(value).__name__} has no encoding here.")
+    raise TypeError(f"{type(value).__name__} can't be encoded as AMQP 1.0.")
 
 
 def decode(data: bytes) -> list[Any]:
@@ -66,7 +66,7 @@ def decode(data: bytes) -> list[Any]:
         while stream.tell() < len(data):
             values.append(_value(stream))
     except (KeyError, RecursionError) as error:
-        raise ValueError("These bytes are no values of AMQP 1.0.") from error
+        raise ValueError("The data is not valid AMQP 1.0.") from error
     return values
 
 
@@ -95,5 +95,5 @@ def _value(stream: BytesIO) -> Any:
 def _read(stream: BytesIO, size: int) -> bytes:
     data = stream.read(size)
     if len(data) < size:
-        raise ValueError("A value of AMQP 1.0 is cut off.")
+        raise ValueError("An AMQP 1.0 value is cut off.")
     return data

@@ -142,7 +142,7 @@ class Session:
             self._send(_CLOSE, [])
             self._expect(_CLOSE)
         except BrokerError as error:
-            logger.debug("A connection was not closed in order: %s", error.sentence)
+            logger.debug("A connection did not close cleanly: %s", error.sentence)
         self.drop()
 
     def drop(self) -> None:
@@ -173,8 +173,8 @@ class Session:
     def _greet(self, header: bytes) -> None:
         self._write(header)
         if self._read(len(header)) != header:
-            sentence = f"{self._address.where} does not speak AMQP 1.0."
-            raise AnswerError(ErrorKind.PLUGIN_OFF, sentence, "This takes RabbitMQ 4.0 or later.")
+            sentence = f"{self._address.where} does not support AMQP 1.0."
+            raise AnswerError(ErrorKind.PLUGIN_OFF, sentence, "This feature requires RabbitMQ 4.0 or later.")
 
     def _send(self, code: int, fields: list[Any], *sections: Described) -> None:
         body = b"".join(map(encode, (Described(code, fields), *sections)))
@@ -189,7 +189,7 @@ class Session:
             performative = frame[0]
             if performative.code in {_BEGIN, _FLOW}:
                 window = performative.field(2 if performative.code == _BEGIN else 1)
-                self.blocked = "" if window else "it has closed the session's window, as it does in an alarm"
+                self.blocked = "" if window else "the broker closed the session window, probably because of an alarm"
             if performative.code == _FLOW and performative.field(6):
                 self._credited.add(self._number(performative, 4))
             if performative.code in {_DETACH, _END, _CLOSE}:
@@ -219,8 +219,8 @@ class Session:
     def _refusal(self, reason: object) -> AnswerError:
         return permission_refused(str(reason), self._address.where) or AnswerError(
             ErrorKind.REFUSED_REQUEST,
-            f"{self._address.where} refuses this: {unwrapped(str(reason or 'it gives no reason'), 300)}",
-            "Check the vhost and the management user's permissions in it. The broker's log has more.",
+            f"{self._address.where} denied the operation: {unwrapped(str(reason or 'no reason given'), 300)}",
+            "Check the vhost, the management user's permissions and the broker's log.",
         )
 
     def _write(self, data: bytes) -> None:
