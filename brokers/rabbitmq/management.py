@@ -55,7 +55,8 @@ _CONSUMER_COLUMNS = "queue,consumer_tag,prefetch_count,ack_required,active,activ
 _CHANNEL_COLUMNS = (
     "name,number,vhost,user,confirm,transactional,messages_unconfirmed,prefetch_count,consumer_count,"
     "connection_details.name,message_stats.publish,message_stats.publish_details.rate,message_stats.confirm,"
-    "message_stats.return_unroutable,message_stats.drop_unroutable,messages_unacknowledged,global_prefetch_count"
+    "message_stats.return_unroutable,message_stats.drop_unroutable,messages_unacknowledged,global_prefetch_count,"
+    "message_stats.ack_details.rate"
 )
 
 _CLIENT_COLUMNS = (

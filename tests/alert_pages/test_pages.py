@@ -211,7 +211,9 @@ def test_it_begins_with_ready_rules(shop, admin):
     said = words(admin.get("/alerts"))
     assert "No rules yet: start with these" in said
     # What a rule would say now stands beside it.
-    assert re.search(r"Messages wait too long warning .*?2 queues now: capture \(2 h 12 min\), stock \(1 h 06 min\)", said)
+    assert re.search(
+        r"Messages wait too long warning .*?2 queues now: capture \(2 h 12 min\), stock \(1 h 06 min\)", said
+    )
     admin.post("/alerts/templates", {"template": ["2", "99"]})
     assert [rule.name for rule in Rule.objects.all()] == ["Messages wait too long"]
     assert "queues" in words(admin.get("/alerts/rules"))

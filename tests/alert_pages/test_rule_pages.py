@@ -41,11 +41,11 @@ def test_a_queue_leads_to_a_rule_that_can_be_saved_at_once(shop, admin):
     assert link in page
     form = admin.get(link.replace("&amp;", "&"))
     assert "1 queue matches now: pay.in." in words(form)
-    assert 'placeholder="Time lag above 5 min on pay.in"' in form.content.decode()
+    assert 'placeholder="Consumer lag above 5 min on pay.in"' in form.content.decode()
     assert not form.context["form"]["clear"].value()
     assert admin.post("/alerts/rules/new", ASKED | {"threshold": "300", "vhost": "v"}).url == "/alerts/rules"
     rule = Rule.objects.get()
-    assert (rule.name, rule.above, rule.for_ms) == ("Time lag above 5 min on pay.*", 300, 0)
+    assert (rule.name, rule.above, rule.for_ms) == ("Consumer lag above 5 min on pay.*", 300, 0)
     # What it has and the form has not stays.
     Rule.objects.update(enabled=False)
     admin.post(f"/alerts/rules/{rule.pk}", ASKED | {"name": "Slow", "for": "90s"})
@@ -127,7 +127,7 @@ def test_a_save_does_not_undo_what_somebody_else_saved_meanwhile(admin):
         refused = admin.post(address, ASKED | opened | {"threshold": "300", "note": "Look here."} | wrong)
         assert refused.status_code == 422
         assert "anna changed this rule while you edited it" in words(refused)
-        assert "The rule is now “Slow”: time lag above 2 min, on queues pay.*; warning;" in words(refused)
+        assert "The rule is now “Slow”: consumer lag above 2 min, on queues pay.*; warning;" in words(refused)
         assert "Look here." in words(refused)
         assert 'name="threshold" value="300"' in refused.content.decode()
     rule.refresh_from_db()

@@ -39,9 +39,11 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     threshold.fill("120")
     page.get_by_label("for at least").fill("0")
     expect(would).to_have_text(re.compile(r"It would have fired once in the [45]\d min.* of history"))
-    expect(page.locator("#rule-says")).to_contain_text("time lag above 2 min, on queues payments.capture in payments")
+    expect(page.locator("#rule-says")).to_contain_text(
+        "consumer lag above 2 min, on queues payments.capture in payments"
+    )
     page.get_by_role("button", name="Save").click()
-    expect(page.get_by_role("row", name=re.compile("Time lag above 2 min on payments.capture"))).to_contain_text(
+    expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min on payments.capture"))).to_contain_text(
         "Quiet"
     )
 

@@ -15,7 +15,7 @@ NOW = 1_766_000_000_000
 
 
 def make_rule(name: str | None = None, **fields: Any) -> Rule:
-    """Make a rule on queues' time lag, above 120 s, unless the fields say otherwise."""
+    """Make a rule on queues' consumer lag, above 120 s, unless the fields say otherwise."""
     usual = {"measure": "time_lag", "kind": "queue", "severity": "warning", "changed_ms": NOW}
     if not {"below", "states"} & set(fields):
         usual["above"] = 120

@@ -85,7 +85,7 @@ def test_it_fires_and_resolves_in_alertmanager(alertmanager: str, receiver: Rece
     held = requests.get(f"{alertmanager}/api/v2/alerts", timeout=5).json()
     assert {one["labels"]["vhost"] for one in held} == {"shop"}
     assert held[0]["annotations"]["summary"].startswith(
-        f"{held[0]['labels']['object']} in shop on shop: time lag 13 min 14 s"
+        f"{held[0]['labels']['object']} in shop on shop: consumer lag 13 min 14 s"
     )
 
     end_alerts(*alerts, at_ms=time.time_ns() // 1_000_000)

@@ -105,12 +105,12 @@ def test_it_says_what_is_wrong_with_a_template(template: str, sentence: str) -> 
 def test_it_does_not_wait_for_slow_receivers_nor_read_endless_answers(monkeypatch: pytest.MonkeyPatch) -> None:
     big = 200 * 1024 * 1024
     for behaviour, sentence in (
-        (bad.never, "accepted the call and did not finish answering within 0.4 s."),
-        (bad.drips_its_head, "accepted the call and did not finish answering within 0.4 s."),
+        (bad.never, "accepted the connection but did not finish responding within 0.4 s."),
+        (bad.drips_its_head, "accepted the connection but did not finish responding within 0.4 s."),
         (bad.floods(big, 500), "answered 500 Whatever"),
         (bad.raw(b"HTTP/1.1 200 OK\r\n" + b"X: 1234567\r\n" * 90 + b"X: " + b"y" * 65000 + b"\r\n" * 9), "64 kB"),
-        (bad.raw(b"What?\r\n"), "answers something that is not HTTP."),
-        (bad.resets, "closed the connection without an answer."),
+        (bad.raw(b"What?\r\n"), "is not HTTP."),
+        (bad.resets, "closed the connection without responding."),
     ):
         with bad.misbehaving(behaviour) as server, monkeypatch.context() as patched:
             if "0.4 s" in sentence:
@@ -181,7 +181,7 @@ def test_mail_goes_by_tls_and_only_to_a_certificate_that_is_trusted(security: st
         channel = services.create("mail", "email", {**given, "ca_pem": authority.cert_pem})
         assert attempt(channel, MESSAGE, KEY).is_delivered
         services.change(channel, {"ca_pem": ""})
-        assert "is signed by nobody that is trusted here" in attempt(channel, MESSAGE, KEY).sentence
+        assert "is not signed by a trusted CA" in attempt(channel, MESSAGE, KEY).sentence
     assert len(box.mails) == 1
 
 

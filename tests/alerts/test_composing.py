@@ -43,7 +43,7 @@ def test_it_tells_of_many_queues_once_and_of_their_end_once(settings: Any) -> No
     assert compose(NOW + 10 * SECOND) == 1
     message = Notification.objects.get().message
     assert message["title"] == "Warning: Orders wait (500 queues on shop)"
-    assert message["lines"][0] == "q0 on shop: time lag 13 min 14 s, above 2 min for 2 min 10 s (since 19:31 UTC)"
+    assert message["lines"][0] == "q0 on shop: consumer lag 13 min 14 s, above 2 min for 2 min 10 s (since 19:31 UTC)"
     assert message["lines"][10] == "and 490 more"
     assert (message["note"], len(message["objects"])) == ("See the runbook.", 100)
     assert message["link"] == "https://warren.example.org/alerts"
@@ -112,7 +112,10 @@ def test_the_end_of_each_is_told_though_others_still_fire() -> None:
     end_alerts(orders, at_ms=NOW + 20 * MINUTE)
     assert [compose(NOW + minute * MINUTE) for minute in (21, 23, 24)] == [0, 1, 0]
     message = message_of(Notification.objects.latest("pk").message)
-    assert message.lines[:2] == ("orders on shop: over after 22 min, time lag was up to 13 min 14 s", "2 queues still fire.")
+    assert message.lines[:2] == (
+        "orders on shop: over after 22 min, consumer lag was up to 13 min 14 s",
+        "2 queues still fire.",
+    )
     # A pager keeps the incident of both until the other one is over, too.
     assert incidents_of("pagerduty://key@token", message) == ()
     end_alerts(mails, at_ms=NOW + 30 * MINUTE)
@@ -183,7 +186,7 @@ def test_it_holds_back_what_is_silenced_until_the_silence_ends(monkeypatch: pyte
         reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", object_=silences.literally("orders[1]")
     )
     compose(NOW + MINUTE)
-    assert Notification.objects.get().message["lines"][0].startswith("mails in shop on shop: time lag")
+    assert Notification.objects.get().message["lines"][0].startswith("mails in shop on shop: consumer lag")
     compose(NOW + 12 * MINUTE)
     assert "orders.paid" in Notification.objects.last().message["title"]
     assert not Alert.objects.get(object="orders[1]").told_ms
@@ -326,7 +329,7 @@ def test_a_node_that_is_down_explains_what_follows_soon() -> None:
     compose(NOW + 63 * MINUTE)
     assert [one.message["lines"][0] for one in Notification.objects.order_by("pk")] == [
         "rabbit@a on shop: the node is down, for 1 h 03 min (since 19:33 UTC)",
-        "late on shop: time lag 13 min 14 s, above 2 min for 3 min (since 20:33 UTC)",
+        "late on shop: consumer lag 13 min 14 s, above 2 min for 3 min (since 20:33 UTC)",
     ]
 
 

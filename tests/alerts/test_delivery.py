@@ -84,7 +84,7 @@ def test_a_receiver_that_was_down_gets_all_of_it_afterwards(clock: Clock) -> Non
         deliver_due(channel.pk)
     channel.refresh_from_db()
     assert channel.failing_since_ms == NOW
-    assert channel.last_error == f"127.0.0.1:{port} refuses connections: nothing listens there."
+    assert channel.last_error == f"127.0.0.1:{port} refused the connection."
     assert Attempt.objects.exclude(error="").count() >= 10
     with http_receiver(port) as receiver:
         clock.now += MINUTE

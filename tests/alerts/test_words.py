@@ -34,7 +34,7 @@ def alert(kind: str, measure: str, value: float | None, name: str = "q", vhost: 
 @all_cases(
     ("found", "line"),
     [
-        (alert("queue", "time_lag", 794, above=120), "q on shop: time lag 13 min 14 s, above 2 min for 2 min"),
+        (alert("queue", "time_lag", 794, above=120), "q on shop: consumer lag 13 min 14 s, above 2 min for 2 min"),
         (
             alert("queue", "ready", 12_345, vhost="pay", above=1000),
             "q in pay on shop: ready 12,345 messages, above 1,000 messages for 2 min",
@@ -64,7 +64,7 @@ def test_it_says_in_a_line_what_fires(found: Alert, line: str) -> None:
 
 def test_it_says_in_a_line_what_is_over() -> None:
     found = alert("queue", "time_lag", 1204, above=120)
-    assert words.end_line(found) == "q on shop: over after 5 min, time lag was up to 20 min 4 s"
+    assert words.end_line(found) == "q on shop: over after 5 min, consumer lag was up to 20 min 4 s"
     found.ended_by = "gone"
     assert words.end_line(found) == "q on shop: deleted"
     found.ended_by = "changed"

@@ -120,7 +120,7 @@ def test_it_repeats_no_password_in_an_address(admin: Api, password: str) -> None
     address = f"http://me:{password}@127.0.0.1:9#depot"
     for given in ({"management_url": address}, {"prometheus_urls": [address]}):
         told = str(check_problem(admin.call("POST", "/brokers", {**NEW, **given})))
-        assert "credentials in it" in told
+        assert "contains credentials" in told
         assert "wint3r" not in told
         assert "18098" not in told
     assert not AuditEntry.objects.exists()

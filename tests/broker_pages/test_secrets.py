@@ -97,7 +97,7 @@ def test_it_keeps_credentials_to_itself(dashboard_server: DashboardServer, secre
         assert browser.post(own, **{**form, "cadence_s": "no", "password": TYPED}).status_code == 422
         assert browser.post(f"{own}/nowhere", **form).status_code == 404
         end = time.monotonic() + 150
-        while "failed to answer" not in browser.get(f"/brokers/{number[1]}").text:
+        while "returned HTTP" not in browser.get(f"/brokers/{number[1]}").text:
             assert time.monotonic() < end, browser.answers[-1][-3000:]
             time.sleep(0.5)
         for path in (

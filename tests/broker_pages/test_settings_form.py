@@ -102,7 +102,7 @@ def test_it_accepts_a_good_form() -> None:
         ("budget_kb_s", "9", "10 to 100,000"),
         ("amqp_urls", "http://rabbit:5672", "amqp://"),
         ("amqp_urls", "amqp://rabbit/vhost", "host and port"),
-        ("amqp_urls", "amqp://me:secret@rabbit", "credentials in it"),
+        ("amqp_urls", "amqp://me:secret@rabbit", "contains credentials"),
         ("ca_pem", "hello", "BEGIN CERTIFICATE"),
         ("client_key_pem", "hello", "needs its certificate"),
     ],

@@ -82,7 +82,7 @@ def test_it_says_what_is_wrong_and_does_not_give_the_password_back(admin: Client
 def test_it_gives_no_password_in_an_address_back(admin: Client, path: str, field: str, password: str) -> None:
     answer = admin.post(f"/settings/brokers/{path}", {**FORM, field: f"http://me:{password}@127.0.0.1:9#depot"})
     text = answer.content.decode()
-    assert "credentials in it" in text
+    assert "contains credentials" in text
     assert "http://127.0.0.1:9" in text
     assert "wint3r" not in text
     assert "18098" not in text

@@ -345,7 +345,7 @@ def test_it_leads_from_a_queues_chart_to_the_same_view(viewer: Client) -> None:
     assert len(links) == 4
     explored = html.unescape(viewer.get(links[0]).content.decode())
     assert ">Ready<" in explored
-    assert ">Unacknowledged<" in explored
+    assert ">Unacked<" in explored
     assert "range=15m" in links[0]
 
 

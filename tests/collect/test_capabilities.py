@@ -115,7 +115,7 @@ def test_it_turns_to_the_management_api_where_prometheus_is_out_of_reach(any_bro
         row = watched(any_broker, (any_broker.username, any_broker.password), prometheus_urls=address)
         told = found(row)
     assert told.abilities.prometheus == {}
-    assert "refuses connections" in told.abilities.prometheus_missing
+    assert "refused the connection" in told.abilities.prometheus_missing
     # It is looked for again, and the broker is not asked for all the rest for that.
     later = found(row, NOW + LOCATE_MS)
     assert not later.looked

@@ -271,5 +271,5 @@ def test_a_reading_that_is_waited_for_in_vain_says_so_and_is_tried_again_in_a_mi
         began = poll.now_ms()
         assert read(row) is poll.PollOutcome.FAILED
     state = PollState.objects.get(broker=row)
-    assert "did not finish answering" in state.definitions_error
+    assert "did not finish responding" in state.definitions_error
     assert began <= state.definitions_due_ms - 60_000 <= poll.now_ms()

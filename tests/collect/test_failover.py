@@ -39,7 +39,7 @@ def test_it_asks_another_node_and_goes_back(tick: Tick, monkeypatch: pytest.Monk
         away = unreachable_address_of(row)
         assert away is not None
         assert (away.node, away.instead in {TWO, THREE}) == (ONE, True)
-        assert "refuses connections" in away.sentence
+        assert "refused the connection" in away.sentence
         assert running(row) == {ONE: 0.0, TWO: 1.0, THREE: 1.0}
         assert state_of(row, PollState.objects.get(broker=row).last_ok_ms or 0).condition is Condition.LIVE
         assert list(BrokerEvent.objects.filter(broker=row).values_list("severity", "node")) == [("critical", ONE)]

@@ -118,12 +118,12 @@ def test_figures_that_can_be_none_break_no_page(
 @pytest.mark.parametrize(
     ("behaviour", "says"),
     [
-        (answers(BODY.removesuffix("\n"), content_type="text/plain"), "ended its answer in the middle"),
-        (cut_off(BODY.encode(), 9999, Content_Type="text/plain"), "ended its answer in the middle"),
-        (announces(200 * 1024 * 1024), "are accepted"),
+        (answers(BODY.removesuffix("\n"), content_type="text/plain"), "was cut off"),
+        (cut_off(BODY.encode(), 9999, Content_Type="text/plain"), "was cut off"),
+        (announces(200 * 1024 * 1024), "The limit is"),
         (answers("<html><title>Login</title></html>", content_type="text/html"), "HTML page"),
-        (answers({"metrics": 5}), "not RabbitMQ"),
-        (answers("who are you?", 401), "lets nobody read its Prometheus endpoint"),
+        (answers({"metrics": 5}), "not a RabbitMQ"),
+        (answers("who are you?", 401), "denied access to its Prometheus endpoint"),
     ],
     ids=["truncated", "cut off", "200 MB", "HTML", "JSON", "401"],
 )

@@ -77,10 +77,10 @@ def test_it_keeps_nine_brokers_polled_beside_ten_that_misbehave(
     yesterday = make_pair("broker", "127.0.0.1", signed_by=authority, days=(-9, -1))
     expired = server_context(tmp_path, yesterday)
     bad: dict[str, tuple[Behaviour, ssl.SSLContext | None, str]] = {
-        **{f"silent-{number}": (never, None, "did not finish answering") for number in range(6)},
+        **{f"silent-{number}": (never, None, "did not finish responding") for number in range(6)},
         "html": (answers("<html><title>Login</title></html>", content_type="text/html"), None, "HTML page"),
         "broken": (answers("oops", 500), None, "HTTP 500"),
-        "huge": (floods(200 * 1024 * 1024), None, "are accepted"),
+        "huge": (floods(200 * 1024 * 1024), None, "The limit is"),
         "expired": (answers({}), expired, "expired"),
     }
     with ExitStack() as servers:

@@ -82,7 +82,7 @@ def test_it_shows_what_another_make_of_server_tells(tick: Tick) -> None:
         total = frame.table(Kind.BROKER)
         assert [total.value(0, name) for name in ("ready", "unacked", "queues", "connections")] == [10, 2, 2, 1]
         assert state.unknown["queue.redelivered"] == "LavinMQ does not report it."
-        assert "does not have that" in state.unknown["node.memory_used"]
+        assert "Not found on" in state.unknown["node.memory_used"]
         assert "no Prometheus endpoint" in state.unknown["broker.dead_lettered"]
         assert any("LavinMQ" in sentence for sentence in costs.decode(state.measures).plan)
 
@@ -136,7 +136,7 @@ def test_it_says_what_a_user_without_the_monitoring_tag_does_not_see(tick: Tick)
         row = broker_at(there.url)
         assert tick(row) == poll.PollOutcome.STORED
         assert newest(row).table(Kind.BROKER).value(0, "ready") == 10
-        assert "may not ask" in PollState.objects.get(broker=row).unknown["node.memory_used"]
+        assert "denied this request" in PollState.objects.get(broker=row).unknown["node.memory_used"]
 
 
 def test_it_leaves_a_depth_unknown_that_one_queue_does_not_tell(tick: Tick) -> None:

@@ -89,14 +89,14 @@ def test_it_says_that_the_sign_in_was_refused_and_goes_on_without_prometheus(
     row = add(any_broker, [guarded.url], prometheus_ca_pem=authority.cert_pem, prometheus_password="wrong one")
     assert tick(row) is poll.PollOutcome.STORED
     reason = PollState.objects.get(broker=row).unknown["broker.received_confirm"]
-    assert "“scraper” with the password that was entered" in reason
+    assert "“scraper” with the saved password" in reason
     assert "wrong one" not in reason
     # Neither the user of the management API nor its password went there.
     own = b64encode(f"{any_broker.username}:{any_broker.password}".encode()).decode()
     assert not any(own in str(headers) for headers in guarded.headers_seen)
     steps = [step for step in check(services.endpoint_of(row)) if step.name.startswith("Prometheus")]
     assert [step.verdict for step in steps] != [Verdict.OK]
-    assert "broker's settings" in " ".join(step.remedy for step in steps)
+    assert "broker settings" in " ".join(step.remedy for step in steps)
 
 
 def test_it_checks_the_certificate_as_for_the_management_api(

@@ -78,7 +78,7 @@ def test_a_slow_prometheus_leads_to_no_dearer_call_until_it_was_slow_for_several
             if not state.failures:
                 break
         assert (state.failures, bool(lists_asked(state))) == (0, True)
-        assert "did not finish answering" in " ".join(decode(state.measures).plan)
+        assert "did not finish responding" in " ".join(decode(state.measures).plan)
         proxy.delay_s = 0.0
         for _ in range(20):
             PollState.objects.filter(broker=row).update(capabilities_ms=0)
@@ -163,7 +163,7 @@ def test_counters_that_do_not_come_cost_the_tick_nothing_else(
             assert total.value(0, "published") >= 0
             return
         assert math.isnan(total.value(0, "published"))
-        assert "did not finish answering" in state.unknown["queue.delivered"]
+        assert "did not finish responding" in state.unknown["queue.delivered"]
         # Sums go on from what was counted whole.
         assert state.base_snapshot == base
         proxy.delay_s = 0.0

@@ -75,7 +75,7 @@ def test_it_asks_the_management_api_where_a_balancer_leads_to_nodes_by_turns(tic
         cluster.turns = [ONE, TWO, THREE]
         row = make_broker(management_url=cluster.url())
         steady(tick, row, {f"on-{ONE}": 1, f"on-{TWO}": 2, f"on-{THREE}": 3, "all": 6})
-        assert "as behind a load balancer. Enter each node's own Prometheus address." in said(row)
+        assert "It may be a load balancer. Enter each node's own Prometheus URL." in said(row)
 
 
 def test_it_finds_out_about_a_balancer_that_changes_its_mind_later(tick: Tick) -> None:
@@ -147,11 +147,13 @@ def test_it_says_that_a_broker_without_statistics_does_not_name_its_prometheus(t
         without_statistics(cluster)
         row = make_broker(management_url=cluster.url())
         assert tick(row) is PollOutcome.STORED
-        assert "keeps no statistics does not report where its Prometheus listens. Enter the nodes'" in said(row)
+        assert "statistics disabled, so it does not report its Prometheus port. Enter each node's" in said(row)
         entered = make_broker(management_url=cluster.url(), prometheus_urls=cluster.url())
         steady(tick, entered, {"parcels": 6, "all": 6}, 2)
         # Prometheus counts all the same: nothing is blamed on the rates mode.
-        assert not [why for why in PollState.objects.get(broker=entered).unknown.values() if "no messages" in why]
+        assert not [
+            why for why in PollState.objects.get(broker=entered).unknown.values() if "rates are disabled" in why
+        ]
         assert newest(entered).table(Kind.QUEUE).value(0, "published") == 0
 
 

@@ -118,7 +118,7 @@ def test_a_poll_that_a_servers_full_disk_refused_is_told_in_its_row() -> None:
     assert "could not be stored" in state.reason
     assert "Free space" in state.remedy
     word, sentence = whether_it_runs([state], NOW)
-    assert (word.text, "goes on by itself" in sentence) == ("Disk full", True)
+    assert (word.text, "will resume automatically" in sentence) == ("Disk full", True)
     assert PollState.objects.get(broker=broker).last_tick_ms == NOW
     # An outage that was told ends with an answer that is stored, and no sooner.
     PollState.objects.filter(broker=broker).update(claim="mine", failures=5)

@@ -18,6 +18,6 @@ def test_the_page_is_what_the_registry_says() -> None:
 def test_every_measure_of_every_kind_has_its_place() -> None:
     parts = DOCUMENT.read_text().split("\n## ")
     for kind in Kind:
-        (part,) = [part for part in parts if part.startswith(f"Of {'an' if kind is Kind.EXCHANGE else 'a'} {kind}")]
+        (part,) = [part for part in parts if part.startswith(f"{kind.capitalize()} metrics")]
         for measure in measures_of(kind):
             assert f"`{measure.name}`" in part

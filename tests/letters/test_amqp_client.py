@@ -65,7 +65,7 @@ def test_a_message_with_too_large_headers_is_not_sent_and_harms_no_other(broker,
         assert channel.fits(headers(most))
         assert not channel.fits(headers(most + 1))
         channel.publish(b"", b"q", headers(most), b"largest")
-        with pytest.raises(TooLargeError, match="128 KiB at most"):
+        with pytest.raises(TooLargeError, match="at most 128 KiB"):
             channel.publish(b"", b"q", headers(most + 1), b"too large")
         settle(connection, channel, channel.publish(b"", b"q", NONE, b"next"))
         assert channel.count(b"q") == (2, 0)
@@ -89,7 +89,7 @@ def test_it_takes_no_more_than_the_prefetch(broker, vhost):
 
 
 def test_a_refusal_is_a_sentence(broker, vhost):
-    with pytest.raises(UnauthorisedError, match="does not let"):
+    with pytest.raises(UnauthorisedError, match="refused the AMQP login"):
         connect(replace(address_of(broker, vhost), password="wrong"), "test")
     with pytest.raises(NotFoundError, match="can't open vhost “nowhere”"):
         connect(address_of(broker, "nowhere"), "test")

@@ -23,14 +23,14 @@ def test_it_shows_checks_and_features(broker, part):
     page = f"/brokers/{register(broker).pk}/cluster"
     # Checks answer 500 while another test deletes a vhost.
     text = wait_until(lambda: "quorum_queue" in (text := part(page)) and text, 60, "the checks")
-    assert "All vhosts run" in text
+    assert "All vhosts are running" in text
     assert ("from 3.13 on" in text) == (broker.release < (3, 13))
 
 
 def test_the_watching_user_is_enough_for_checks_and_nodes(broker, watcher, part):
     shop = make_broker(management_url=broker.management, username=watcher[0], password=watcher[1])
     page = f"/brokers/{shop.pk}/cluster"
-    wait_until(lambda: "All vhosts run" in part(page), 60, "the checks")
+    wait_until(lambda: "All vhosts are running" in part(page), 60, "the checks")
     assert "Code and atoms" in part(f"{page}/node", name=broker.api("GET", "nodes")[0]["name"])
     assert "No such node" in part(f"{page}/node", name="rabbit@gone")
 

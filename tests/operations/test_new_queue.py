@@ -55,7 +55,7 @@ def test_it_declares_a_queue_with_the_arguments_of_its_type(
 def test_the_administrator_of_a_vhost_reads_why_rabbitmq_refuses(new_queue: Open, any_broker: TestBroker) -> None:
     page = new_queue().press("Declare the queue", name="orders", **{"x-dead-letter-routing-key": "dead"})
     assert "routing_key_but_no_dlx_defined" in page.text
-    assert "Correct that, and try again." in page.text
+    assert "Correct the request and try again." in page.text
     assert "127.0.0.1" not in page.text
 
 

@@ -113,7 +113,7 @@ def test_a_refused_permission_is_not_an_outage(broker, vhost):
     monitoring = {"management_url": broker.management, "username": broker.username, "password": broker.password}
     row = registry.add(BrokerInput(name="shop", acting_username=name, acting_password=password, **monitoring))
     cases = [
-        (None, "open", "no permission row"),
+        (None, "open", "no permissions"),
         (("", "", ""), "declare", flow.PREFIX),
         ((".*", "", ""), "bind", "refused access to queue"),
         ((".*", ".*", ""), "bind", "refused access to exchange “amq.direct”"),

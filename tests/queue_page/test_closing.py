@@ -89,7 +89,7 @@ def test_it_says_which_tag_is_missing(broker: TestBroker, vhost: str, amqp: pika
         with pytest.raises(ForbiddenError) as refused:
             close_connection(client, name_of(register(broker, "whole"), vhost, "mails"), "a test")
         assert refused.value.remedy == (
-            f"Give the user the tag administrator: rabbitmqctl set_user_tags {user} administrator"
+            f"Give the user the administrator tag: rabbitmqctl set_user_tags {user} administrator"
         )
     finally:
         broker.api("DELETE", f"users/{user}")

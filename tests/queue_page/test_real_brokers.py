@@ -226,7 +226,7 @@ def test_it_stays_with_what_it_knows_where_the_watcher_may_not_look(
         read(mine)
         tick(mine)
         asked = unescape(text(client, mine, vhost, "work", "queue/asked"))
-        assert "has no permission row in the vhost" in asked
+        assert "has no permissions in vhost" in asked
         assert f"rabbitmqctl set_permissions -p {vhost} {name}" in asked
         page = unescape(text(client, mine, vhost, "work"))
         assert f"rabbitmqctl set_permissions -p {vhost} {name}" in page

@@ -59,9 +59,9 @@ def test_it_takes_counters_from_prometheus_once_every_node_has_them(
         (Overview(rabbitmq_version="3.8.1"), "older than 3.10"),
         (Overview(rabbitmq_version="4.4.0"), "newer than 4.3"),
         (Overview(), "does not report its version"),
-        (Overview(lavinmq_version="2.1.0"), "LavinMQ speaks a part"),
-        (Overview(rabbitmq_version="4.0.1", rates_mode="none"), "count no messages"),
-        (Overview(rabbitmq_version="4.0.1", disable_stats=True), "keep no statistics"),
+        (Overview(lavinmq_version="2.1.0"), "LavinMQ implements only part"),
+        (Overview(rabbitmq_version="4.0.1", rates_mode="none"), "rates are disabled"),
+        (Overview(rabbitmq_version="4.0.1", disable_stats=True), "statistics are disabled"),
     ],
 )
 def test_it_says_what_it_cannot_do_and_why(overview: Overview, words: str) -> None:

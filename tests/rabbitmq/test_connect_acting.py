@@ -81,11 +81,11 @@ def test_it_tells_a_wrong_password_from_a_wrong_address(any_broker: TestBroker, 
     found = steps(replace(place, acting_password="wrong"))
     assert found["AMQP"].verdict is Verdict.OK
     assert found["Management user"].verdict is Verdict.CRITICAL
-    assert "sign in" in found["Management user"].sentence
+    assert "refused the AMQP login" in found["Management user"].sentence
     port = any_broker.management.rpartition(":")[2]
     for address, words in {
-        "amqp://127.0.0.1:9": "refuses connections",
-        f"amqps://127.0.0.1:{port}": "does not speak TLS",
+        "amqp://127.0.0.1:9": "refused the connection",
+        f"amqps://127.0.0.1:{port}": "does not use TLS",
         f"amqp://127.0.0.1:{port}": "",
     }.items():
         found = steps(replace(place, amqp_urls=(address,)))
@@ -98,7 +98,7 @@ def test_it_tells_a_wrong_password_from_a_wrong_address(any_broker: TestBroker, 
 def test_no_password_leaves_tls_for_a_listener_that_nobody_entered() -> None:
     plain = Listener(node="rabbit@one", protocol="amqp", ip_address="::", port=5672)
     place = Endpoint("https://rabbit.example", username="watch", password="kept")
-    with pytest.raises(BrokerError, match="in the clear") as raised:
+    with pytest.raises(BrokerError, match="unencrypted") as raised:
         locate(place, lambda: Overview(listeners=[plain]), "/")
     assert "enter amqp://rabbit.example:5672" in raised.value.remedy
     entered = replace(place, amqp_urls=("amqp://rabbit.example:5672",))

@@ -92,7 +92,7 @@ def test_it_names_the_vhosts_without_a_row_and_the_commands(broker: TestBroker) 
 @pytest.mark.parametrize(
     ("tags", "step", "words"),
     [
-        ("", "Sign-in", "has no tag that lets it use the management API"),
+        ("", "Sign-in", "has no tag that allows access to the management API"),
         ("management", "Rights", "lacks the tag monitoring"),
     ],
 )
@@ -123,7 +123,7 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
     found = checked(well, listening)
     assert {name for name, step in found.items() if step.verdict is not Verdict.OK} == {"AMQP"}
     assert found["AMQP"].verdict is Verdict.IDLE
-    assert "does not listen for AMQP now. Monitoring works without AMQP." in found["AMQP"].sentence
+    assert "is not listening for AMQP connections. Monitoring works without AMQP." in found["AMQP"].sentence
     assert found["Rights"].sentence == "watch has the tag monitoring and looks into its one vhost."
 
 
@@ -142,13 +142,19 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
             Verdict.OK,
             "1 of 3 vhosts that were tried",
         ),
-        ("/api/overview", server.answers({**OVERVIEW, "rates_mode": "none"}), "Plugins", Verdict.WARNING, "no rates"),
+        (
+            "/api/overview",
+            server.answers({**OVERVIEW, "rates_mode": "none"}),
+            "Plugins",
+            Verdict.WARNING,
+            "rates are disabled",
+        ),
         (
             "/api/overview",
             server.answers({**OVERVIEW, "disable_stats": True}),
             "Plugins",
             Verdict.WARNING,
-            "keep no statistics",
+            "statistics are disabled",
         ),
         (
             "/api/overview",
@@ -162,7 +168,7 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
             server.answers({"lavinmq_version": "2.0"}),
             "Plugins",
             Verdict.WARNING,
-            "LavinMQ speaks a part of RabbitMQ's API",
+            "LavinMQ implements only part of the RabbitMQ API",
         ),
         (
             "/api/nodes",
@@ -199,7 +205,7 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
             server.answers(IDENTITY[:-9], content_type="text/plain"),
             f"Prometheus of {NODE}",
             Verdict.CRITICAL,
-            "ended its answer in the middle",
+            "was cut off",
         ),
     ],
 )
@@ -235,7 +241,7 @@ def test_it_ends_in_time_whatever_the_other_side_does(
         assert not up.closing.is_set()
     slow = [step for step in found.values() if step.verdict is Verdict.CRITICAL]
     assert len(slow) == 1
-    assert "did not finish answering within" in slow[0].sentence
+    assert "did not finish responding within" in slow[0].sentence
 
 
 def test_it_stops_when_its_time_is_used_up() -> None:

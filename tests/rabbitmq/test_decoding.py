@@ -17,7 +17,7 @@ def test_it_keeps_what_fits_of_an_odd_object() -> None:
     odd = [
         {"name": "a", "type": "topic", "auto_delete": "undefined", "durable": True},
         {"name": "b", "type": 7, "arguments": [], "extra": {"x": 1}},
-        "no object",
+        "expected a JSON object",
         {"name": "c", "type": "fanout"},
     ]
     found = decode_list(json.dumps(odd).encode(), Exchange)

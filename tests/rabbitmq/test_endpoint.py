@@ -36,7 +36,7 @@ def test_it_splits_credentials_off() -> None:
     endpoint = parse("http://us%40er:p%2Fw%3A@rabbit:1/x")
     assert (endpoint.username, endpoint.password) == ("us@er", "p/w:")
     assert endpoint.management_url == "http://rabbit:1/x"
-    with pytest.raises(BadEndpointError, match="has credentials in it"):
+    with pytest.raises(BadEndpointError, match="contains credentials"):
         Endpoint("http://a:b@rabbit:1")
 
 
@@ -44,17 +44,17 @@ def test_it_splits_credentials_off() -> None:
     ("typed", "words"),
     [
         ("", "is empty"),
-        ("rabbit:15672", "does not begin with http"),
-        ("amqp://rabbit", "is an AMQP address"),
-        ("ftp://rabbit", "does not begin with http"),
-        ("http://", "names no host"),
+        ("rabbit:15672", "must start with http"),
+        ("amqp://rabbit", "is an AMQP URL"),
+        ("ftp://rabbit", "must start with http"),
+        ("http://", "has no host"),
         ("http://rabbit:99999", "the port is not a number"),
-        ("http://rabbit:0", "is 0"),
-        ("http://rab bit", "can't be a host name"),
-        ("http://rabbit..example", "can't be a host name"),
-        ("http://rabbit/?x=1", "has a query"),
+        ("http://rabbit:0", "must not be 0"),
+        ("http://rab bit", "invalid host name"),
+        ("http://rabbit..example", "invalid host name"),
+        ("http://rabbit/?x=1", "must not contain a query"),
         ("http://[::1", "is not an IPv6 address"),
-        ("http://rabbit/a<b", "a character that can't stand in a URL"),
+        ("http://rabbit/a<b", "an invalid character"),
     ],
 )
 def test_it_says_what_is_wrong_with_an_address(typed: str, words: str) -> None:

@@ -55,33 +55,33 @@ HTML = server.answers("<html><head><title>Sign in to the router</title></head></
     ("behaviour", "kind", "words"),
     [
         (HTML, ErrorKind.NOT_RABBITMQ, "an HTML page titled “Sign in to the router”"),
-        (server.answers("pong", content_type="text/plain"), ErrorKind.NOT_RABBITMQ, "something else (text/plain)"),
-        (server.answers(""), ErrorKind.NOT_RABBITMQ, "with nothing"),
-        (server.answers([1, 2]), ErrorKind.NOT_RABBITMQ, "not RabbitMQ's management API"),
-        (server.answers('{"name": "wat'), ErrorKind.TRUNCATED, "ended its answer in the middle"),
-        (server.answers('{"name": }'), ErrorKind.TRUNCATED, "JSON that can't be read"),
-        (server.cut_off(b'{"name":', 900), ErrorKind.TRUNCATED, "ended its answer in the middle"),
+        (server.answers("pong", content_type="text/plain"), ErrorKind.NOT_RABBITMQ, "unexpected content (text/plain)"),
+        (server.answers(""), ErrorKind.NOT_RABBITMQ, "with an empty body"),
+        (server.answers([1, 2]), ErrorKind.NOT_RABBITMQ, "not a RabbitMQ management API"),
+        (server.answers('{"name": "wat'), ErrorKind.TRUNCATED, "was cut off"),
+        (server.answers('{"name": }'), ErrorKind.TRUNCATED, "invalid JSON"),
+        (server.cut_off(b'{"name":', 900), ErrorKind.TRUNCATED, "was cut off"),
         (
             server.raw(server.head(Transfer_Encoding="chunked") + b'5\r\n{"nam'),
             ErrorKind.TRUNCATED,
-            "ended its answer in the middle",
+            "was cut off",
         ),
-        (server.answers(b"junk" * 9, Content_Encoding="gzip"), ErrorKind.TRUNCATED, "damaged"),
+        (server.answers(b"junk" * 9, Content_Encoding="gzip"), ErrorKind.TRUNCATED, "corrupt"),
         (
             server.answers(b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03", Content_Encoding="gzip"),
             ErrorKind.TRUNCATED,
-            "ends in the middle",
+            "is truncated",
         ),
         (server.raw(b"AMQP\x00\x00\x09\x01"), ErrorKind.NOT_RABBITMQ, "is an AMQP port"),
         (server.raw(b"220 mail ready\r\n"), ErrorKind.NOT_RABBITMQ, "not HTTP"),
-        (server.raw(b""), ErrorKind.RESET, "closed the connection without an answer"),
-        (server.resets, ErrorKind.RESET, "closed the connection without an answer"),
-        (server.never, ErrorKind.TOO_SLOW, "did not finish answering within "),
-        (server.drips, ErrorKind.TOO_SLOW, "did not finish answering within "),
-        (server.drips_its_head, ErrorKind.TOO_SLOW, "did not finish answering within "),
-        (server.announces(MANY), ErrorKind.TOO_LARGE, "announces 209,715,200 bytes"),
-        (server.floods(MANY), ErrorKind.TOO_LARGE, "sends more where at most 1,048,576 are accepted"),
-        (server.bomb(64 << 20), ErrorKind.TOO_LARGE, "sends more where at most 1,048,576 are accepted"),
+        (server.raw(b""), ErrorKind.RESET, "closed the connection without responding"),
+        (server.resets, ErrorKind.RESET, "closed the connection without responding"),
+        (server.never, ErrorKind.TOO_SLOW, "did not finish responding within "),
+        (server.drips, ErrorKind.TOO_SLOW, "did not finish responding within "),
+        (server.drips_its_head, ErrorKind.TOO_SLOW, "did not finish responding within "),
+        (server.announces(MANY), ErrorKind.TOO_LARGE, "announced 209,715,200 bytes"),
+        (server.floods(MANY), ErrorKind.TOO_LARGE, "sent too much data. The limit is 1,048,576 bytes"),
+        (server.bomb(64 << 20), ErrorKind.TOO_LARGE, "sent too much data. The limit is 1,048,576 bytes"),
         (server.answers(b'{"reason": "\xff gone"}', 500), ErrorKind.SERVER_ERROR, "HTTP 500: \ufffd gone"),
         (server.answers("[" * 90_000, 500), ErrorKind.SERVER_ERROR, "HTTP 500."),
         (server.answers("busy", 500), ErrorKind.SERVER_ERROR, "HTTP 500"),
@@ -180,7 +180,7 @@ def test_it_tells_wrong_credentials_from_missing_tags() -> None:
     assert isinstance(forbidden, ForbiddenError)
     assert "rabbitmqctl set_user_tags watch management" in forbidden.remedy
     local = refusal("User can only log in via localhost", 401, "not_authorized")
-    assert "from its own machine only" in local.sentence
+    assert "from localhost only" in local.sentence
 
 
 def test_it_unwraps_reasons_as_4_0_escapes_them() -> None:
@@ -198,14 +198,14 @@ def test_it_says_that_nothing_listens() -> None:
         with Management(endpoint) as management, pytest.raises(UnreachableError) as raised:
             management.overview()
     assert raised.value.kind is ErrorKind.REFUSED
-    assert "nothing listens there" in raised.value.sentence
+    assert "refused the connection" in raised.value.sentence
 
 
 @pytest.mark.parametrize(
     ("failed", "words"),
     [
-        (socket.gaierror(socket.EAI_NONAME, "unknown"), "can't be resolved to an address"),
-        (socket.gaierror(socket.EAI_AGAIN, "later"), "No DNS server tells the address of rabbit.example"),
+        (socket.gaierror(socket.EAI_NONAME, "unknown"), "can't be resolved"),
+        (socket.gaierror(socket.EAI_AGAIN, "later"), "The DNS lookup for rabbit.example failed"),
     ],
 )
 def test_it_says_that_a_name_is_not_known(monkeypatch: pytest.MonkeyPatch, failed: socket.gaierror, words: str) -> None:
@@ -266,7 +266,7 @@ def test_it_never_follows_a_redirect_to_elsewhere() -> None:
         for location in (elsewhere.url + "/api/whoami", elsewhere.url.replace("127.0.0.1", "localhost"), "//evil/"):
             error, _ = failure(server.answers("", 302, Location=location))
             assert error.kind is ErrorKind.REDIRECTED
-            assert "credentials are not sent on" in error.sentence
+            assert "does not send credentials" in error.sentence
         assert elsewhere.requests == []
 
 
@@ -281,7 +281,7 @@ def test_it_follows_a_redirect_on_the_same_place() -> None:
         assert management.whoami().name == "watch"
     error, served = failure(server.answers("", 302, Location="/api/whoami"))
     assert error.kind is ErrorKind.REDIRECTED
-    assert "without an end" in error.sentence
+    assert "too many times" in error.sentence
     assert len(served.requests) == 4
 
 
@@ -321,7 +321,7 @@ def test_it_keeps_names_of_objects_whole_in_the_path() -> None:
 def test_it_does_not_ask_for_a_name_that_would_lead_elsewhere(name: str) -> None:
     with misbehaving(server.answers({"name": "q"})) as served, Management(Endpoint(served.url)) as management:
         for call in (lambda: management.queue("/", name), lambda: management.bindings(name)):
-            with pytest.raises(AnswerError, match="can't be asked for"):
+            with pytest.raises(AnswerError, match="as a path"):
                 call()
         assert served.requests == []
 

@@ -201,7 +201,7 @@ def test_it_says_what_is_missing(management: Management, watching: Management, v
     for api in (management, watching):
         with pytest.raises(NotFoundError) as raised:
             api.queue(vhost, "nowhere")
-        assert f"There is no queue “nowhere” in the vhost “{vhost}”" in raised.value.sentence
+        assert f"There is no queue “nowhere” in vhost “{vhost}”" in raised.value.sentence
         with pytest.raises(NotFoundError, match="There is no exchange"):
             api.exchange(vhost, "nowhere")
 

@@ -222,11 +222,11 @@ def test_refusals_name_the_permission_and_the_vhost(broker: TestBroker, vhost: s
     assert "the configure permission" in refusal("queue.declare", name="new")
     assert "the configure permission" in refusal("exchange.declare", name="new", type="topic")
     assert "the write permission on queue “work”" in refusal("binding.add", source="amq.topic", destination="work")
-    assert "the tag policymaker" in refusal("policy.set", name="p", pattern="^x$", definition={"max-length": 5})
+    assert "the policymaker tag" in refusal("policy.set", name="p", pattern="^x$", definition={"max-length": 5})
     peek = api.call("GET", f"/brokers/{row.pk}/queues/{vhost}/work/messages").json()["detail"]
     assert f"queue “work” in vhost “{vhost}”: {row.acting_username} needs the read permission" in peek
     broker.api("DELETE", f"permissions/{vhost}/{row.acting_username}")
-    assert "permission row" in refusal("queue.declare", name="new")
+    assert "permissions in vhost" in refusal("queue.declare", name="new")
 
 
 def test_the_form_and_the_readme_show_the_table(client: Client) -> None:

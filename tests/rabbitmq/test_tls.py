@@ -56,12 +56,12 @@ def test_it_talks_to_a_server_whose_authority_it_knows(tmp_path: Path) -> None:
             make_pair("rabbit", "127.0.0.1", signed_by=AUTHORITY, days=(-40, -10)),
             ErrorKind.TLS_EXPIRED,
             "expired on 2",
-            "Renew it",
+            "Renew the certificate",
         ),
         (
             make_pair("rabbit", "127.0.0.1", signed_by=AUTHORITY, days=(3, 40)),
             ErrorKind.TLS_EXPIRED,
-            "is valid from 2",
+            "is not valid until 2",
             "clocks",
         ),
         (
@@ -73,13 +73,13 @@ def test_it_talks_to_a_server_whose_authority_it_knows(tmp_path: Path) -> None:
         (
             make_pair("rabbit", "127.0.0.1", signed_by=OTHER),
             ErrorKind.TLS_UNTRUSTED,
-            "is signed by “Somebody Else's CA”, not by the pasted authority",
-            "Paste the certificate of “Somebody Else's CA”",
+            "is signed by “Somebody Else's CA”, not by the CA that you entered",
+            "Paste the CA certificate of “Somebody Else's CA”",
         ),
         (
             make_pair("rabbit", "127.0.0.1"),
             ErrorKind.TLS_UNTRUSTED,
-            "is signed by itself",
+            "is self-signed",
             "(SHA-256 ",
         ),
     ],
@@ -108,7 +108,7 @@ def test_it_says_what_an_unchecked_certificate_hides(tmp_path: Path) -> None:
     assert error is None
     assert step.verdict is Verdict.WARNING
     assert "who stands in between can read the password. A check says: " in step.sentence
-    assert "is signed by itself" in step.sentence
+    assert "is self-signed" in step.sentence
     _, step = tried(tmp_path, GOOD, verify=False)
     assert "though it would pass one" in step.sentence
     assert "Switch the check" in step.remedy
@@ -129,7 +129,7 @@ def test_it_says_that_a_client_certificate_is_wanted(tmp_path: Path) -> None:
     assert error.kind in {ErrorKind.TLS_CLIENT_CERTIFICATE, ErrorKind.RESET}
     assert "client certificate" in error.remedy
     assert step.verdict is Verdict.CRITICAL
-    assert "asks for a client certificate" in step.remedy
+    assert "requires a client certificate" in step.remedy
     stranger = make_pair("warren", signed_by=OTHER)
     error, step = tried(
         tmp_path, GOOD, clients_of=AUTHORITY, client_cert_pem=stranger.cert_pem, client_key_pem=stranger.key_pem
@@ -145,12 +145,12 @@ def test_it_says_that_a_server_does_not_speak_tls_or_wants_it(tmp_path: Path) ->
         with Management(endpoint, LIMITS) as management, pytest.raises(BrokerError) as raised:
             management.whoami()
     assert raised.value.kind is ErrorKind.TLS_NOT_SPOKEN
-    assert "Use http:// there" in raised.value.remedy
+    assert "Use http://, or" in raised.value.remedy
     with misbehaving(server.answers({"name": "watch"}), tls=server_context(tmp_path, GOOD)) as secure:
         endpoint = Endpoint(secure.url.replace("https:", "http:"))
         with Management(endpoint, LIMITS) as management, pytest.raises(BrokerError) as raised:
             management.whoami()
-    assert "whether it wants https://" in raised.value.remedy
+    assert "whether it requires https://" in raised.value.remedy
 
 
 def test_it_sends_no_credentials_to_a_server_that_it_does_not_trust(tmp_path: Path) -> None:
@@ -164,12 +164,12 @@ def test_it_sends_no_credentials_to_a_server_that_it_does_not_trust(tmp_path: Pa
 @all_cases(
     ("fields", "words"),
     [
-        ({"ca_pem": "not PEM"}, "The CA certificate can't be used"),
+        ({"ca_pem": "as PEM"}, "The CA certificate can't be used"),
         ({"ca_pem": GOOD.key_pem}, "The CA certificate can't be used"),
-        ({"client_cert_pem": CLIENT.cert_pem}, "The client certificate with its key can't be used"),
+        ({"client_cert_pem": CLIENT.cert_pem}, "The client certificate and key can't be used"),
         (
             {"client_cert_pem": CLIENT.cert_pem, "client_key_pem": GOOD.key_pem},
-            "The client certificate with its key can't be used",
+            "The client certificate and key can't be used",
         ),
     ],
 )

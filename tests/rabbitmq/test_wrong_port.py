@@ -38,7 +38,7 @@ def test_it_says_to_use_https_where_tls_is_expected(tmp_path: Path) -> None:
     context = server_context(tmp_path, make_pair("rabbit", "127.0.0.1"))
     with misbehaving(server.answers({"name": "watch"}), tls=context) as up:
         step = failed(up.url.replace("https", "http"))
-    assert (step.sentence, step.remedy) == (f"127.0.0.1:{up.port} expects TLS.", "Use https:// there.")
+    assert (step.sentence, step.remedy) == (f"127.0.0.1:{up.port} expects TLS.", "Use https:// in the URL.")
 
 
 @all_cases(
@@ -77,7 +77,7 @@ def like_a_proxy(*, decodes: bool) -> Behaviour:
     return by_path(paths, server.answers("<html><title>404 Not Found</title></html>", 404, "text/html"))
 
 
-@all_cases(("decodes", "says"), [(True, "decodes %2F"), (False, "refuses addresses with %2F")])
+@all_cases(("decodes", "says"), [(True, "decodes %2F"), (False, "rejects URLs that contain %2F")])
 def test_it_names_a_proxy_that_changes_slashes(decodes: bool, says: str) -> None:
     with misbehaving(like_a_proxy(decodes=decodes)) as up:
         endpoint = Endpoint(up.url, username="watch", password="kept-to-itself")

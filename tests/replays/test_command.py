@@ -136,7 +136,7 @@ WRONG = [
     (("shop", "V", "dead", "--key", "k"), "A routing key needs an exchange"),
     (("shop", "V", "dead", "--first", "0"), "The number of letters is at least 1."),
     (("shop", "V", "dead", "--rate", "nan"), "The rate is a number"),
-    (("shop", "V", "d" * 256), "at most 255 bytes"),
+    (("shop", "V", "d" * 256), "limited to 255 bytes"),
 ]
 
 

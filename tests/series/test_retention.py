@@ -41,11 +41,11 @@ def span(row_id: int, level: Level, start_h: float, end_h: float) -> SpanRow:
     ("asked", "says"),
     [
         (Retention(raw_h=2), "at least 3 hours"),
-        (Retention(minute_d=0), "at least a day"),
+        (Retention(minute_d=0), "at least 1 day"),
         (Retention(ten_minutes_d=2), "at least 3 days"),
-        (Retention(raw_h=24 * 15), "The minutes must be kept at least as long as the single polls."),
-        (Retention(minute_d=91), "The ten minutes must be kept at least as long as the minutes."),
-        (Retention(hour_d=89), "The hours must be kept at least as long as the ten minutes."),
+        (Retention(raw_h=24 * 15), "The 1-minute rollups must be kept at least as long as the raw samples."),
+        (Retention(minute_d=91), "The 10-minute rollups must be kept at least as long as the 1-minute rollups."),
+        (Retention(hour_d=89), "The hourly rollups must be kept at least as long as the 10-minute rollups."),
         (Retention(hour_d=3661), "at most 3,660 days"),
     ],
 )
