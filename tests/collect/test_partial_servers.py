@@ -136,7 +136,7 @@ def test_it_says_what_a_user_without_the_monitoring_tag_does_not_see(tick: Tick)
         row = broker_at(there.url)
         assert tick(row) == poll.PollOutcome.STORED
         assert newest(row).table(Kind.BROKER).value(0, "ready") == 10
-        assert "denied this request" in PollState.objects.get(broker=row).unknown["node.memory_used"]
+        assert "requires the monitoring tag" in PollState.objects.get(broker=row).unknown["node.memory_used"]
 
 
 def test_it_leaves_a_depth_unknown_that_one_queue_does_not_tell(tick: Tick) -> None:
