@@ -32,7 +32,7 @@ from dashboard.accounts.rights import Rights, Role
 from dashboard.acting import messages
 from dashboard.assistants.caller import CALLER, NoAnswerError, as_data, queue_path
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, brokers_seen, everywhere
-from dashboard.queries.find.objects import find
+from dashboard.queries.find.page import find
 from dashboard.queries.fleet.page import fleet
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from dashboard.queries.queue_page.consumer_rows import at_fault

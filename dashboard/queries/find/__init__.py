@@ -1,1 +1,1 @@
-"""Search and the command palette: objects, pages and actions by name."""
+"""The page that finds brokers, vhosts, queues, exchanges and nodes by name."""
