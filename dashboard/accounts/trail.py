@@ -1,8 +1,8 @@
-"""Reading the audit trail: which entries a person may see, filtered and paged."""
+"""Reading the audit log: the entries that a user may see, filtered and paged."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -14,33 +14,34 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.audit import ActOutcome
-from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.models import AuditEntry, AuditStep
 from dashboard.accounts.rights import Rights, Role
 from dashboard.ids import number_of
 
 PER_PAGE = 50
-HIDDEN_PLACE = "a place that you may not see"
+HIDDEN_PLACE = "a vhost that you can’t access"
 _PLACE = ("to", "to_broker_id", "to_vhost")
-# An entry without outcome is an act under way for as long as one can take, or as its job is live, and in doubt after.
+# An entry without an outcome is in progress for this long, or while its job runs. After that it was interrupted.
 UNDER_WAY_FOR = timedelta(minutes=2)
 RUNNING = "running"
 DOUBT = "doubt"
 OUTCOMES = {
-    RUNNING: "under way",
-    ActOutcome.DONE.value: "done",
-    ActOutcome.REFUSED.value: "refused",
-    ActOutcome.FAILED.value: "failed",
-    ActOutcome.CANCELLED.value: "cancelled",
-    ActOutcome.UNKNOWN.value: "outcome unknown",
-    DOUBT: "in doubt",
+    RUNNING: "In progress",
+    ActOutcome.DONE.value: "Done",
+    ActOutcome.REFUSED.value: "Refused",
+    ActOutcome.FAILED.value: "Failed",
+    ActOutcome.CANCELLED.value: "Canceled",
+    ActOutcome.UNKNOWN.value: "Outcome unknown",
+    DOUBT: "Interrupted",
 }
+_HAS_UNDO = Exists(AuditStep.objects.filter(entry=OuterRef("pk")).exclude(sealed_undo=b""))
 _REPLAY = Subquery(Job.objects.filter(audit_id=OuterRef("pk"), kind=REPLAY).values("pk")[:1])
 _HAS_LIVE_JOB = Exists(Job.objects.filter(audit_id=OuterRef("pk"), state__in=LIVE))
 
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """What the page's address asks for; empty fields ask for everything. `before` and `after` are entry ids."""
+    """The filters in the page's URL. An empty one matches everything. `before` and `after` are entry IDs."""
 
     who: str = ""
     broker: str = ""
@@ -51,7 +52,7 @@ class Filter:
 
     @classmethod
     def from_query(cls, query: Mapping[str, str]) -> Filter:
-        """Read a query string's fields; what makes no sense is left out."""
+        """Read a query string, ignoring invalid values."""
         outcome = query.get("outcome", "")
         return cls(
             who=_plain(query.get("who", "")),
@@ -64,7 +65,7 @@ class Filter:
 
     @property
     def narrows(self) -> bool:
-        """Tell whether any filter is set, paging apart."""
+        """Any filter other than paging is set."""
         return bool(self.who or self.broker or self.action or self.outcome)
 
 
@@ -80,7 +81,7 @@ class Page:
 
 @dataclass(frozen=True, slots=True)
 class Choices:
-    """What can be filtered by: values that occur in the entries that the person sees."""
+    """The values to filter by, from the entries that the user may see."""
 
     people: list[str]
     brokers: list[str]
@@ -88,7 +89,7 @@ class Choices:
 
 
 def visible(rights: Rights) -> QuerySet[AuditEntry]:
-    """Return the entries that a person may see.
+    """Return the entries that a user may see.
 
     Administrators of all brokers see all; others their own, those of brokers that they administer, and of those vhosts
     that they administer. A token that is limited to one broker sees only entries of that broker.
@@ -112,11 +113,25 @@ def visible(rights: Rights) -> QuerySet[AuditEntry]:
     return rows.filter(readable)
 
 
+def annotated(entries: QuerySet[AuditEntry]) -> QuerySet[AuditEntry]:
+    """Add `has_live_job`, `has_undo`, and `replay_id`, which is None unless the entry started a replay."""
+    return entries.annotate(has_live_job=_HAS_LIVE_JOB, has_undo=_HAS_UNDO, replay_id=_REPLAY)
+
+
+def undone_among(entry_ids: Collection[int]) -> set[int]:
+    """Return the IDs of the entries that were undone, or that a job is undoing now."""
+    if not entry_ids:
+        return set()
+    later = AuditEntry.objects.filter(pk__gt=min(entry_ids), action__endswith=".undo")
+    undos = later.filter(Q(outcome=ActOutcome.DONE) | Q(_HAS_LIVE_JOB), intent__undoes__in=list(entry_ids))
+    return {intent["undoes"] for intent in undos.values_list("intent", flat=True)}
+
+
 def page(rights: Rights, filters: Filter) -> Page:
-    """Return one page of entries; each has `replay_id`, None where it started no replay."""
+    """Return one page of `annotated` entries."""
     rows = _filtered(visible(rights), filters)
     total = rows.count()
-    rows = rows.annotate(has_live_job=_HAS_LIVE_JOB, replay_id=_REPLAY)
+    rows = annotated(rows)
     if filters.after is not None:
         entries = list(rows.filter(pk__gt=filters.after).order_by("id")[: PER_PAGE + 1])
         newer, entries = len(entries) > PER_PAGE, entries[:PER_PAGE][::-1]
@@ -166,7 +181,7 @@ def choices(rights: Rights) -> Choices:
 
 
 def state_of(entry: AuditEntry) -> str:
-    """Return done, refused, failed, `running`, or `doubt` for an act that was cut off. The entry is one of `page`'s."""
+    """Return a key of OUTCOMES for an `annotated` entry."""
     if entry.outcome:
         return entry.outcome
     return RUNNING if getattr(entry, "has_live_job", False) or timezone.now() - entry.at < UNDER_WAY_FOR else DOUBT

@@ -24,7 +24,7 @@ from dashboard.acting.steps import StepRunner
 from dashboard.confirmations.allowance import Allowance
 from dashboard.confirmations.contract import Consent, authorize
 from dashboard.confirmations.preview import Destructive, Preview
-from dashboard.queries.operations.effects import describe_undo
+from dashboard.queries.operations.effects import count_of, describe_undo
 from dashboard.queries.operations.losses import count_with
 from dashboard.queries.operations.queue_counter import QueueCounter
 from dashboard.queries.operations.side_effects import SideEffects, find_side_effects
@@ -75,6 +75,7 @@ def run_selection(
                 counted.append((broker, steps, count_with(counters[broker.pk], steps)))
                 find_side_effects(counters[broker.pk].calls, steps, effects)
         losses = tuple(loss for _, _, own in counted for loss in own)
+        vhosts = {steps[0].values["vhost"] for _, steps, _ in counted}
         preview = Preview(
             Destructive.BULK_OPERATION,
             tuple({broker.pk: broker for broker, _, _ in counted}.values()),
@@ -85,6 +86,7 @@ def run_selection(
             notes=(*selection.notes, *effects.notes()),
             undo=describe_undo(operation) + effects.undo_limit(),
             always=True,
+            vhost=vhosts.pop() if len(vhosts) == 1 else "",
         )
         allowance = authorize(actor, preview, consent)
         results: list[tuple[Broker, OperationResult | Job | ActRefusedError]] = []
@@ -101,7 +103,8 @@ def _run_batch(
 ) -> OperationResult | Job:
     broker, operation = counter.broker, OPERATIONS[steps[0].operation]
     names = [step.values["name"] for step in steps]
-    place = {"vhost": steps[0].values["vhost"], "name": names[0] if len(names) == 1 else f"{len(names):,} at once"}
+    subject = names[0] if len(names) == 1 else f"{len(names):,} {operation.things}"
+    place = {"vhost": steps[0].values["vhost"], "name": subject}
     intent = {"names": names[:_AUDITED_NAMES], **allowance.for_audit()}
     with audited(actor, broker, operation.name, operation, place, **intent) as done:
         if len(steps) > step_report.AT_ONCE:
@@ -138,7 +141,7 @@ def run(running: RunningJob) -> None:
         raise JobFailedError("The broker was removed.")
     if "allowance" not in params:
         Act(job.audit_id).note(undo=running.progress.get("undo", []))
-        running.sentence = "Stopped by an upgrade of Warren. Select the remaining objects again."
+        running.sentence = "Stopped by a Warren upgrade. Select the remaining objects again."
         return
     operation = OPERATIONS[params["operation"]]
     steps = [Step(operation.name, values) for values in params["every"]]
@@ -151,7 +154,6 @@ def run(running: RunningJob) -> None:
 
 
 def _describe(operation: Operation, report: StepReport) -> str:
-    what = operation.things if report.total != 1 else operation.things.removesuffix("s")
-    done = report.states[State.DONE]
-    count = f"{report.total:,} {what}, all" if done == report.total else f"{done:,} of {report.total:,} {what}"
-    return " ".join((f"{operation.verb}: {count} done.", *report.describe_rest()))
+    done, total = report.states[State.DONE], count_of(report.total, operation.kind.replace("_", " "))
+    what = f"{done:,} of {total}" if done != report.total else report.last_subject if done == 1 else total
+    return " ".join((f"{operation.verb.removesuffix('e')}ed {what}.", *report.describe_rest()))

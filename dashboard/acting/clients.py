@@ -1,4 +1,4 @@
-"""What people do to a broker's clients."""
+"""Closing a client's connection."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dashboard.confirmations.contract import NO_CONSENT, Consent, authorize
 from dashboard.confirmations.preview import Destructive, Preview
 from dashboard.queries.operations.losses import count_losses
 
-_ENDED = "This connection has ended already."
+_ENDED = "This connection is already closed."
 
 
 def close(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent = NO_CONSENT) -> str:
@@ -31,7 +31,8 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent 
     require_permission(actor, broker, step.operation, OPERATIONS[step.operation], step.values)
     with failures.as_refusal(actor.rights, broker):
         losses = count_losses(broker, [step], patient=True) if name else ()
-    preview = Preview(Destructive.OPERATION, (broker,), [step.operation, step.values], "Close the connection", losses)
+    request = [step.operation, step.values]
+    preview = Preview(Destructive.OPERATION, (broker,), request, "Close the connection", losses, vhost=vhost)
     allowance = authorize(actor, preview, consent)
     try:
         with act(
@@ -50,10 +51,9 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent 
             watching = http_clients(broker)
             connection = Management(watching.endpoint, client=watching.management).connection(name)
             if connection.vhost != vhost:
-                raise ActRefusedError(f"This is no connection to {vhost}.")
+                raise ActRefusedError(f"This connection is not in vhost {vhost}.")
             close_connection(acting_client(broker), name, f"Closed in Warren by {actor.who}")
-            whose = f" of {connection.given_name}" if connection.given_name else ""
-            done.sentence = f"The connection{whose} was closed."
+            done.sentence = f"Closed {connection.given_name or name}."
             return done.sentence
     except NotFoundError as error:
         raise ActRefusedError(_ENDED) from error

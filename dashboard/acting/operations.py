@@ -141,7 +141,7 @@ def _step(actor: Actor, operation: Operation, entered: Mapping[str, Any]) -> Ste
 
 
 def _bare_preview(broker: Broker, step: Step, change: Change) -> Preview:
-    operation, subject = change.operation, subject_of(step.values)
+    operation, subject = change.operation, change.subject
     # Anyone may reword the reason for closing a connection in the confirmation itself.
     request = [operation.name, {name: value for name, value in step.values.items() if name != "reason"}]
     noun = operation.kind.replace("_", " ")
@@ -149,7 +149,8 @@ def _bare_preview(broker: Broker, step: Step, change: Change) -> Preview:
         title = operation.title
     else:
         title = f"{operation.verb} {subject}" if operation.deletes else f"Save {noun} {subject}"
-    return Preview(Destructive.OPERATION, (broker,), request, title, always=operation.loses_messages)
+    vhost = step.values.get("vhost", "")
+    return Preview(Destructive.OPERATION, (broker,), request, title, always=operation.loses_messages, vhost=vhost)
 
 
 def _preview(counter: QueueCounter, step: Step, change: Change) -> Preview:
@@ -167,10 +168,10 @@ def _preview(counter: QueueCounter, step: Step, change: Change) -> Preview:
 
 
 def _describe_result(change: Change, row: AuditStep) -> str:
-    sentence = change.operation.done.format_map(change.values)
+    sentence = change.operation.done.format_map({**change.values, "subject": change.subject})
     if row.deleted_messages == 0 and not change.operation.loses_messages:
         return sentence
     if change.operation.loses_messages:
         return f"{sentence} This deleted {describe_messages(row.deleted_messages)}."
     at_most = "" if row.deleted_messages is None else "up to "
-    return f"{sentence} RabbitMQ drops {at_most}{describe_messages(row.deleted_messages)} as a result."
+    return f"{sentence} RabbitMQ will drop {at_most}{describe_messages(row.deleted_messages)} as a result."

@@ -29,10 +29,12 @@ class StepReport:
     states: Counter[str] = field(default_factory=Counter)
     problems: list[str] = field(default_factory=list)
     deleted: int | None = 0
+    last_subject: str = ""
 
     def add(self, row: AuditStep) -> None:
         """Count one more step."""
         self.states[row.state] += 1
+        self.last_subject = row.subject
         if row.problem:
             named = row.problem.startswith(f"“{row.subject}” ")
             self.problems.append(row.problem if named else f"{row.subject}: {row.problem}")
@@ -92,4 +94,4 @@ def explain_in_job(running: RunningJob) -> Callable[[BrokerError], str]:
     """Return how a job describes an error. A user who sees only some vhosts is not shown the broker's URL."""
     if running.params["whole"]:
         return lambda error: error.sentence
-    return lambda _error: "The broker refused this, or can't be reached."
+    return lambda _error: "The broker rejected the request or is unreachable."

@@ -75,7 +75,7 @@ class StepRunner:
         undo = self.calls.plan_undo(change).steps if with_undo else ()
         # The count comes last, so that as little time as possible passes before the call.
         losses, deleted = self._check(step)
-        row = self.record_undo(position, subject_of(change.values), undo, deleted_messages=deleted)
+        row = self.record_undo(position, change.subject, undo, deleted_messages=deleted)
         try:
             self._send(change, losses, row)
         except OutcomeUnknownError as error:

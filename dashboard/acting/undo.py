@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import Any, Final
 
 from django.db import transaction
-from django.db.models import Q, Sum
 from django.http import Http404
 
 from brokers.jobs import services as jobs
@@ -39,7 +38,7 @@ from dashboard.queries.operations.queue_counter import QueueCounter
 from dashboard.queries.operations.side_effects import find_side_effects
 
 KIND: Final = "operations.undo"
-_CHANGED_SINCE: Final = "Someone has changed {} since. Nothing was undone, so their change stays."
+_CHANGED_SINCE: Final = "Nothing was undone, because someone has changed {} in the meantime."
 
 
 def preview(actor: Actor, broker: Broker, entry_id: int) -> Preview:
@@ -104,15 +103,14 @@ def run(running: RunningJob) -> None:
 def _load(actor: Actor, broker: Broker, entry_id: int) -> tuple[AuditEntry, list[UndoStep]]:
     entry = trail.visible(actor.rights).filter(broker=broker, pk=entry_id).first()
     if entry is None:
-        raise Http404("There is no such entry, or none that you may see.")
+        raise Http404("This audit entry doesn’t exist, or you don’t have permission to see it.")
     if Job.objects.filter(audit_id=entry.pk, state__in=LIVE).exists() or trail.state_of(entry) == trail.RUNNING:
-        raise ActRefusedError("This action is still running. Undo it after it has ended.")
+        raise ActRefusedError("This action is still running. You can undo it when it has finished.")
     undo_steps = _undo_steps(entry)
     if not undo_steps:
         raise ActRefusedError(f"There is nothing to undo. Undo is available for {RETENTION.days} days.")
     require_permission(actor, broker, f"{entry.action}.undo", _widest([u.step for u in undo_steps]), _place(entry))
-    undoing = Q(pk__in=Job.objects.filter(kind=KIND, state__in=LIVE, audit_id__isnull=False).values("audit_id"))
-    if AuditEntry.objects.filter(Q(outcome=ActOutcome.DONE) | undoing, intent__undoes=entry.pk).exists():
+    if trail.undone_among([entry.pk]):
         raise ActRefusedError("This was already undone.")
     return entry, undo_steps
 
@@ -146,7 +144,7 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
     _refuse_later_changes(counter.calls, entry, undo_steps)
     later = _describe_later_additions(counter.calls, steps)
     losses = count_with(counter, steps)
-    change = f"The change: {entry.sentence}" if entry.outcome == ActOutcome.DONE else ""
+    change = f"Change to undo: {entry.sentence}" if entry.outcome == ActOutcome.DONE else ""
     # An action records this if its undo has consequences that the steps don't show.
     consequences = entry.intent.get("after_undo", "")
     return Preview(
@@ -159,12 +157,13 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
         notes=tuple(filter(None, (change, consequences, *later))),
         always=bool(consequences or later),
         undo="An undo can’t be undone.",
+        vhost=entry.vhost,
     )
 
 
 def _refuse_later_changes(calls: OperationCalls, entry: AuditEntry, undo_steps: Sequence[UndoStep]) -> None:
     if "result" in entry.intent and entry.intent["result"] != _released_digest(calls, undo_steps):
-        raise ActRefusedError(_CHANGED_SINCE.format("this"))
+        raise ActRefusedError(_CHANGED_SINCE.format("this object"))
     checked = set()
     for undo_step in undo_steps:
         step, operation = undo_step.step, OPERATIONS[undo_step.step.operation]
@@ -215,7 +214,7 @@ def _describe_later_additions(calls: OperationCalls, steps: Sequence[Step]) -> l
     for binding in effects.bindings:
         for _, kind, name in deleted.intersection(_ends(binding)):
             if kind == "exchange":
-                raise ActRefusedError(f"Exchange {name} has new bindings. Nothing was undone. Delete it on its page.")
+                raise ActRefusedError(f"Exchange {name} has new bindings, so nothing was undone.")
     notes = list(effects.notes())
     users = {step.values["name"] for step in steps if step.operation == "user.delete"}
     own = {(step.values["user"], step.values["vhost"]) for step in steps if step.operation == "permission.delete"}
@@ -255,14 +254,30 @@ def _describe(entry: AuditEntry, steps: Sequence[Step], report: StepReport) -> s
             sentences.append(f"{verb} {_list_objects(own)}.")
     if report.deleted != 0:
         sentences.append(f"This deleted {describe_messages(report.deleted)}.")
-    rows = entry.steps.filter(state=State.DONE)
-    if rows.filter(deleted_messages=None).exists() or rows.aggregate(lost=Sum("deleted_messages"))["lost"]:
-        sentences.append("The deleted messages were not restored.")
-    return " ".join((*sentences, entry.intent.get("after_undo", ""))).strip()
+    sentences += [_describe_lost_messages(entry), entry.intent.get("after_undo", "")]
+    return " ".join(filter(None, sentences))
+
+
+def _describe_lost_messages(entry: AuditEntry) -> str:
+    counts = list(entry.steps.filter(state=State.DONE).values_list("deleted_messages", flat=True))
+    if all(count == 0 for count in counts):
+        return ""
+    # Other actions know only the most that they can have deleted.
+    if None in counts or entry.action != "queue.delete":
+        return "The deleted messages were not restored."
+    total = sum(filter(None, counts))
+    lost = "message was" if total == 1 else f"{total:,} messages were"
+    return f"{'Its' if len(counts) == 1 else 'Their'} {lost} not restored."
 
 
 def _list_objects(steps: Sequence[Step]) -> str:
-    """Return "queue orders and 2 bindings"."""
+    """Return "orders and its 2 bindings", or "3 queues and policy limits"."""
+    bindings = [step for step in steps if OPERATIONS[step.operation].kind == "binding"]
+    others = [step for step in steps if OPERATIONS[step.operation].kind != "binding"]
+    if bindings and len(others) == 1 and OPERATIONS[others[0].operation].kind in {"queue", "exchange"}:
+        name = others[0].values["name"]
+        if all(name in {step.values["source"], step.values["destination"]} for step in bindings):
+            return f"{name} and its {'binding' if len(bindings) == 1 else count_of(len(bindings), 'binding')}"
     nouns = [OPERATIONS[step.operation].kind.replace("_", " ") for step in steps]
     first = {noun: subject_of(step.values) for noun, step in zip(nouns, steps, strict=True)}
     parts = [

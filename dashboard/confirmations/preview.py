@@ -56,7 +56,7 @@ class Preview:
     `request` is JSON with everything that decides what the action does. A confirmation is valid only for the same
     kind, brokers and request. `title` is the action without a question mark: "Purge orders". `typed` is what a user
     types on a page to confirm. `notes` describe other effects, and `undo` says what can be undone. With `always`, the
-    action needs a confirmation even if it destroys nothing.
+    action needs a confirmation even if it destroys nothing. `vhost` is set if the action is limited to one.
     """
 
     kind: Destructive
@@ -68,6 +68,7 @@ class Preview:
     notes: tuple[str, ...] = ()
     undo: str = ""
     always: bool = False
+    vhost: str = ""
 
     @property
     def messages(self) -> int | None:
@@ -88,6 +89,12 @@ class Preview:
     def broker_names(self) -> str:
         """The names of the brokers, separated by commas."""
         return ", ".join(broker.name for broker in self.brokers)
+
+    @property
+    def shown_vhost(self) -> str:
+        """The vhost that a dialog names: the action's, or else the one that all losses are in."""
+        vhosts = {loss.vhost for loss in self.losses}
+        return self.vhost or (vhosts.pop() if len(vhosts) == 1 else "")
 
     @property
     def summary(self) -> str:

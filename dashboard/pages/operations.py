@@ -12,7 +12,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
-from django.views.decorators.http import require_http_methods, require_POST, require_safe
+from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import leases
 from brokers.jobs.models import Job
@@ -21,6 +21,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost
+from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
 from dashboard.acting import operations as acting
@@ -118,17 +119,21 @@ def operations_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "operations/index.html", {"broker": broker, "offered": offered})
 
 
-@require_POST
+@never_cache
+@require_http_methods(["GET", "POST"])
 def undo(request: HttpRequest, broker_id: int, entry_id: int) -> HttpResponse:
-    """Undo an audit entry, after a confirmation if that destroys messages. Then return to the page that offered it."""
-    broker = broker_or_404(rights_for(request), broker_id)
+    """Preview the undo of an audit entry, or run it. A POST needs a confirmation only if it destroys something."""
+    broker, actor = broker_or_404(rights_for(request), broker_id), by_request(request)
     back = (
         local_path(request.POST.get("back", ""))
+        or page_behind(request)
         or _referring_path(request)
         or reverse("pages:broker", args=[broker_id])
     )
     try:
-        done = undoing.undo(by_request(request), broker, entry_id, consent_of(request))
+        if request.method == "GET":
+            return confirmation_page(request, undoing.preview(actor, broker, entry_id), back, {"back": back})
+        done = undoing.undo(actor, broker, entry_id, consent_of(request))
     except ConfirmationRequiredError as error:
         return confirmation_page(request, error, back, {"back": back})
     except ActRefusedError as error:
@@ -137,6 +142,10 @@ def undo(request: HttpRequest, broker_id: int, entry_id: int) -> HttpResponse:
     if isinstance(done, Job):
         return redirect(job_url(done, back))
     tell_done(request, broker, done)
+    entry = AuditEntry.objects.get(pk=entry_id)
+    if entry.action in {"queue.declare", "exchange.declare"}:
+        deletion = OPERATIONS[OPERATIONS[entry.action].undo]
+        back = page_after(broker.pk, deletion, {"vhost": entry.vhost, "name": entry.subject}, back)
     return redirect(back)
 
 

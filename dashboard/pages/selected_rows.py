@@ -47,7 +47,7 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
         back = f"{listing.url(broker_id)}{listing.read(dict(request.GET.lists())).query()}"
         chosen = _selected(request, listing, operation, rights, broker_id)
         if not chosen.things:
-            messages.warning(request, "Nothing was selected that is still there and that you may change.")
+            messages.warning(request, "Nothing was changed. Select at least one row that you have permission to change.")
             return redirect(back)
         fields = [
             (field, request.POST.get(field.name, "")) for field in operation.fields if field not in operation.named
@@ -55,8 +55,8 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
         # A confirmation is for the rows that it showed, even if some of them are gone by now.
         keys = request.POST["rows"].split() if _is_confirmation(request) else chosen.keys
         batches = [
-            Batch(broker_or_404(rights, place), [{**thing, **{f.name: text for f, text in fields}} for thing in things])
-            for (place, _), things in chosen.things.items()
+            Batch(broker_or_404(rights, pk), [{**thing, **{f.name: text for f, text in fields}} for thing in things])
+            for (pk, _), things in chosen.things.items()
         ]
         title = f"{operation.verb} {listing.counted(len(keys))}"
         selection = Selection(operation, batches, keys, title, tuple(filter(None, [chosen.at_stake])))
@@ -77,11 +77,12 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
             messages.warning(request, f"{error} Nothing was changed.")
             return redirect(back)
         for broker, done in results:
+            place = f"{broker.name}: " if len(results) > 1 else ""
             if isinstance(done, ActRefusedError):
-                messages.warning(request, f"{broker.name}: {done}")
+                messages.warning(request, f"{place}{done}")
             elif not isinstance(done, Job):
                 tell = messages.warning if done.has_problems else messages.success
-                tell(request, f"{broker.name}: {done.sentence}", extra_tags=undo_url(broker, done))
+                tell(request, f"{place}{done.sentence}", extra_tags=undo_url(broker, done))
             listing.changed(broker.pk)
         return redirect(next((job_url(done, back) for _, done in results if isinstance(done, Job)), back))
 

@@ -99,7 +99,8 @@ function fill(box) {
   heading.replaceWith(element("div", "dialog__h", title, close));
   keepSecrets(box);
   dialog.className = `${box.className} dialog--modal`;
-  dialog.replaceChildren(...box.childNodes);
+  for (const name of ["class", "role", "aria-label"]) box.removeAttribute(name);
+  dialog.replaceChildren(box);
 }
 
 function focusFirst() {

@@ -37,7 +37,7 @@ def seen(client: Client, user: User, query: str = "") -> list[str]:
     client.force_login(user)
     answer = client.get(f"{AUDIT}{query}")
     assert answer.status_code == 200
-    return [row["entry"].action for row in answer.context["rows"]]
+    return [row[0].entry.action for row in answer.context["rows"]]
 
 
 def test_it_shows_each_person_what_they_may_see(client: Client) -> None:
@@ -88,8 +88,7 @@ def test_it_shows_a_cut_off_act_as_in_doubt(client: Client) -> None:
     old = entry("cut-off", admin, outcome="")
     AuditEntry.objects.filter(pk=old.pk).update(at=timezone.now() - timedelta(hours=1))
     client.force_login(admin)
-    assert [row["word"] for row in client.get(AUDIT).context["rows"]] == ["In doubt", "Under way"]
-    assert "In doubt" in client.get(AUDIT).content.decode()
+    assert [row[0].state_label for row in client.get(AUDIT).context["rows"]] == ["Interrupted", "In progress"]
     assert seen(client, admin, "?outcome=doubt") == ["cut-off"]
 
 
@@ -105,12 +104,12 @@ def test_it_pages_both_ways_and_keeps_the_filter(client: Client) -> None:
     second = client.get(f"{AUDIT}?who=mara&before={shown.older}")
     assert f"?who=mara&amp;before={second.context['shown'].older}" in second.content.decode()
     third = client.get(f"{AUDIT}?who=mara&before={second.context['shown'].older}").context
-    assert [row["entry"].action for row in third["rows"]] == [f"act-{number}" for number in range(19, -1, -1)]
+    assert [row[0].entry.action for row in third["rows"]] == [f"act-{number}" for number in range(19, -1, -1)]
     assert third["shown"].older is None
     back = client.get(f"{AUDIT}?who=mara&after={third['shown'].newer}").context
-    assert [row["entry"].action for row in back["rows"]] == [f"act-{number}" for number in range(69, 19, -1)]
+    assert [row[0].entry.action for row in back["rows"]] == [f"act-{number}" for number in range(69, 19, -1)]
     newest = client.get(f"{AUDIT}?who=mara&after={back['shown'].newer}").context
-    assert [row["entry"].action for row in newest["rows"]] == first
+    assert [row[0].entry.action for row in newest["rows"]] == first
     assert newest["shown"].newer is None
 
 

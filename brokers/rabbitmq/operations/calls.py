@@ -51,6 +51,13 @@ class Change:
     record: Record | None
     body: dict[str, Any]
 
+    @property
+    def subject(self) -> str:
+        """The object's name as users know it. For a connection, that is the name that its client provides."""
+        properties = (self.record or {}).get("client_properties")
+        provided = properties.get("connection_name") if isinstance(properties, dict) else None
+        return provided if provided and isinstance(provided, str) else subject_of(self.values)
+
 
 class OperationCalls:
     """Operations on one broker, as the user that the client signs in. Every method raises BrokerError."""

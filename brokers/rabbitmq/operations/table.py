@@ -95,7 +95,7 @@ _ALL = (
             ),
         ),
         headers={"reason": "X-Reason"},
-        done="The connection was closed.",
+        done="Closed {subject}.",
         right=Right.CLOSE,
         lasting="The client decides whether it connects again.",
     ),
