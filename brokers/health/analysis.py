@@ -5,16 +5,18 @@ Worked out once per snapshot and process. Which part of it a person sees is deci
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from brokers.by_broker import ByBroker
 from brokers.health.dead_letters import DeadLetters, dead_letters
 from brokers.health.details import decoded
+from brokers.health.filling import filling_queues
 from brokers.health.message_loss import loss_rates
 from brokers.health.models import NewestOnly
 from brokers.health.nodes import FIGURES, NodeFigures, short_names
-from brokers.health.queues import QueueGroup, groups, in_trouble
+from brokers.health.queues import QueueGroup, groups, in_trouble, stuck_rows
 from brokers.lag.state import ConsumerState
 from brokers.measures.current_values import column
 from brokers.registry.details import NodeDetail, VhostDetail
@@ -56,6 +58,7 @@ class Analysis:
     """What follows from one snapshot.
 
     `totals` has the broker's own gauges and rates by name; `lost` how many messages a second full queues lose, by slot.
+    `filling` has the seconds until a queue is full, and `stuck` the number of its stuck consumers, also by slot.
     """
 
     nodes: tuple[NodeFigures, ...] = ()
@@ -64,6 +67,8 @@ class Analysis:
     dead_letters: tuple[DeadLetters, ...] = ()
     totals: Mapping[str, float] = field(default_factory=dict)
     lost: Mapping[int, float] = field(default_factory=dict)
+    filling: Mapping[int, float] = field(default_factory=dict)
+    stuck: Mapping[int, int] = field(default_factory=dict)
 
 
 # By broker: the present that was worked on, and what came of it.
@@ -75,14 +80,18 @@ def analyse(snapshot: LatestSnapshot) -> Analysis:
     cached = _analysed.get(snapshot.broker_id)
     if cached is not None and cached[0] is snapshot:
         return cached[1]
-    lost = loss_rates(snapshot, _newest_only(snapshot.broker_id), {} if cached is None else cached[1].lost)
-    troubles = groups(snapshot, in_trouble(snapshot), lost)
+    intended, slots = _newest_only(snapshot.broker_id), snapshot.table(Kind.QUEUE).slots
+    lost = loss_rates(snapshot, intended, {} if cached is None else cached[1].lost)
+    filling = {row: seconds for row, seconds in filling_queues(snapshot, intended).items() if row not in lost}
+    troubles = groups(snapshot, in_trouble(snapshot), lost, filling)
     vhosts = snapshot.table(Kind.VHOST)
     analysis = Analysis(
         nodes=_nodes(snapshot.table(Kind.NODE)),
         vhosts=tuple(_vhost(snapshot, row, troubles) for row in range(len(vhosts.slots))),
         queues=troubles,
-        lost={int(snapshot.table(Kind.QUEUE).slots[row]): rate for row, rate in lost.items()},
+        lost={int(slots[row]): rate for row, rate in lost.items()},
+        filling={int(slots[row]): seconds for row, seconds in filling.items()},
+        stuck={int(slots[row]): len(names) for row, names in stuck_rows(snapshot).items()},
         dead_letters=dead_letters(snapshot),
         totals={name: float(values[0]) for name, values in snapshot.table(Kind.BROKER).columns.items() if len(values)},
     )
@@ -135,7 +144,10 @@ def _vhost(snapshot: LatestSnapshot, row: int, troubles: Sequence[QueueGroup]) -
     figures = {name: float(column(snapshot, Kind.VHOST, name)[row]) for name in _VHOST_FIGURES}
     own = [group for group in troubles if group.vhost == vhost.name]
     running = [group for group in own if not group.broken]
-    others = [(group.state, group.queues) for group in running if group.state in _OTHERS and not group.loses]
+    others = Counter[ConsumerState]()
+    for group in running:
+        if group.state in _OTHERS and not group.loses:
+            others[group.state] += group.queues
     return VhostFigures(
         vhost.slot,
         vhost.name,
@@ -144,7 +156,7 @@ def _vhost(snapshot: LatestSnapshot, row: int, troubles: Sequence[QueueGroup]) -
         unconsumed=sum(group.queues for group in running if group.state is ConsumerState.STOPPED and not group.loses),
         down=sum(group.queues for group in own if group.broken),
         losing=sum(group.queues for group in running if group.loses),
-        trouble=max(others, default=None),
+        trouble=max(others.items(), default=None),
     )
 
 

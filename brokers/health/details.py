@@ -29,6 +29,11 @@ class Traits:
     loses_above: Limit | None
     broken: bool
     paused: bool = False
+    stream: bool = False
+    # Messages stay here until they expire, as in a retry's delay queue.
+    delays: bool = False
+    # The names of its stuck consumers.
+    stuck: tuple[str, ...] = ()
 
 
 def traits(queue: KnownObject) -> Traits:
@@ -46,6 +51,9 @@ def _traits(raw: bytes) -> Traits:
         loses_above=None if limit is None or limit.dead_letters else limit,
         broken=detail.state in DOWN or detail.state == "minority",
         paused=detail.state == "paused",
+        stream=detail.type == "stream",
+        delays=detail.waits,
+        stuck=detail.stuck_consumers,
     )
 
 

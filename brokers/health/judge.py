@@ -11,6 +11,7 @@ from brokers.collect.asking.capability_cache import decode, without_prometheus
 from brokers.collect.state import Condition, state_of
 from brokers.health.analysis import Analysis, analyse
 from brokers.health.dead_letters import DeadLetters
+from brokers.health.filling import CRITICAL_S
 from brokers.health.nodes import AT_THE_LIMIT, NEAR, NodeFigures
 from brokers.health.problem import Code, Problem, Severity
 from brokers.health.queues import QueueGroup
@@ -70,7 +71,7 @@ def judge(
             problems += _node(node)
         if blocked:
             problems.append(Problem(Code.PUBLISHERS_BLOCKED, Severity.CRITICAL, weight=95))
-        problems += [_queues(group) for group in analysis.queues]
+        problems += [judge_queues(group) for group in analysis.queues]
         problems += [_letters(group) for group in analysis.dead_letters if group.growing]
         closed = tuple(vhost.name for vhost in analysis.vhosts if vhost.readable is False)
         if closed:
@@ -157,12 +158,18 @@ _QUEUES = {
 }
 
 
-def _queues(group: QueueGroup) -> Problem:
+def judge_queues(group: QueueGroup) -> Problem:
+    """Return the problem of a group of queues."""
     if group.broken:
         return Problem(Code.QUEUE_DOWN, Severity.CRITICAL, queues=group, value=group.queues, weight=75)
     if group.loses:
         weight = 60 + math.log10(1 + group.lost_rate)
         return Problem(Code.LOSING_MESSAGES, Severity.CRITICAL, queues=group, value=group.lost_rate, weight=weight)
+    if group.full_in_s is not None:
+        urgency = Severity.CRITICAL if group.full_in_s <= CRITICAL_S else Severity.WARNING
+        return Problem(Code.FILLING, urgency, queues=group, value=group.full_in_s, weight=30)
+    if group.stuck:
+        return Problem(Code.STUCK_CONSUMER, Severity.WARNING, queues=group, value=len(group.stuck), weight=9)
     code, severity, weight = _QUEUES[group.state or ConsumerState.STOPPED]
     weight += math.log10(1 + group.messages)
     return Problem(code, severity, queues=group, value=group.messages, weight=weight)

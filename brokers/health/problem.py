@@ -48,6 +48,8 @@ class Code(StrEnum):
     # Of queues.
     QUEUE_DOWN = "queue_down"
     LOSING_MESSAGES = "losing_messages"
+    FILLING = "filling"
+    STUCK_CONSUMER = "stuck_consumer"
     NO_CONSUMER = "no_consumer"
     STALLED = "stalled"
     FALLING_BEHIND = "falling_behind"

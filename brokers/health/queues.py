@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,6 +23,8 @@ from brokers.series.metrics import Kind
 SLOTS_KEPT = 32
 # What is told of the past is worth telling from so long ago on.
 _PAST_S = 120
+# Up to this many filling or stuck queues of a vhost are reported one by one.
+_LISTED_SINGLY = 10
 TROUBLES = (ConsumerState.STOPPED, ConsumerState.STALLED, ConsumerState.STARVED, ConsumerState.FALLING_BEHIND)
 
 
@@ -35,6 +37,9 @@ class QueueGroup:
     `largest` is the queue that holds most, or loses most; `seen`, `stream` and `full` are of that one. `lost_rate` is
     how many messages a second they lose together, NaN where the group is about their consumers. `hour_ago` is what the
     same queues held `hour_span_s` seconds before, None where that is unknown.
+
+    `members` has the slots of all its queues. `full_in_s` is when the first of them (then `largest`) reaches `limit`.
+    `stuck` names the stuck consumers of `largest`.
     """
 
     state: ConsumerState | None
@@ -52,6 +57,10 @@ class QueueGroup:
     hour_ago: float | None = None
     hour_span_s: float = 0
     broken: bool = False
+    members: frozenset[int] = frozenset()
+    full_in_s: float | None = None
+    limit: Limit | None = None
+    stuck: tuple[str, ...] = ()
 
     @property
     def loses(self) -> bool:
@@ -79,12 +88,16 @@ def in_trouble(snapshot: LatestSnapshot) -> dict[ConsumerState, NDArray[np.intp]
 
 
 def groups(
-    snapshot: LatestSnapshot, states: Mapping[ConsumerState, NDArray[np.intp]], lost: Mapping[int, float]
+    snapshot: LatestSnapshot,
+    states: Mapping[ConsumerState, NDArray[np.intp]],
+    lost: Mapping[int, float],
+    filling: Mapping[int, float],
 ) -> tuple[QueueGroup, ...]:
     """Return the queues of a broker that are in trouble, a group for each kind of trouble and vhost.
 
-    `states` comes from `in_trouble`, `lost` from `loss_rates`. A queue is in one group only: being down comes first,
-    and a group that loses messages has the state of its consumers too.
+    `states` comes from `in_trouble`, `lost` from `loss_rates`, `filling` from `filling_queues`. A queue is only in the
+    first group that applies: down, losing messages, filling up, its consumer state. Stuck consumers are reported in
+    addition, unless the whole queue is stalled.
     """
     objects = snapshot.table(Kind.QUEUE).objects
     broken = {row for row, queue in enumerate(objects) if traits(queue).broken}
@@ -93,10 +106,63 @@ def groups(
     ]
     lost = {row: rate for row, rate in lost.items() if row not in broken}
     troubles += [_group(snapshot, vhost, rows, lost=lost) for vhost, rows in by_vhost(snapshot, lost).items()]
+    filling = {row: seconds for row, seconds in filling.items() if row not in broken and row not in lost}
+    troubles += [_filling(snapshot, vhost, rows, filling) for vhost, rows in _singly(snapshot, filling)]
+    reported = {*broken, *lost, *filling}
     for state, rows in states.items():
-        others = by_vhost(snapshot, (row for row in rows.tolist() if row not in lost and row not in broken))
+        others = by_vhost(snapshot, (row for row in rows.tolist() if row not in reported))
         troubles += [_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
+    stuck = stuck_rows(snapshot).keys() - broken - set(states[ConsumerState.STALLED].tolist())
+    troubles += [_stuck(snapshot, vhost, rows) for vhost, rows in _singly(snapshot, sorted(stuck))]
     return tuple(troubles)
+
+
+def stuck_rows(snapshot: LatestSnapshot) -> dict[int, tuple[str, ...]]:
+    """Return the names of stuck consumers by row of the queue table.
+
+    They are detected along with the definitions, so a queue that has no unacked messages any more is left out.
+    """
+    table = snapshot.table(Kind.QUEUE)
+    rows = np.flatnonzero((table.column("unacked") > 0) & (table.column("consumers") > 0)).tolist()
+    return {row: names for row in rows if (names := traits(table.objects[row]).stuck)}
+
+
+def narrow(snapshot: LatestSnapshot, group: QueueGroup, row: int, lost: float, full_in_s: float | None) -> QueueGroup:
+    """Return a group for just one of its queues, given that queue's loss rate and time until full."""
+    if group.stuck:
+        return _stuck(snapshot, group.vhost, [row])
+    if full_in_s is not None and group.full_in_s is not None:
+        return _filling(snapshot, group.vhost, [row], {row: full_in_s})
+    if group.loses:
+        return _group(snapshot, group.vhost, [row], lost={row: lost})
+    return _group(snapshot, group.vhost, [row], state=group.state, broken=group.broken)
+
+
+def _singly(snapshot: LatestSnapshot, rows: Iterable[int]) -> list[tuple[str, list[int]]]:
+    return [
+        (vhost, part)
+        for vhost, own in by_vhost(snapshot, rows).items()
+        for part in ([own] if len(own) > _LISTED_SINGLY else [[row] for row in own])
+    ]
+
+
+def _filling(snapshot: LatestSnapshot, vhost: str, rows: list[int], seconds: Mapping[int, float]) -> QueueGroup:
+    table = snapshot.table(Kind.QUEUE)
+    first = min(rows, key=seconds.__getitem__)
+    return replace(
+        _group(snapshot, vhost, [first]),
+        queues=len(rows),
+        members=frozenset(table.slots[rows].tolist()),
+        full_in_s=seconds[first],
+        limit=traits(table.objects[first]).loses_above,
+    )
+
+
+def _stuck(snapshot: LatestSnapshot, vhost: str, rows: list[int]) -> QueueGroup:
+    table = snapshot.table(Kind.QUEUE)
+    group = _group(snapshot, vhost, rows)
+    largest = next(table.objects[row] for row in rows if table.objects[row].name == group.largest)
+    return replace(group, state=None, stuck=traits(largest).stuck)
 
 
 def by_vhost(snapshot: LatestSnapshot, rows: Iterable[int]) -> dict[str, list[int]]:
@@ -145,6 +211,7 @@ def _group(
         hour_ago=before,
         hour_span_s=span_s,
         broken=broken,
+        members=frozenset(table.slots[rows].tolist()),
     )
 
 

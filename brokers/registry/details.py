@@ -47,6 +47,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     prefetch_consumers: int | None = None
     # RabbitMQ counts by queue what its consumers take: all of them use AMQP 0-9-1. None: not told, or nobody consumes.
     consumers_counted: bool | None = None
+    # The client names or tags of consumers that have reached their prefetch limit and are not acking.
+    stuck_consumers: tuple[str, ...] = ()
 
     @property
     def holds_letters(self) -> bool:

@@ -28,7 +28,7 @@ from dashboard.api.measure_names import default_measures
 from dashboard.api.shapes import Figures, FigureValues, Moment, StrictSchema, Text, Unknown, figures, moment, reasons
 from dashboard.queries.figures.cell_of import why_unknown
 from dashboard.queries.figures.facts import BrokerFacts
-from dashboard.queries.fleet.page import grows
+from dashboard.queries.overview.totals import grows
 
 S = TypeVar("S", bound=Schema)
 

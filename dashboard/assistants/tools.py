@@ -25,6 +25,7 @@ from brokers.messages import inbox
 from brokers.messages.look_plan import Method, WayToLook
 from brokers.messages.scan import WantedLetters
 from brokers.series.metrics import Kind
+from dashboard import formats
 from dashboard.accounts import sign_ins, trail
 from dashboard.accounts.audit import ActOutcome, ActRefusedError
 from dashboard.accounts.guards import RefusedError
@@ -33,7 +34,10 @@ from dashboard.acting import messages
 from dashboard.assistants.caller import CALLER, NoAnswerError, as_data, queue_path
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, brokers_seen, everywhere
 from dashboard.queries.find.page import find
-from dashboard.queries.fleet.page import fleet
+from dashboard.queries.problems.open_problems import scope_problems
+from dashboard.queries.problems.page import PER_PAGE
+from dashboard.queries.problems.rows import with_starts
+from dashboard.queries.problems.summary import headline, reachability
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from dashboard.queries.queue_page.consumer_rows import at_fault
 from dashboard.queries.queue_page.page import queue_page
@@ -72,14 +76,17 @@ _NO_CHANGE: Final = Q(
 def attention() -> str:
     """What needs attention now, over all RabbitMQ brokers, the worst first. Begin here when something is wrong."""
     asker = CALLER.get()
-    page = fleet(asker.rights, timezone.get_current_timezone(), now_ms())
-    lines = [page.cells["page.headline"].text, page.cells["page.answered"].text]
-    for need in page.needs:
-        since = f" Since {need.since_text}." if need.since_text else ""
-        sentence = f"{need.severity}: {need.subject} {need.sentence.rstrip('.')}. {need.why}".strip()
-        lines.append(f"- {sentence}{since} {asker.link(need.url)}")
-    if page.more_needs:
-        lines.append(f"{page.more_needs} more on {asker.link('/')}")
+    now = now_ms()
+    problems = scope_problems(asker.rights, None, None, now)
+    lines = [headline(problems), reachability(problems.facts)]
+    listed = with_starts(problems.active[:PER_PAGE], now)
+    for problem in listed:
+        place = " / ".join(filter(None, (problem.broker.name, problem.vhost)))
+        since = f" Since {formats.time_of_day(problem.since_ms)}." if problem.since_ms else ""
+        text = f"{problem.severity}: {problem.title}: {problem.object} ({place}). {problem.detail}"
+        lines.append(f"- {text}{since} {asker.link(problem.url)}")
+    if more := len(problems.active) - len(listed):
+        lines.append(f"{more} more on {asker.link('/problems')}")
     return as_data(lines)
 
 

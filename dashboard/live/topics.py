@@ -34,7 +34,10 @@ from dashboard.queries.charts.alert_marks import queue_marks
 from dashboard.queries.charts.page import chart_page, live
 from dashboard.queries.collector.page import collector
 from dashboard.queries.figures.figure_age import late_figures, watched_brokers
-from dashboard.queries.fleet.page import fleet
+from dashboard.queries.overview.charts import live_points
+from dashboard.queries.overview.page import Overview, overview
+from dashboard.queries.overview.totals import fleet_cells
+from dashboard.queries.problems.page import problems_page
 from dashboard.queries.queue_page.charts import queue_live
 from dashboard.queries.queue_page.page import queue_page
 from dashboard.queries.queue_page.visible_queue import find_queue
@@ -88,6 +91,34 @@ def _alerts(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> Vie
             _alert_views.pop(old, None)
         _alert_views[key] = time.monotonic() + (time.monotonic() - began) / _ALERTS_SHARE, view
     return view
+
+
+def _overview_page(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> Overview:
+    page = overview(rights, _optional_broker_id(params), _text(params, "vhost"), zone, now_ms, live=True)
+    if page is None:
+        raise no_such_broker()
+    return page
+
+
+def _overview(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Overview: an optional `broker` and `vhost`, and the `range` of its charts."""
+    page = _overview_page(rights, params, zone, now_ms)
+    return page.view(live_points(page, _text(params, "range"), now_ms))
+
+
+def _fleet(rights: Rights, _params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """All brokers and their totals."""
+    page = _overview_page(rights, {}, zone, now_ms)
+    return msgspec.structs.replace(page.view(), cells=fleet_cells(page, zone))
+
+
+def _problems(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    """Problems: an optional `broker`, `vhost` and `page`."""
+    vhost, number = _text(params, "vhost"), _text(params, "page")
+    page = problems_page(rights, _optional_broker_id(params), vhost, number, now_ms, live=True)
+    if page is None:
+        raise no_such_broker()
+    return page.view()
 
 
 def _broker(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
@@ -181,7 +212,9 @@ class Topic:
 TOPICS: dict[str, Topic] = {
     "alerts": Topic(_alerts),
     "explore": Topic(_explore, _charted_brokers),
-    "fleet": Topic(lambda rights, _params, zone, now_ms: fleet(rights, zone, now_ms).view()),
+    "fleet": Topic(_fleet),
+    "overview": Topic(_overview),
+    "problems": Topic(_problems),
     "late": Topic(_late),
     "broker": Topic(_broker),
     "collector": Topic(lambda rights, _params, _zone, now_ms: collector(rights, now_ms).view()),

@@ -13,7 +13,6 @@ from dashboard.pages import (
     alert_rules,
     alerts,
     audit,
-    broker,
     broker_settings,
     chart_notes,
     charts,
@@ -25,7 +24,6 @@ from dashboard.pages import (
     exchange,
     failure_group,
     find,
-    fleet,
     flow_probe,
     health_checks,
     inbox,
@@ -35,8 +33,10 @@ from dashboard.pages import (
     new_queue,
     operation_jobs,
     operations,
+    overview,
     pins,
     policies,
+    problems,
     publish,
     queue,
     replays,
@@ -49,8 +49,8 @@ from dashboard.pages import (
 
 app_name = "pages"
 urlpatterns = [
-    *fleet.urlpatterns,
-    *broker.urlpatterns,
+    *overview.urlpatterns,
+    *problems.urlpatterns,
     *cluster.urlpatterns,
     *queue.urlpatterns,
     *access.urlpatterns,

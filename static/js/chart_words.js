@@ -1,5 +1,7 @@
 // Numbers, spans and times as charts show them; dashboard/formats.py is the law.
 
+import { duration } from "./duration.js";
+
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const tenth = new Intl.NumberFormat("en-US", { minimumFractionDigits: 1, maximumFractionDigits: 1 });
 
@@ -29,7 +31,7 @@ export function size(bytes) {
 function seconds(value) {
   if (value > 0 && value < 0.05) return "<0.1 s";
   if (Math.abs(value) < 9.95) return value === 0 ? "0 s" : `${value.toFixed(1)} s`;
-  return value < 36000 ? `${whole.format(value)} s` : `${whole.format(Math.floor(value / 3600))} h`;
+  return value < 0 ? `${whole.format(value)} s` : duration(Math.round(value));
 }
 
 function share(value) {

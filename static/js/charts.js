@@ -104,11 +104,25 @@ function take(chart, { whole, atMs }) {
   const newest = whole.times.at(-1);
   if (newest === undefined) return;
   chart.live = whole;
+  // A fixed time range gets no live points, so it is loaded again when a line changes to another queue.
+  if (rename(chart) && !view.window.range) fetchPoints(view.window);
   // The newest poll is in the window, not only the beginning of its step: it stays when the window is fixed.
   moveTo(Math.max(newest, atMs));
   if (!view.window.range) return;
   chart.points = whole;
   draw(chart);
+}
+
+// Overview's top queues change while the page is open, so its live legend names the lines. Returns whether one changed.
+function rename({ figure }) {
+  let changed = false;
+  for (const trace of figure.traces) {
+    const legend = document.querySelector(`[data-chart-name="${figure.key}.${trace.metric}"]`);
+    const name = legend?.textContent.trim() ?? trace.name;
+    changed ||= name !== trace.name;
+    trace.name = name;
+  }
+  return changed;
 }
 
 function moveTo(newest) {
@@ -252,6 +266,7 @@ function draw(chart) {
 }
 
 function react(chart) {
+  rename(chart);
   chart.marks = marksOfPage();
   delete chart.element.dataset.state;
   drawChart(chart, view.window);

@@ -125,11 +125,11 @@ def test_the_page_has_them_with_their_charts_and_vhosts_with_what_they_lose() ->
     broker = polled()
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    text = client.get(f"/brokers/{broker.pk}?exchanges=-drop_rate").content.decode()
+    text = client.get(f"/brokers/{broker.pk}/cluster?exchanges=-drop_rate").content.decode()
     assert HOSTILE not in text
     assert "(default exchange)" in text
     assert "s=drop_rate%3Aexchange%3A" in text
     assert 'aria-sort="descending"' in text
     assert text.count('.dropped"') == 2
     # Another time range keeps the order.
-    assert f"/brokers/{broker.pk}?exchanges=-drop_rate&amp;range=24h" in text
+    assert f"/brokers/{broker.pk}/cluster?exchanges=-drop_rate&amp;range=24h" in text

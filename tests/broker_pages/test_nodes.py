@@ -20,7 +20,7 @@ pytestmark = pytest.mark.django_db
 WELL = {"running": 1, "memory_alarm": 0, "disk_alarm": 0, "leaders": 40}
 
 
-def node(host: str, *, version: str = "4.1.2", partitions: tuple[str, ...] = (), **figures: Any) -> Seen:
+def node(host: str, *, version: str = "4.3.2", partitions: tuple[str, ...] = (), **figures: Any) -> Seen:
     """Return a node that is well but for these figures; None is unknown."""
     known = {name: value for name, value in {**WELL, **figures}.items() if value is not None}
     detail = NodeDetail(rabbitmq_version=version, erlang_version="27.3", partitions=partitions)
@@ -30,14 +30,14 @@ def node(host: str, *, version: str = "4.1.2", partitions: tuple[str, ...] = (),
 @all_cases(
     ("second", "state", "sentences"),
     [
-        (node("two"), "Running", ["No memory or disk alarm", "All 2 nodes running", "RabbitMQ 4.1.2 On Erlang 27.3."]),
+        (node("two"), "Running", ["No memory or disk alarm", "All 2 nodes running", "RabbitMQ 4.3.2 Erlang 27.3."]),
         (node("two", running=0), "Down", ["1 of 2 nodes running Down: two."]),
-        (node("two", running=None), "Unknown", ["1 of 2 nodes known to run"]),
+        (node("two", running=None), "Unknown", ["1 of 2 nodes running The other nodes"]),
         (node("two", memory_alarm=1), "Memory alarm", ["Alarm: memory on two Publishers are blocked on every node."]),
         (node("two", disk_alarm=1), "Disk alarm", ["Alarm: disk on two"]),
         (node("two", partitions=("rabbit@one",)), "Partitioned", ["Nodes that lost contact with others: two."]),
-        (node("two", version="4.0.9"), "Running", ["Nodes run different versions: 4.0.9, 4.1.2"]),
-        (node("two", leaders=10), "Running", ["Queue leaders per node are uneven: 40 · 10"]),
+        (node("two", version="4.0.9"), "Running", ["Nodes are running different versions: 4.0.9, 4.3.2"]),
+        (node("two", leaders=10), "Running", ["Queue leaders are unevenly distributed: 40 · 10"]),
     ],
 )
 def test_it_names_the_state_of_a_node_and_the_health_of_the_cluster(
@@ -47,8 +47,8 @@ def test_it_names_the_state_of_a_node_and_the_health_of_the_cluster(
         broker = make_broker(management_url=server.url)
         # A long interval keeps the poll fresh on a busy machine.
         append_snapshot(broker, {Kind.NODE: [node("one"), second]}, whole={"queues": 0}, cadence_ms=600_000)
-        text = Page.open(signed_in(make_user(None, Role.VIEWER)), f"/brokers/{broker.pk}").text
-    assert "rabbit@one RabbitMQ 4.1.2 Running" in text
+        text = Page.open(signed_in(make_user(None, Role.VIEWER)), f"/brokers/{broker.pk}/cluster").text
+    assert "rabbit@one RabbitMQ 4.3.2 Running" in text
     assert re.search(rf"rabbit@two RabbitMQ \S+ {state}", text)
     for sentence in sentences:
         assert sentence in text

@@ -14,7 +14,6 @@ from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role, User
-from dashboard.queries.attention.problem_notice import SHOWN
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 pytestmark = pytest.mark.django_db
@@ -62,7 +61,9 @@ def fail(broker: Broker) -> None:
     )
 
 
-@pytest.mark.parametrize("path", ["/", "/brokers/{id}", "/settings/collector", "/settings/brokers"])
+@pytest.mark.parametrize(
+    "path", ["/", "/problems", "/brokers/{id}/cluster", "/settings/collector", "/settings/brokers"]
+)
 def test_it_shows_each_page_of_a_broker_that_answers_and_of_one_that_does_not(path: str) -> None:
     broker = polled()
     client = signed_in(make_user("admin", Role.ADMINISTRATOR))
@@ -74,7 +75,7 @@ def test_it_shows_each_page_of_a_broker_that_answers_and_of_one_that_does_not(pa
     assert f"Connection refused on {HOST}:15672." in silent
 
 
-@pytest.mark.parametrize("path", ["/", "/brokers/{id}", "/settings/collector"])
+@pytest.mark.parametrize("path", ["/", "/brokers/{id}?vhost=mine", "/problems", "/settings/collector"])
 @pytest.mark.parametrize("down", [False, True])
 def test_it_shows_a_person_limited_to_a_vhost_nothing_else(path: str, down: bool) -> None:
     broker, other = polled(), polled("other-broker")
@@ -94,9 +95,9 @@ def test_a_vhost_whose_queue_is_down_is_not_quiet() -> None:
     vhosts = [Seen("", name, {"queues": 1, "ready": 0}, VhostDetail()) for name in ("calm", "pay")]
     queues = [seen_queue("calm", "mails", ready=0, consumers=1), seen_queue("pay", "orders", detail=gone)]
     append_snapshot(broker, {Kind.VHOST: vhosts, Kind.QUEUE: queues})
-    page = signed_in(make_user("v", Role.VIEWER)).get(f"/brokers/{broker.pk}").content.decode()
-    assert ">1 queue down</span>" in page
-    assert page.count(">Quiet</span>") == 1
+    page = signed_in(make_user("v", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster").content.decode()
+    assert ">Queue down</span>" in page
+    assert page.count(">No problems</span>") == 1
 
 
 def test_it_says_of_what_a_person_limited_to_a_vhost_does_not_see_that_it_is_there() -> None:
@@ -107,19 +108,19 @@ def test_it_says_of_what_a_person_limited_to_a_vhost_does_not_see_that_it_is_the
     assert "Polling details need access to a whole broker." in text
     assert "Add a broker to start polling." not in text
     # Of nodes they see nothing: a column of empty cells would say that there are none.
-    assert ">Nodes</th>" not in limited.get("/").content.decode()
+    assert ">Nodes up</th>" not in limited.get("/").content.decode()
     whole = make_broker("whole")
     both = signed_in(make_user("b", (Role.VIEWER, broker, "mine"), (Role.VIEWER, whole, "")))
     fleet = both.get("/").content.decode()
-    assert ">Nodes</th>" in fleet
-    assert fleet.count("Only people who can see the whole broker see its nodes.") == 3
+    assert ">Nodes up</th>" in fleet
+    assert fleet.count(">No access</td>") == 2
 
 
 def test_it_shows_an_empty_fleet_with_the_way_on() -> None:
     assert "/settings/brokers/add" in signed_in(make_user("a", Role.ADMINISTRATOR)).get("/").content.decode()
     nobody = signed_in(make_user("n")).get("/").content.decode()
     assert "/settings/brokers/add" not in nobody
-    assert "You have no access to any broker yet" in nobody
+    assert "You don’t have access to any broker yet" in nobody
 
 
 def test_it_shows_a_new_broker_before_its_first_poll() -> None:
@@ -130,7 +131,9 @@ def test_it_shows_a_new_broker_before_its_first_poll() -> None:
     assert client.get("/settings/collector").status_code == 200
 
 
-@pytest.mark.parametrize("path", ["/", "/brokers/{id}", "/settings/collector", "/settings/brokers"])
+@pytest.mark.parametrize(
+    "path", ["/", "/problems", "/brokers/{id}/cluster", "/settings/collector", "/settings/brokers"]
+)
 def test_it_escapes_every_name(path: str) -> None:
     broker = polled(HOSTILE[:40], (HOSTILE, "/"))
     fail(broker)
@@ -167,7 +170,7 @@ def test_it_offers_try_now_only_to_those_who_may() -> None:
     assert "Try now" in operator
 
 
-@pytest.mark.parametrize(("path", "most"), [("/", 4), ("/brokers/{id}", 8), ("/settings/collector", 1)])
+@pytest.mark.parametrize(("path", "most"), [("/", 12), ("/brokers/{id}/cluster", 14), ("/settings/collector", 1)])
 def test_it_asks_no_more_the_more_there_is(path: str, most: int) -> None:
     brokers = [polled(f"broker-{number}", tuple(f"v{one}" for one in range(1 + 5 * number))) for number in range(3)]
     counts = []
@@ -185,11 +188,3 @@ def test_it_asks_no_more_the_more_there_is(path: str, most: int) -> None:
 @pytest.mark.parametrize("rest", ["", "/points", "/queues", "/queue?vhost=a&name=b", "/queue/points?vhost=a&name=b"])
 def test_it_answers_404_for_a_number_that_no_column_holds(rest: str) -> None:
     assert signed_in(make_user(None, Role.ADMINISTRATOR)).get(f"/brokers/{2**63}{rest}").status_code == 404
-
-
-def test_it_lists_of_very_many_things_that_need_somebody_the_worst() -> None:
-    broker = polled(vhosts=tuple(f"tenant-{number:02}" for number in range(SHOWN + 3)))
-    text = signed_in(make_user("admin", Role.ADMINISTRATOR)).get(f"/brokers/{broker.pk}").content.decode()
-    assert text.count('<div class="note" data-key=') == SHOWN
-    # Its node is short of memory, too.
-    assert "4 more, less urgent" in text

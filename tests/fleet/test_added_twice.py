@@ -17,7 +17,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
-from dashboard.queries.fleet.page import fleet
+from tests.fleet.support import fleet
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 ONE = Identity("rabbit@a", "shop")
@@ -76,7 +76,7 @@ def test_the_fleet_counts_a_cluster_once_and_says_that_it_was_added_twice() -> N
     page = fleet(rights_of(make_user("v", Role.VIEWER)), dt.UTC, now_ms)
     assert page.cells["page.ready"].text == "14"
     assert "3 brokers, 2 nodes, 2 queues" in page.cells["page.summary"].text
-    [twice] = [need for need in page.needs if need.sentence == "is the same cluster as shop"]
-    assert (twice.subject, twice.severity) == ("shop-again", "warning")
-    assert sum("no consumer" in need.sentence for need in page.needs) == 2
+    [twice] = [need for need in page.top_problems if "same cluster as shop," in need.detail]
+    assert (twice.object, twice.severity) == ("shop-again", "warning")
+    assert sum(need.title == "No consumers" for need in page.top_problems) == 2
     assert page.cells[f"b.{again.pk}.ready"].text == "7"

@@ -18,9 +18,11 @@ from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.errors import grant_command
 from brokers.registry.unreachable_address import UnreachableAddress
-from dashboard.queries.attention.broker import headline, problem_notices, quiet, worst_first
+from dashboard.queries.attention.broker import problem_notices, worst_first
 from dashboard.queries.figures.cell_keys import vhost_key
 from dashboard.queries.figures.facts import BrokerFacts
+from dashboard.queries.problems.summary import all_clear
+from dashboard.queries.queues.evidence import evidence
 
 GIB = 1024**3
 HOSTILE = "<script>alert(1)</script>'\"/%\u202e\n"
@@ -62,29 +64,23 @@ def keys(facts: BrokerFacts) -> list[str]:
     return [need.key for need in problem_notices(facts)]
 
 
-def test_it_has_nothing_to_say_of_a_quiet_broker() -> None:
+def test_healthy_broker_has_no_problems() -> None:
     assert problem_notices(broker()) == []
-    assert headline([]) == "No problems."
 
 
 @pytest.mark.parametrize(
     ("all_facts", "said"),
     [
-        ([broker()], "All nodes are running without alarms, and every queue that needs a consumer has one."),
-        ([broker(sees_all_vhosts=False, nodes=())], "No problems in the vhosts that you can see."),
-        (
-            [broker(), broker(sees_all_vhosts=False, nodes=())],
-            "All nodes of the brokers that you can see as a whole are running",
-        ),
-        ([broker(), broker(condition=Condition.PAUSED)], "All nodes of the brokers that report figures are running"),
-        ([broker(nodes=(node(memory_alarm=float("nan")),))], "not every node reports whether it runs and whether"),
-        ([broker(nodes=())], "not every node reports"),
-        ([broker(condition=Condition.PAUSED)], "No broker reports figures at the moment."),
-        ([broker(condition=Condition.NEW, nodes=(), at_ms=None)], "No broker reports figures at the moment."),
+        ([broker()], "All nodes are running, with no alarms."),
+        ([broker(), broker(sees_all_vhosts=False, nodes=())], "This covers the vhosts that you can see."),
+        ([broker(), broker(name="mail", condition=Condition.PAUSED)], "mail is paused."),
+        ([broker(nodes=(node(memory_alarm=float("nan")),))], "Some nodes are not reporting their state or alarms."),
+        ([broker(nodes=())], "Some nodes are not reporting their state or alarms."),
+        ([broker(condition=Condition.NEW, nodes=(), at_ms=None)], "shop is being polled for the first time."),
     ],
 )
-def test_it_claims_no_more_to_be_well_than_is_known_and_seen(all_facts: list[BrokerFacts], said: str) -> None:
-    assert said in quiet(all_facts)
+def test_all_clear_claims_only_what_is_known_and_visible(all_facts: list[BrokerFacts], said: str) -> None:
+    assert all_clear(all_facts) == said
 
 
 def test_it_says_that_a_broker_does_not_answer_since_when_and_what_to_do() -> None:
@@ -99,8 +95,8 @@ def test_it_says_that_a_broker_does_not_answer_since_when_and_what_to_do() -> No
     )
     assert need.severity is Severity.CRITICAL
     assert need.since_ms == 900_000
-    assert "Connection refused on 10.4.0.12:15672." in need.why
-    assert "correct the address" in need.why
+    assert "Connection refused on 10.4.0.12:15672." in need.detail
+    assert "correct the address" in need.detail
 
 
 def test_it_does_not_judge_figures_that_a_silent_broker_told_before() -> None:
@@ -129,7 +125,7 @@ def test_it_says_nothing_of_a_paused_broker() -> None:
 def test_it_sees_each_trouble_of_a_node(figures: dict[str, object], key: str, severity: Severity) -> None:
     [need] = problem_notices(broker(nodes=(node(**figures),)))
     assert (need.key, need.severity) == (key, severity)
-    assert need.why.endswith(".")
+    assert need.detail.endswith(".")
 
 
 def test_it_takes_unknown_figures_for_unknown_not_for_trouble() -> None:
@@ -145,19 +141,16 @@ def test_it_groups_queues_without_a_consumer_by_vhost() -> None:
     state = ConsumerState.STOPPED
     group = QueueGroup(state, "tenant-birch", 4, 12, 1204.0, "mail.out", 400.0, hour_ago=60.0, hour_span_s=3600)
     [need] = problem_notices(broker(queues=(group,)))
-    assert (need.subject, need.sentence) == (
-        "12 queues in tenant-birch",
-        "on shop have a backlog and no consumer",
-    )
-    assert "1,204 messages are waiting; 1 h ago there were 60" in need.why
-    assert "The largest is mail.out, with 400." in need.why
+    assert (need.title, need.subject) == ("No consumers", "12 queues")
+    assert need.detail.startswith("1,204 messages waiting (+1,144 in the last 1 h). Largest: ")
+    assert "mail.out" in need.detail
     assert need.vhost == "tenant-birch"
 
 
 def test_it_names_a_single_queue_without_a_consumer() -> None:
     [need] = problem_notices(broker(queues=(QueueGroup(ConsumerState.STOPPED, "/", 0, 1, 1.0, HOSTILE, 1.0),)))
-    assert need.queue == HOSTILE
-    assert need.why == "1 message is waiting."
+    assert need.subject == HOSTILE
+    assert need.detail == "1 message waiting."
 
 
 def test_it_gives_the_command_that_opens_a_vhost() -> None:
@@ -172,7 +165,7 @@ def test_it_gives_no_command_and_no_user_to_a_person_limited_to_vhosts() -> None
     )
     [need] = problem_notices(facts)
     assert need.command == ""
-    assert "warren" not in (need.why + need.sentence)
+    assert "warren" not in (need.detail + need.title)
 
 
 # Line ends and the like are written as bash reads them ($'…'), which shlex does not.
@@ -220,22 +213,7 @@ def test_it_orders_anything_worst_first_and_names_each_thing_once(
     assert [ranks.index(need.severity) for need in found] == sorted(ranks.index(need.severity) for need in found)
     assert len({need.key for need in found}) == len(found)
     assert worst_first(reversed(found)) == found
-    assert all(need.subject and need.sentence and "nan" not in need.why for need in found)
-
-
-@pytest.mark.parametrize(
-    ("critical", "others", "says"),
-    [
-        (2, 3, "2 critical, 3 warnings."),
-        (1, 0, "1 critical."),
-        (0, 1, "1 warning."),
-        (13, 0, "13 critical."),
-    ],
-)
-def test_it_counts_problems_by_how_much_they_press(critical: int, others: int, says: str) -> None:
-    bad = problem_notices(broker(nodes=(node(memory_alarm=1.0),)))
-    mild = problem_notices(broker(nodes=(node(fd_used=850.0),)))
-    assert headline(bad * critical + mild * others) == says
+    assert all(need.subject and need.title and "nan" not in need.detail for need in found)
 
 
 def test_it_names_queues_whose_consumers_do_not_keep_up_with_what_was_seen() -> None:
@@ -244,25 +222,24 @@ def test_it_names_queues_whose_consumers_do_not_keep_up_with_what_was_seen() -> 
     behind = QueueSigns(ready=880, unacked=20, growth=60)
     several = QueueGroup(ConsumerState.FALLING_BEHIND, "shop", 3, 4, 1200, "mail", 900, behind)
     found = problem_notices(broker(queues=(several, one)))
-    assert [(need.subject, need.severity, need.icon, need.state) for need in found] == [
-        ("orders", Severity.WARNING, "stalled", "stalled"),
-        ("4 queues in shop", Severity.WARNING, "behind", "behind"),
+    assert [(need.title, need.subject, need.url) for need in found] == [
+        ("Stalled", "orders", "/brokers/3/queue?vhost=shop&name=orders"),
+        ("Falling behind", "4 queues", "/brokers/3/queues?vhost=shop&state=behind"),
     ]
-    said = "12 messages wait and 1 consumer holds 5 of 5, yet nothing is acknowledged."
-    assert (found[0].queue, found[0].why) == ("orders", said)
-    assert found[1].why == "The largest is mail: 900 messages are there, 60 more a minute."
+    assert found[0].detail == evidence(ConsumerState.STALLED, seen)
+    assert found[1].detail == f"Largest: mail. {evidence(ConsumerState.FALLING_BEHIND, behind)}"
 
 
 def test_a_queue_that_is_down_is_critical_and_told_below_a_node_that_is() -> None:
     one = QueueGroup(None, "shop", 3, 1, 0, "orders", 0, broken=True)
     (found,) = problem_notices(broker(queues=(one,)))
-    assert (found.severity, found.subject, found.sentence) == (Severity.CRITICAL, "orders", "in shop on shop is down")
+    assert (found.severity, found.subject, found.title) == (Severity.CRITICAL, "orders", "Queue down")
     assert keys(broker(queues=(one,), nodes=(node(running=0.0),))) == ["3.node.0.down", f"3.down.{vhost_key(3, 3)}"]
 
 
 def test_who_sees_no_nodes_hears_that_publishers_are_blocked() -> None:
     (found,) = problem_notices(broker(sees_all_vhosts=False, blocked=True))
-    assert (found.severity, found.sentence) == (Severity.CRITICAL, "blocks all publishers")
+    assert (found.severity, found.title) == (Severity.CRITICAL, "Publishers blocked")
 
 
 AWAY = UnreachableAddress(
@@ -274,8 +251,8 @@ def test_it_says_that_the_entered_address_does_not_answer_and_who_is_asked() -> 
     facts = broker(away=AWAY)
     (found,) = problem_notices(facts)
     assert (found.severity, found.since_ms) == (Severity.CRITICAL, 5000)
-    assert found.sentence == "does not answer at its management address"
-    assert found.why.endswith("Until it answers again, Warren uses rabbit@rabbit-2 at rabbit-2:15672.")
+    assert found.title == "Management URL unreachable"
+    assert found.detail.endswith("Warren is using rabbit@rabbit-2 at rabbit-2:15672 as a fallback.")
     # A node that is down is one thing, and not two.
     assert keys(broker(away=AWAY, nodes=(node(running=0.0),))) == ["3.node.0.down"]
 
@@ -283,4 +260,4 @@ def test_it_says_that_the_entered_address_does_not_answer_and_who_is_asked() -> 
 def test_it_says_how_to_switch_a_plugin_on() -> None:
     (found,) = problem_notices(broker(prometheus_missing=f"{plugin_off('rabbit@rabbit-1')}."))
     assert (found.severity, found.command) == (Severity.NOTICE, "rabbitmq-plugins enable rabbitmq_prometheus")
-    assert "The Prometheus plugin is off on rabbit@rabbit-1." in found.why
+    assert "The Prometheus plugin is off on rabbit@rabbit-1." in found.detail

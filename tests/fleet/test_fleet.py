@@ -10,8 +10,6 @@ from typing import Any
 
 import numpy as np
 import pytest
-from django.db import connection
-from django.test.utils import CaptureQueriesContext
 
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.pacing.reasons import incomplete_totals
@@ -27,10 +25,11 @@ from dashboard.acting.newest_only import mark
 from dashboard.lists.page import list_page
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.queries.broker.page import broker_page
-from dashboard.queries.figures.facts import BrokerFacts, facts_of
-from dashboard.queries.fleet.page import answered, churn, fleet, grows, peak, summary, summed_spark, trend
+from dashboard.queries.figures.facts import facts_of
+from dashboard.queries.overview.totals import churn, grows, peak, summed_spark, trend
 from dashboard.queries.queue_page.strip import balance
 from dashboard.queries.queue_page.visible_queue import find_queue
+from tests.fleet.support import fleet
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 pytestmark = pytest.mark.django_db
@@ -122,11 +121,11 @@ def full_queue(at_ms: int, arguments: Mapping[str, object] | None = None, **fiel
 def test_it_tells_a_queue_that_loses_messages_from_others(detail: dict[str, Any], loses: bool | None) -> None:
     at_ms = now()
     full_queue(at_ms, **detail)
-    said = [need.sentence for need in fleet(rights_of(make_user("v", Role.OPERATOR)), ZONE, at_ms).needs]
+    said = [need.title for need in fleet(rights_of(make_user("v", Role.OPERATOR)), ZONE, at_ms).top_problems]
     if loses is None:
-        assert said == ["in mine on shop is down"]
+        assert said == ["Queue down"]
     else:
-        assert any("is losing" in one for one in said) == loses
+        assert any("losing" in one for one in said) == loses
 
 
 def test_what_a_queue_had_room_for_is_not_lost() -> None:
@@ -135,39 +134,39 @@ def test_what_a_queue_had_room_for_is_not_lost() -> None:
     for moment, ready in ((at_ms - 20_000, 92), (at_ms, 97)):
         queue = seen_queue("mine", "short", detail=detail, ready=ready, unacked=0, consumers=0, published=float(ready))
         append_snapshot(broker, {Kind.QUEUE: [queue]}, whole={"ready": ready}, at_ms=moment)
-    [need] = fleet(rights_of(make_user("v", Role.OPERATOR)), ZONE, at_ms).needs
-    assert "no consumer" in need.sentence
+    [need] = fleet(rights_of(make_user("v", Role.OPERATOR)), ZONE, at_ms).top_problems
+    assert need.title.startswith("No consumers")
 
 
 def test_a_full_queue_that_drops_messages_is_critical_until_somebody_says_that_it_is_meant_to() -> None:
     at_ms = now()
     broker = full_queue(at_ms)
     rights = rights_of(make_user("v", Role.OPERATOR))
-    [need] = fleet(rights, ZONE, at_ms).needs
-    assert (need.severity, need.subject, need.sentence) == (
+    [need] = fleet(rights, ZONE, at_ms).top_problems
+    assert (need.severity, need.object, need.title) == (
         "critical",
         "short",
-        "in mine on shop is full and is losing 9 messages/s",
+        "Full and losing messages",
     )
-    assert need.why.startswith("The queue is full at 100 messages and drops its oldest message for each new one.")
+    assert need.detail.startswith("Losing 9 messages/s. ")
     listed = list_page(QUEUES, rights, QUEUES.query(), ZONE, at_ms)
     assert listed is not None
     [state] = [cell for key, cell in listed.cells.items() if key.endswith(".state")]
     assert "nothing leaves" not in state.exact
 
     mark(Actor(rights, Via.PAGE, "v"), broker, "mine", "short", newest_only=True)
-    [need] = fleet(rights, ZONE, at_ms).needs
-    assert (need.severity, need.sentence) == ("warning", "in mine on shop has a backlog and no consumer")
+    [need] = fleet(rights, ZONE, at_ms).top_problems
+    assert (need.severity, need.title) == ("warning", "No consumers")
     mark(Actor(rights, Via.PAGE, "v"), broker, "mine", "short", newest_only=False)
-    assert [need.severity for need in fleet(rights, ZONE, at_ms).needs] == ["critical"]
+    assert [need.severity for need in fleet(rights, ZONE, at_ms).top_problems] == ["critical"]
 
 
 def test_a_full_queue_that_dead_letters_loses_nothing() -> None:
     at_ms = now()
     full_queue(at_ms, {"x-dead-letter-exchange": "dlx"})
-    [need] = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, at_ms).needs
+    [need] = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, at_ms).top_problems
     assert need.severity == "warning"
-    assert "sends its oldest message to its dead-letter exchange" in need.why
+    assert "sends its oldest message to its dead-letter exchange" in need.detail
 
 
 def test_a_dead_letter_queue_that_grows_needs_somebody_and_leads_to_its_letters() -> None:
@@ -181,13 +180,13 @@ def test_a_dead_letter_queue_that_grows_needs_somebody_and_leads_to_its_letters(
         vhost = Seen("", "mine", {"ready": 70 + held}, VhostDetail())
         tables = {Kind.VHOST: [vhost], Kind.QUEUE: queues}
         append_snapshot(broker, tables, whole={"ready": 70 + held}, at_ms=at_ms - minutes_ago * 60_000)
-    [need] = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, at_ms).needs
-    assert (need.severity, need.subject, need.sentence) == (
+    [need] = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, at_ms).top_problems
+    assert (need.severity, need.object, need.title) == (
         "warning",
         "orders.dead",
-        "in mine on shop receives dead letters",
+        "Dead-letter queue growing",
     )
-    assert need.why == "21 new dead letters in the last 11 min."
+    assert need.detail == "21 new messages in the last 11 min."
     assert need.url == f"/brokers/{broker.pk}/dead-letters/queue?vhost=mine&name=orders.dead"
 
 
@@ -226,19 +225,11 @@ def test_it_tells_events_only_of_brokers_seen_whole() -> None:
     BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="node_down", severity="critical", sentence="Node x.")
     limited = fleet(rights_of(make_user("a", (Role.VIEWER, broker, "mine"))), ZONE, now())
     whole = fleet(rights_of(make_user("b", Role.VIEWER)), ZONE, now())
-    assert (limited.days, limited.timeline) == ((), False)
+    assert limited.days == ()
     assert [one.sentence for day in whole.days for one in day.happenings] == ["Node x."]
     assert "alarm" not in limited.cells["page.quiet"].text
-    assert "secret-queue" not in str(limited)
-    assert "theirs" not in str(limited)
-
-
-def test_it_names_a_broker_once_where_its_name_stands_before_what_happened() -> None:
-    broker = polled("two")
-    for sentence in ("two is unreachable.", "Node x is down."):
-        BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="x", severity="critical", sentence=sentence)
-    made = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, now())
-    assert {one.rest for day in made.days for one in day.happenings} == {"is unreachable.", "Node x is down."}
+    assert "secret-queue" not in str(limited.view())
+    assert "theirs" not in str(limited.view())
 
 
 def test_the_timeline_calls_a_renamed_broker_by_its_new_name() -> None:
@@ -249,8 +240,8 @@ def test_the_timeline_calls_a_renamed_broker_by_its_new_name() -> None:
     ):
         BrokerEvent.objects.create(broker=broker, at_ms=now(), kind=kind, severity="ok", sentence=sentence)
     made = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, now())
-    rest = {one.rest for day in made.days for one in day.happenings}
-    assert rest == {"is unreachable. It refused.", "answers again after 9 s."}
+    rest = {one.sentence for day in made.days for one in day.happenings}
+    assert rest == {"new is unreachable. It refused.", "new answers again after 9 s."}
 
 
 def test_it_says_how_many_queues_the_letters_are_in() -> None:
@@ -267,17 +258,6 @@ def test_it_claims_nothing_of_letters_and_nodes_that_it_does_not_know() -> None:
     assert made.cells[f"b.{broker.pk}.nodes"].unknown
 
 
-def test_it_asks_the_database_a_pinned_number_of_times() -> None:
-    for number in range(3):
-        polled(f"broker-{number}")
-    rights = rights_of(make_user("v", Role.VIEWER))
-    fleet(rights, ZONE, now())
-    with CaptureQueriesContext(connection) as asked:
-        fleet(rights, ZONE, now())
-    # Brokers, begun, happened, and one a broker.
-    assert len(asked) == 3 + 3
-
-
 def test_it_leaves_brokers_that_do_not_answer_out_of_the_sums_and_says_so() -> None:
     polled("one")
     silent = polled("two")
@@ -286,25 +266,25 @@ def test_it_leaves_brokers_that_do_not_answer_out_of_the_sums_and_says_so() -> N
     assert made.cells["page.ready"].text == "75"
     assert made.cells["page.ready.detail"].text == "without two"
     assert made.cells[f"b.{silent.pk}.ready"].unknown.startswith("two has been unreachable since")
-    assert made.cells["page.answered"].text == "1 of 2 brokers reachable, two is not."
-    assert made.needs[0].subject == "two"
+    assert made.cells["page.answered"].text == "two is unreachable."
+    assert made.top_problems[0].object == "two"
 
 
 def test_it_shows_no_figures_as_those_of_now_after_polling_stopped() -> None:
     viewer = rights_of(make_user("v", Role.VIEWER))
     old = polled("old", at_ms=now() - 3 * 3_600_000)
     made = fleet(viewer, ZONE, now())
-    assert made.cells["page.answered"].text == "Figures are late."
+    assert made.cells["page.answered"].text == "old is overdue for a poll."
     assert made.cells["page.ready"].unknown
     assert made.rows[0].stale
-    [need] = made.needs
-    assert need.sentence == "gives no new figures"
-    assert "the collector does not run" in need.why
+    [need] = made.top_problems
+    assert need.title == "No new data"
+    assert "the collector does not run" in need.detail
     queue = find_queue(viewer, old.pk, "mine", "lonely", now())
     assert queue is not None
     assert queue.stale
     polled("fresh")
-    assert fleet(viewer, ZONE, now()).cells["page.answered"].text == "Broker reachable; 1 with late figures."
+    assert fleet(viewer, ZONE, now()).cells["page.answered"].text == "old is overdue for a poll."
 
 
 def test_it_names_the_broker_that_makes_a_sum_unknown() -> None:
@@ -348,17 +328,6 @@ def test_it_says_which_silent_node_makes_the_totals_of_a_broker_unknown() -> Non
 def test_figures_of_a_broker_that_is_late_by_some_seconds_still_count() -> None:
     polled(at_ms=now() - 30_000)
     assert fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, now()).cells["page.ready"].text == "75"
-
-
-def facts(name: str, condition: Condition, **totals: float) -> BrokerFacts:
-    return BrokerFacts(1, name, condition, totals=totals)
-
-
-def test_it_counts_in_words_that_hold_for_one_and_many() -> None:
-    one = facts("a", Condition.LIVE, queues=1)
-    assert summary([one]) == "1 broker, 1 queue. Broker reachable."
-    assert summary([one, facts("b", Condition.LIVE, queues=2)]) == "2 brokers, 3 queues. All 2 brokers reachable."
-    assert answered([facts("a", Condition.PAUSED)]) == "Polling is paused."
 
 
 def test_it_says_how_entering_and_leaving_compare() -> None:

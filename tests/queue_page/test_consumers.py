@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from brokers.health.stuck_consumers import HeldMessages, stuck
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, Rate
 from brokers.rabbitmq.structs import ChannelDetails, Consumer
+from brokers.rabbitmq.stuck_consumers import HeldMessages, stuck
 from dashboard.queries.queue_page.consumer_rows import at_fault, consumer_row, with_channel, without_hosts
 from tests.support.cases import all_cases
 

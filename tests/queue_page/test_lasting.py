@@ -21,9 +21,9 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import rights_of
 from dashboard.queries.attention import state_start
 from dashboard.queries.attention.state_start import StateStart, start_of_state, state_starts
-from dashboard.queries.fleet.page import fleet
 from dashboard.queries.queue_page.page import queue_page
 from dashboard.queries.queue_page.visible_queue import find_queue
+from tests.fleet.support import fleet
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 OK, STALLED, BEHIND, NAN = ConsumerState.OK, ConsumerState.STALLED, ConsumerState.FALLING_BEHIND, math.nan
@@ -74,8 +74,8 @@ def test_the_fleet_and_the_page_of_the_queue_say_so(minutes_ago: int, word: str)
     rights = rights_of(make_user("v", Role.VIEWER))
     at = dt.datetime.fromtimestamp(now_ms / 1000 - 60 * minutes_ago, dt.UTC)
 
-    [need] = fleet(rights, dt.UTC, now_ms).needs
-    assert (need.since_word, need.since) == (word, at)
+    [need] = fleet(rights, dt.UTC, now_ms).top_problems
+    assert (need.since_before, need.since_ms) == (word == "since before", at.timestamp() * 1000)
 
     known = find_queue(rights, broker.pk, "mine", "orders", now_ms)
     assert known is not None
@@ -86,19 +86,21 @@ def test_the_fleet_and_the_page_of_the_queue_say_so(minutes_ago: int, word: str)
 
 @pytest.mark.django_db
 @pytest.mark.parametrize(
-    ("minutes_ago", "word", "first"),
+    ("minutes_ago", "before", "first"),
     [
-        ({"orders": 4, "refunds": 2, "returns": 6}, "the first since", 6),
-        ({"orders": 4, "refunds": 10}, "the first since before", 10),
+        ({"orders": 4, "refunds": 2, "returns": 6}, False, 6),
+        ({"orders": 4, "refunds": 10}, True, 10),
         # So many that not all are looked up: what is told is of those that are.
-        ({f"orders.{number:03}": 3 for number in range(SLOTS_KEPT + 1)}, "some since", 3),
+        ({f"orders.{number:03}": 3 for number in range(SLOTS_KEPT + 1)}, True, 3),
     ],
 )
-def test_of_several_queues_it_says_since_when_the_first_is(minutes_ago: dict[str, int], word: str, first: int) -> None:
+def test_of_several_queues_it_says_since_when_the_first_is(
+    minutes_ago: dict[str, int], before: bool, first: int
+) -> None:
     now_ms = time.time_ns() // 60_000_000_000 * 60_000
     stalling(minutes_ago, now_ms)
-    [need] = fleet(rights_of(make_user("v", Role.VIEWER)), dt.UTC, now_ms).needs
-    assert (need.since_word, need.since) == (word, dt.datetime.fromtimestamp(now_ms / 1000 - 60 * first, dt.UTC))
+    [need] = fleet(rights_of(make_user("v", Role.VIEWER)), dt.UTC, now_ms).top_problems
+    assert (need.since_before, need.since_ms) == (before, now_ms - 60_000 * first)
 
 
 @pytest.mark.django_db

@@ -22,7 +22,6 @@ from dashboard.accounts.rights import rights_of
 from dashboard.live.refused import Refused
 from dashboard.live.topics import TOPICS
 from dashboard.queries.attention.broker import problem_notices
-from dashboard.queries.attention.notice_rows import url_of
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.zone import zone_named
@@ -333,8 +332,8 @@ def test_it_leads_from_what_needs_somebody_to_just_these_queues() -> None:
     user = make_user("v", Role.VIEWER)
     [facts] = facts_of(rights_of(user), now())
     [need] = [need for need in problem_notices(facts) if need.vhost == "a"]
-    assert need.subject == "2 queues in a"
-    assert shown(text(signed_in(user), url_of(need))) == ["one", "two"]
+    assert need.subject == "2 queues"
+    assert shown(text(signed_in(user), need.url)) == ["one", "two"]
     assert broker.pk == need.broker_id
 
 

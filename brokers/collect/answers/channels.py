@@ -6,7 +6,8 @@ Pure. Channels come and go: this is what the last reading of the definitions saw
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import partial
 
 import msgspec
 
@@ -49,6 +50,8 @@ class Publisher(msgspec.Struct, frozen=True, omit_defaults=True):
     prefetch: int | None = None
     published: int | None = None
     rate: float | None = None
+    # The name that the client gave its connection.
+    client: str = ""
 
 
 class Publishers(msgspec.Struct, frozen=True):
@@ -67,11 +70,13 @@ class Publishers(msgspec.Struct, frozen=True):
     why: str = ""
 
 
-def publishers(channels: Iterable[ChannelInfo] | None, at_ms: int, why: str = "") -> Publishers:
+def publishers(
+    channels: Iterable[ChannelInfo] | None, at_ms: int, why: str = "", clients: Mapping[str, str] | None = None
+) -> Publishers:
     """Return who waits for confirms and who asks for none; None: the channels were not told, for the reason `why`."""
     if channels is None:
         return Publishers(why=why)
-    listed = list(channels)
+    listed, named = list(channels), partial(_publisher, clients=clients or {})
     waiting = [channel for channel in listed if channel.confirm and channel.messages_unconfirmed]
     # A transaction's commit is a confirm of another kind.
     bare = [
@@ -82,10 +87,8 @@ def publishers(channels: Iterable[ChannelInfo] | None, at_ms: int, why: str = ""
     return Publishers(
         at_ms=at_ms,
         channels=len(listed),
-        waiting=tuple(
-            map(_publisher, heapq.nlargest(KEPT, waiting, key=lambda channel: channel.messages_unconfirmed or 0))
-        ),
-        without_confirms=tuple(map(_publisher, heapq.nlargest(KEPT, bare, key=_publishes))),
+        waiting=tuple(map(named, heapq.nlargest(KEPT, waiting, key=lambda channel: channel.messages_unconfirmed or 0))),
+        without_confirms=tuple(map(named, heapq.nlargest(KEPT, bare, key=_publishes))),
         without_confirms_count=len(bare),
     )
 
@@ -103,7 +106,7 @@ def decode(stored: bytes | memoryview) -> Publishers:
         return Publishers()
 
 
-def _publisher(channel: ChannelInfo) -> Publisher:
+def _publisher(channel: ChannelInfo, clients: Mapping[str, str]) -> Publisher:
     return Publisher(
         channel=channel.name,
         connection=channel.connection,
@@ -113,6 +116,7 @@ def _publisher(channel: ChannelInfo) -> Publisher:
         prefetch=channel.prefetch_count or None,
         published=channel.stats.publish,
         rate=_rate(channel),
+        client=clients.get(channel.connection, ""),
     )
 
 

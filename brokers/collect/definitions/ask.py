@@ -8,7 +8,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
+from brokers.collect.answers.channels import publishers
 from brokers.collect.answers.costs import CallMeasure
+from brokers.collect.definitions.clients import StuckConsumers, client_names, find_stuck
 from brokers.collect.pacing.reasons import MOST_CONSUMERS
 from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.errors import (
@@ -54,6 +56,9 @@ class BrokerDefinitions:
     consumers: list[Consumer] | None = None
     channels: list[ChannelInfo] | None = None
     channels_missing: str = ""
+    stuck: StuckConsumers = field(default_factory=dict)
+    # Client names by connection. Requested only if there is a stuck consumer or a listed publisher to name.
+    clients: dict[str, str] = field(default_factory=dict)
     # Responses for only where there is a stream.
     stream_consumers: list[StreamConsumer] | None = None
     streams_missing: str = ""
@@ -91,13 +96,13 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
             raise _SpentError(
                 ErrorKind.TOO_SLOW,
                 f"{clients.endpoint.address} did not report its definitions within {deadline_s:g} s.",
-                "Check the broker's load and the network in between.",
+                "Check the broker's load and the network.",
             )
         if left < 0:
             raise _SpentError(
                 ErrorKind.TOO_LARGE,
                 f"{clients.endpoint.address} sent more than {max_bytes // (1024 * 1024):,} MB of definitions.",
-                "Check that the address is RabbitMQ's own, and what stands between.",
+                "Check that the URL points to RabbitMQ, and check any proxy in between.",
             )
 
     asking = _Reader(declared, Management(clients.endpoint, client=clients.patient, measured=measured))
@@ -121,6 +126,7 @@ def read(clients: Clients, *, deadline_s: float = DEADLINE_S, max_bytes: int = M
         _ask_channels(declared, asking, totals.channels or 0)
     _ask_streams(declared, asking)
     declared.closed, declared.unsure = _closed(declared, asking)
+    _ask_clients(declared, asking)
     if asking.error is not None and asking.answered == 0:
         asking.error.measures = declared.measures  # type: ignore[attr-defined]
         raise asking.error
@@ -157,13 +163,24 @@ class _Reader:
 def _ask_channels(declared: BrokerDefinitions, asking: _Reader, channels: int) -> None:
     if channels > MOST_CHANNELS:
         declared.channels_missing = (
-            f"The broker has {channels:,} channels; more than {MOST_CHANNELS:,} aren't listed, to spare it."
+            f"The broker has {channels:,} channels. Warren lists at most {MOST_CHANNELS:,}, to limit broker load."
         )
         return
     before = len(declared.remarks)
     declared.channels = asking.ask("its channels", asking.api.channels)
     if declared.channels is None:
         declared.channels_missing = " ".join(declared.remarks[before:])
+
+
+def _ask_clients(declared: BrokerDefinitions, asking: _Reader) -> None:
+    consumers, channels = declared.consumers, declared.channels
+    if consumers and channels:
+        declared.stuck = (
+            asking.ask("its consumers’ channels", partial(find_stuck, asking.api, consumers, channels)) or {}
+        )
+    listed = publishers(channels, 0)
+    if declared.stuck or listed.waiting or listed.without_confirms:
+        declared.clients = asking.ask("its connections", partial(client_names, asking.api)) or {}
 
 
 def _ask_streams(declared: BrokerDefinitions, asking: _Reader) -> None:
@@ -179,13 +196,12 @@ def _ask_streams(declared: BrokerDefinitions, asking: _Reader) -> None:
                 raise
             # A plugin that is not enabled is no fault of the broker's.
             declared.streams_missing = (
-                "The broker does not report who reads its streams: "
-                "its plugin rabbitmq_stream_management is not enabled."
+                "Stream consumers are unknown because the rabbitmq_stream_management plugin is not enabled."
             )
             return None
 
     before = len(declared.remarks)
-    declared.stream_consumers = asking.ask("the consumers of its streams", stream_consumers)
+    declared.stream_consumers = asking.ask("its stream consumers", stream_consumers)
     declared.streams_missing = declared.streams_missing or " ".join(declared.remarks[before:])
 
 
@@ -218,7 +234,7 @@ def _closed(declared: BrokerDefinitions, asking: _Reader) -> tuple[frozenset[str
     silent = sorted(vhost.name for vhost in declared.vhosts if vhost.name not in with_exchanges)
     closed, unsure = set(silent[_ASKED_VHOSTS:]), set()
     for name in silent[:_ASKED_VHOSTS]:
-        is_open = asking.ask(f"whether the vhost {quoted(name)} is open", partial(_open, asking.api, name))
+        is_open = asking.ask(f"whether vhost {quoted(name)} is accessible", partial(_open, asking.api, name))
         if is_open is None:
             unsure.add(name)
         elif not is_open:

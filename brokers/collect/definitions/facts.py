@@ -11,6 +11,7 @@ import msgspec
 from brokers.collect.answers.channels import prefetches
 from brokers.collect.answers.protocols import consumers_counted
 from brokers.collect.definitions.ask import BrokerDefinitions
+from brokers.collect.definitions.clients import stuck_names
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_problems import Fault
 from brokers.rabbitmq.dead_letters import DeadLettering, Sources
@@ -179,6 +180,7 @@ def _queues(
                 prefetch=limit,
                 prefetch_consumers=None if limit is None else consumers,
                 consumers_counted=counted.get(name),
+                stuck_consumers=stuck_names(declared.stuck.get(name, ()), declared.clients),
             )
         )
     return details

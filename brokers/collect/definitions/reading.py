@@ -67,8 +67,8 @@ def read_definitions(broker_id: int, token: str) -> PollOutcome:
         logger.error("Broker %s: its definitions could not be stored: %s", broker_id, error)
         return PollOutcome.LOST
     except Exception as error:
-        logger.exception("Broker %s: reading definitions failed by a fault in Warren", broker_id)
-        sentence = f"A fault in Warren ended the reading ({type(error).__name__}); the worker's log has the details."
+        logger.exception("Broker %s: reading definitions failed with an internal error", broker_id)
+        sentence = f"Reading definitions failed with an internal error ({type(error).__name__}). See the worker's log."
         return _fail(broker, token, began_ms, sentence)
 
 
@@ -86,7 +86,7 @@ def _read(broker: Broker, token: str, began_ms: int) -> PollOutcome:
     _check(broker, token)
     _give_slots(broker, declarations, directory, began_ms)
     changed = _store(broker, token, declarations, directory, began_ms)
-    publishers = channels.publishers(declared.channels, began_ms, declared.channels_missing)
+    publishers = channels.publishers(declared.channels, began_ms, declared.channels_missing, declared.clients)
     ended_ms = now_ms()
     cost = TickMeasures(
         calls=tuple(declared.measures),
@@ -140,7 +140,7 @@ def _give_slots(broker: Broker, declarations: Declarations, directory: Directory
     if left_out:
         single = left_out == 1
         what = "One object has a name that is" if single else f"{left_out:,} objects have names that are"
-        declarations.remarks.append(f"{what} too long to be kept, and {'is' if single else 'are'} not watched.")
+        declarations.remarks.append(f"{what} too long to store, and {'is' if single else 'are'} not monitored.")
     if fresh:
         directory.refresh()
 

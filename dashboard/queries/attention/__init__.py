@@ -1,1 +1,1 @@
-"""What needs a person: found, worded and placed."""
+"""The wording of health problems."""

@@ -1,13 +1,12 @@
-"""What needs a person on a broker, in sentences with their evidence, worst first. Pure.
-
-What is wrong is judged in brokers.health; here it is said.
-"""
+"""Describes the problems that brokers.health finds on a broker."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
+from django.urls import reverse
+
+from brokers.health.duplicate_clusters import twins
 from brokers.health.judge import rank
 from brokers.health.nodes import short_names
 from brokers.health.problem import Code, Problem, Severity
@@ -18,11 +17,11 @@ from dashboard.queries.attention.nodes import node_notice
 from dashboard.queries.attention.problem_notice import ProblemNotice, notice_of
 from dashboard.queries.attention.queues import letters_notice, queue_notice
 from dashboard.queries.figures.facts import BrokerFacts
-from dashboard.queries.wording import listed
+from dashboard.queries.wording import and_more, listed
 
 
 def problem_notices(facts: BrokerFacts) -> list[ProblemNotice]:
-    """Return what needs a person on one broker, worst first."""
+    """Return the health problems of one broker, worst first."""
     return worst_first(_notice(facts, problem) for problem in facts.problems())
 
 
@@ -31,6 +30,33 @@ def worst_first(notices: Iterable[ProblemNotice]) -> list[ProblemNotice]:
     return sorted(
         notices, key=lambda notice: (rank(notice.severity), -notice.weight, notice.broker.casefold(), notice.key)
     )
+
+
+def added_twice(all_facts: Sequence[BrokerFacts]) -> list[ProblemNotice]:
+    """Return a notice for each broker that duplicates another entry of the same cluster.
+
+    An entry is no duplicate for a user who sees vhosts through it that they don't see through the first entry.
+    """
+    by_id = {facts.id: facts for facts in all_facts}
+    ordered = sorted(all_facts, key=lambda facts: (not facts.fresh, facts.id))
+    duplicates = twins([(facts.id, facts.cluster) for facts in ordered if facts.cluster is not None])
+    return [
+        notice_of(
+            by_id[second],
+            "twice",
+            Problem(Code.ADDED_TWICE, Severity.WARNING, weight=30),
+            "Duplicate broker",
+            f"This is the same cluster as {by_id[first].name}, so totals count it once. "
+            "Remove one of the two in Settings › Brokers.",
+            url=reverse("pages:broker", args=[second]),
+        )
+        for second, first in duplicates.items()
+        if _vhosts(by_id[second]) <= _vhosts(by_id[first])
+    ]
+
+
+def _vhosts(facts: BrokerFacts) -> set[str]:
+    return {vhost.name for vhost in facts.vhosts}
 
 
 def _notice(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -43,98 +69,37 @@ def _notice(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     return _BROKER[problem.code](facts, problem)
 
 
-_COUNTED = {
-    Severity.CRITICAL: ("critical", "critical"),
-    Severity.WARNING: ("warning", "warnings"),
-    Severity.UNKNOWN: ("unknown", "unknown"),
-    Severity.NOTICE: ("notice", "notices"),
-}
-
-
-def counted(notices: Iterable[ProblemNotice]) -> str:
-    """Count problems by how much they press: `2 critical, 1 warning`; empty where there is none."""
-    numbers = Counter(notice.severity for notice in notices)
-    return ", ".join(
-        f"{formats.count(numbers[severity])} {words[numbers[severity] > 1]}"
-        for severity, words in _COUNTED.items()
-        if numbers[severity]
-    )
-
-
-def headline(notices: Sequence[ProblemNotice]) -> str:
-    """Say how many problems there are."""
-    return f"{counted(notices) or 'No problems'}."
-
-
-def quiet(all_facts: Sequence[BrokerFacts]) -> str:
-    """Say what is known to be well where there is no problem, and no more than the person sees and Warren knows."""
-    fresh = [facts for facts in all_facts if facts.fresh]
-    seen_whole = [facts for facts in fresh if facts.sees_all_vhosts]
-    if not fresh:
-        return "No broker reports figures at the moment."
-    if not seen_whole:
-        return "No problems in the vhosts that you can see."
-    all_well = all(
-        node.running == 1 and node.memory_alarm == 0 and node.disk_alarm == 0
-        for facts in seen_whole
-        for node in facts.nodes
-    )
-    if not all_well or not all(facts.nodes for facts in seen_whole):
-        return "No problems found, but not every node reports whether it runs and whether it has an alarm."
-    where = "" if len(seen_whole) == len(fresh) else " of the brokers that you can see as a whole"
-    if len(fresh) < len(all_facts):  # paused, or not polled yet
-        where = where or " of the brokers that report figures"
-    return f"All nodes{where} are running without alarms, and every queue that needs a consumer has one."
+def _broker_url(facts: BrokerFacts) -> str:
+    return reverse("pages:cluster" if facts.sees_all_vhosts else "pages:broker", args=[facts.id])
 
 
 def _never_reached(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    return notice_of(
-        facts,
-        "silent",
-        problem,
-        facts.name,
-        "has not been reached yet",
-        short="Never reached",
-        why=facts.reason(),
-        icon="stale",
-        since_ms=facts.failing_since_ms,
-    )
+    detail = f"Warren has never connected to this broker. {facts.reason()}".strip()
+    url, since_ms = _broker_url(facts), facts.failing_since_ms
+    return notice_of(facts, "silent", problem, "Broker unreachable", detail, url=url, since_ms=since_ms)
 
 
-_SILENCE = {
-    Code.NOT_STORED: ("is not polled: Warren’s disk is full", "Warren’s disk full"),
-    Code.UNREACHABLE: ("is unreachable", "Unreachable"),
-    Code.LATE: ("has not answered the last poll", "Late"),
+_NO_DATA = {
+    Code.NOT_STORED: "Warren’s disk is full",
+    Code.UNREACHABLE: "Broker unreachable",
+    Code.LATE: "Poll overdue",
 }
 
 
-def _silent(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    sentence, short = _SILENCE[problem.code]
-    if facts.outdated and problem.code is Code.LATE:
-        sentence, short = "gives no new figures", "No new figures"
-    age = f"Last figures: {formats.clock(facts.at_ms)}." if facts.at_ms else "No figures yet."
-    why, since_ms = f"{age} {facts.reason()}".strip(), facts.failing_since_ms or facts.at_ms
-    return notice_of(
-        facts, "silent", problem, facts.name, sentence, short=short, why=why, icon="stale", since_ms=since_ms
-    )
+def _no_data(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
+    title = "No new data" if facts.outdated and problem.code is Code.LATE else _NO_DATA[problem.code]
+    age = f"The last data is from {formats.clock(facts.at_ms)}." if facts.at_ms else "No data yet."
+    detail, since_ms = f"{age} {facts.reason()}".strip(), facts.failing_since_ms or facts.at_ms
+    return notice_of(facts, "silent", problem, title, detail, url=_broker_url(facts), since_ms=since_ms)
 
 
 def _address_unreachable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     away = facts.away
-    why = away.sentence if away else ""
+    detail = away.sentence if away else ""
     if away and away.url:
-        why += f" Until it answers again, Warren uses {away.instead} at {address_of(away.url)}."
-    return notice_of(
-        facts,
-        "address",
-        problem,
-        facts.name,
-        "does not answer at its management address",
-        short="Address unreachable",
-        why=why,
-        icon="stale",
-        since_ms=away.since_ms if away else None,
-    )
+        detail += f" Warren is using {away.instead} at {address_of(away.url)} as a fallback."
+    url, since_ms = _broker_url(facts), away.since_ms if away else None
+    return notice_of(facts, "address", problem, "Management URL unreachable", detail, url=url, since_ms=since_ms)
 
 
 def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -143,18 +108,17 @@ def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
         facts,
         "prometheus",
         problem,
-        facts.name,
-        "has a node without a usable Prometheus endpoint",
-        short="No Prometheus",
-        why=f"{reason}: it costs the broker less and tells more." if colon else reason,
+        "Prometheus endpoint unavailable",
+        f"{reason}. The plugin provides more metrics with less load on the broker." if colon else reason,
+        url=_broker_url(facts),
         command=f"rabbitmq-plugins{command}".rstrip(".") if colon else "",
     )
 
 
 def _probe_failed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    sentence = "does not pass messages on"
-    why = "The message of the flow probe did not come through. Its page says which step fails, and what to do."
-    return notice_of(facts, "probe", problem, facts.name, sentence, short="Flow probe fails", why=why, probe=True)
+    detail = "The test message was not delivered. Open the flow probe to see which step failed."
+    url = reverse("pages:flow_probe", args=[facts.id])
+    return notice_of(facts, "probe", problem, "Flow probe failed", detail, url=url)
 
 
 def _partition(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
@@ -166,38 +130,35 @@ def _partition(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
         for node in facts.nodes
         if node.partitions
     )
-    why = f"{pairs}. Each side works on its own until the nodes of one side are restarted."
-    since = facts.since("partition", "")
-    return notice_of(
-        facts, "partition", problem, facts.name, "is partitioned", short="Partitioned", why=why, since_ms=since
-    )
+    detail = f"{pairs}. Each side runs independently until you restart the nodes on one side."
+    url, since_ms = _broker_url(facts), facts.since("partition", "")
+    return notice_of(facts, "partition", problem, "Network partition", detail, url=url, since_ms=since_ms)
 
 
 def _publishers_blocked(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
-    why = "A node has a memory or disk alarm, which blocks publishers on the whole cluster."
-    return notice_of(
-        facts, "blocked", problem, facts.name, "blocks all publishers", short="Publishers blocked", why=why
-    )
+    detail = "A memory or disk alarm is blocking publishers on the whole cluster."
+    return notice_of(facts, "blocked", problem, "Publishers blocked", detail, url=_broker_url(facts))
 
 
 def _vhosts_closed(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
     closed = problem.vhosts
     subject = closed[0] if len(closed) == 1 else f"{formats.count(len(closed))} vhosts"
-    rest = f"on {facts.name} can’t be read"
-    if not facts.sees_all_vhosts:
-        why = "An administrator of the broker can give Warren access."
-        return notice_of(facts, "unreadable", problem, subject, rest, short="No access", why=why)
-    names = listed(closed[:3]) + (f" and {formats.count(len(closed) - 3)} more" if len(closed) > 3 else "")
-    why = f"{facts.username or 'Warren’s user'} has no permissions in {names}. To give it read access to definitions:"
-    command = grant_command(closed[0], facts.username)
-    return notice_of(facts, "unreadable", problem, subject, rest, short="No access", why=why, command=command)
+    detail, command = "Ask an administrator of the broker to give Warren access.", ""
+    if facts.sees_all_vhosts:
+        names = and_more(closed[:3], len(closed))
+        detail = f"The monitoring user has no permissions in {names}. To grant access, run:"
+        command = grant_command(closed[0], facts.username)
+    url = _broker_url(facts)
+    return notice_of(
+        facts, "unreadable", problem, "No access to vhost", detail, url=url, subject=subject, command=command
+    )
 
 
 _BROKER: dict[Code, Callable[[BrokerFacts, Problem], ProblemNotice]] = {
     Code.NEVER_REACHED: _never_reached,
-    Code.NOT_STORED: _silent,
-    Code.UNREACHABLE: _silent,
-    Code.LATE: _silent,
+    Code.NOT_STORED: _no_data,
+    Code.UNREACHABLE: _no_data,
+    Code.LATE: _no_data,
     Code.ADDRESS_UNREACHABLE: _address_unreachable,
     Code.PROMETHEUS_UNUSABLE: _prometheus_unusable,
     Code.PARTITION: _partition,

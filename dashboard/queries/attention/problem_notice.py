@@ -1,4 +1,4 @@
-"""One thing that needs a person: its wording and its severity."""
+"""A health problem in words."""
 
 from __future__ import annotations
 
@@ -7,13 +7,10 @@ from dataclasses import dataclass
 from brokers.health.problem import Problem, Severity
 from dashboard.queries.figures.facts import BrokerFacts
 
-# A page lists so many, the worst: a broker may have thousands.
-SHOWN = 12
-
 
 @dataclass(frozen=True, slots=True)
 class QueuesInState:
-    """A state (a ConsumerState) that so many queues of a broker are in; `slots` are of the largest of them, or all."""
+    """The ConsumerState of a number of queues. `slots` are those of the largest ones, or of all."""
 
     state: float
     queues: int
@@ -22,53 +19,54 @@ class QueuesInState:
 
 @dataclass(frozen=True, slots=True)
 class ProblemNotice:
-    """One thing that needs a person.
+    """One health problem. `key` is stable while it lasts, and `weight` orders problems of the same severity.
 
-    `key` stays the same as long as it is the same thing. `subject` is what the link is put on; `sentence` goes on from
-    it. `short` says it in a table's cell. `command` is a shell line that mends it, where there is one. `weight` orders
-    things of one severity.
+    `subject` is the affected object, `url` its page, and `command` a shell command that fixes the problem. `vhost` is
+    None if the whole broker is affected. The start of a queue problem is looked up later, from `lasts`.
     """
 
     key: str
     severity: Severity
     broker_id: int
     broker: str
+    title: str
     subject: str
-    sentence: str
-    short: str = ""
-    why: str = ""
+    detail: str
+    url: str
     command: str = ""
-    icon: str = ""
     since_ms: int | None = None
-    # It began before then: that is the first that is known.
-    since_before: bool = False
-    # Whose beginning that is, where the notice is about several queues.
-    since_of: str = ""
-    # What is about queues: the state that they are in, whose beginning is when this began.
     lasts: QueuesInState | None = None
-    # The page that shows it: a vhost's queues where set, else the broker.
     vhost: str | None = None
-    queue: str | None = None
-    # With a vhost: the state of the queues that its page shows.
-    state: str = "stopped"
-    # The page that shows it is that of dead letters: of the queue where set, else of all of the broker.
-    letters: bool = False
-    # The page that shows it is that of the flow probe.
-    probe: bool = False
     weight: float = 0.0
 
 
 def notice_of(
-    facts: BrokerFacts, key: str, problem: Problem, subject: str, sentence: str, **more: object
+    facts: BrokerFacts,
+    key: str,
+    problem: Problem,
+    title: str,
+    detail: str,
+    *,
+    url: str,
+    subject: str | None = None,
+    command: str = "",
+    since_ms: int | None = None,
+    lasts: QueuesInState | None = None,
+    vhost: str | None = None,
 ) -> ProblemNotice:
-    """Say a problem of a broker; `key` is unique among the broker's."""
+    """Describe a problem. `key` is unique on the broker, and the default `subject` is the broker."""
     return ProblemNotice(
         key=f"{facts.id}.{key}",
         severity=problem.severity,
         broker_id=facts.id,
         broker=facts.name,
-        subject=subject,
-        sentence=sentence,
+        title=title,
+        subject=facts.name if subject is None else subject,
+        detail=detail,
+        url=url,
+        command=command,
+        since_ms=since_ms,
+        lasts=lasts,
+        vhost=vhost,
         weight=problem.weight,
-        **more,  # type: ignore[arg-type]
     )

@@ -13,7 +13,7 @@ from brokers.lag.state import ConsumerState
 from brokers.measures.read import read_each
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
-from dashboard.queries.attention.problem_notice import ProblemNotice, QueuesInState
+from dashboard.queries.attention.problem_notice import QueuesInState
 
 # The history is searched this far back, in steps of a minute. An older state is shown as "since before".
 SPAN_MS = 24 * 3_600_000
@@ -126,20 +126,17 @@ def _of_new_queues(
     }
 
 
-def with_starts(notices: Sequence[ProblemNotice], now_ms: int) -> tuple[ProblemNotice, ...]:
-    """Return the notices, those about queues with the start of their state."""
+def group_starts(groups: Sequence[tuple[int, QueuesInState]], now_ms: int) -> list[StateStart | None]:
+    """Return when the first queue of each group (with its broker's ID) entered the group's state."""
     by_broker: dict[int, dict[int, float]] = {}
-    for notice in notices:
-        if notice.lasts is not None:
-            by_broker.setdefault(notice.broker_id, {}).update(dict.fromkeys(notice.lasts.slots, notice.lasts.state))
+    for broker_id, group in groups:
+        by_broker.setdefault(broker_id, {}).update(dict.fromkeys(group.slots, group.state))
     starts = {broker_id: state_starts(broker_id, states, now_ms) for broker_id, states in by_broker.items()}
-    return tuple(_with(notice, notice.lasts, starts.get(notice.broker_id, {})) for notice in notices)
+    return [_first(group, starts[broker_id]) for broker_id, group in groups]
 
 
-def _with(notice: ProblemNotice, lasts: QueuesInState | None, starts: Mapping[int, StateStart]) -> ProblemNotice:
-    beginnings = [starts[slot] for slot in lasts.slots if slot in starts] if lasts is not None else []
-    if lasts is None or not beginnings:
-        return notice
-    first = min(beginnings, key=lambda start: (start.at_ms, not start.before))
-    whose = "" if lasts.queues == 1 else "the first" if lasts.queues == len(lasts.slots) else "some"
-    return replace(notice, since_ms=first.at_ms, since_before=first.before, since_of=whose)
+def _first(group: QueuesInState, starts: Mapping[int, StateStart]) -> StateStart | None:
+    known = [starts[slot] for slot in group.slots if slot in starts]
+    first = min(known, key=lambda start: (start.at_ms, not start.before), default=None)
+    # Only the largest queues are looked up, and a smaller one may have been first.
+    return replace(first, before=True) if first and group.queues > len(group.slots) else first

@@ -33,7 +33,7 @@ def broker_charts(
     """Return the charts of a broker's page, with notes in time."""
     vhosts = len(facts.vhost_slots)
     part = "" if facts.sees_all_vhosts else f", {vhosts} vhost{'' if vhosts == 1 else 's'} of it"
-    page_url = reverse("pages:broker", args=[facts.id])
+    page_url = reverse("pages:cluster", args=[facts.id])
     if params.get("exchanges"):  # another time range keeps the order of the exchanges
         page_url = with_query(page_url, {"exchanges": params["exchanges"]})
     return charts(
@@ -41,7 +41,7 @@ def broker_charts(
         figures(facts),
         params,
         page_url=page_url,
-        points_url=reverse("pages:broker_points", args=[facts.id]),
+        points_url=reverse("pages:cluster_points", args=[facts.id]),
         of=f"{facts.name}{part}",
         now_ms=now_ms,
         zone=zone,

@@ -80,7 +80,7 @@ def _as_watcher(broker: Broker) -> Management:
 
 
 def _features(broker: Broker) -> Features:
-    """Ask as the acting user: some versions list them for administrators alone."""
+    """Query as the management user, because some versions list features only for administrators."""
     client = acting_client(broker)
     api = Management(client.endpoint, client=client)
     try:
@@ -103,8 +103,8 @@ def _facts(node: NodeDetail) -> list[tuple[str, str]]:
         ("Run queue", figures("{}", formats.count, node.run_queue)),
         ("Cores", figures("{}", formats.count, node.processors)),
         ("Uptime", figures("{}", formats.duration, node.uptime and node.uptime / 1000)),
-        ("Cut off from", ", ".join(node.partitions)),
-        ("Data", node.db_dir),
+        ("Partitioned from", ", ".join(node.partitions)),
+        ("Data directory", node.db_dir),
         ("Configuration", ", ".join(node.config_files)),
         ("Logs", ", ".join(node.log_files)),
     ]

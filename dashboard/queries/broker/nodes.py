@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from brokers.health.judge import level
 from brokers.health.nodes import NodeFigures, uneven_leaders
+from brokers.topology.live_advice import _OLDEST_SUPPORTED
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.figures import cell_of
@@ -38,7 +39,7 @@ def node_cells(facts: BrokerFacts) -> Cells:
     return cells
 
 
-_NOT_REPORTED = "The node does not report it."
+_NOT_REPORTED = "The node does not report this value."
 
 
 def _state(node: NodeFigures) -> Cell:
@@ -96,7 +97,7 @@ def _alarms(nodes: Sequence[NodeFigures]) -> HealthLine:
         return HealthLine("critical", f"Alarm: {' and '.join(parts)}", "Publishers are blocked on every node.")
     if any(node.memory_alarm != 0 or node.disk_alarm != 0 for node in nodes):
         return HealthLine("unknown", "Alarms unknown", "Not every node reports its alarms.")
-    return HealthLine("ok", "No memory or disk alarm")
+    return HealthLine("ok", "No memory or disk alarms")
 
 
 def _running(nodes: Sequence[NodeFigures]) -> HealthLine:
@@ -105,9 +106,11 @@ def _running(nodes: Sequence[NodeFigures]) -> HealthLine:
     if down:
         return HealthLine("critical", f"{running} of {len(nodes)} nodes running", f"Down: {', '.join(down)}.")
     if len(nodes) == 1:
-        return HealthLine("ok", "Node running", "The broker has one node: if it stops, nothing replaces it.")
+        return HealthLine("ok", "Node running", "Single node, so there is no failover.")
     if running < len(nodes):
-        return HealthLine("unknown", f"{running} of {len(nodes)} nodes known to run", "The others report no state.")
+        return HealthLine(
+            "unknown", f"{running} of {len(nodes)} nodes running", "The other nodes are not reporting their state."
+        )
     return HealthLine("ok", f"All {len(nodes)} nodes running")
 
 
@@ -123,11 +126,15 @@ def _partitions(nodes: Sequence[NodeFigures]) -> HealthLine:
 def _versions(nodes: Sequence[NodeFigures]) -> HealthLine:
     versions = sorted({node.rabbitmq_version for node in nodes if node.rabbitmq_version})
     if len(versions) > 1:
-        return HealthLine("notice", f"Nodes run different versions: {', '.join(versions)}", "Upgrade all nodes.")
+        return HealthLine(
+            "notice", f"Nodes are running different versions: {', '.join(versions)}", "Upgrade all nodes."
+        )
     erlang = sorted({node.erlang_version for node in nodes if node.erlang_version})
     if not versions:
-        return HealthLine("unknown", "Version unknown", "The management API does not report it.")
-    return HealthLine("ok", f"RabbitMQ {versions[0]}", f"On Erlang {', '.join(erlang)}." if erlang else "")
+        return HealthLine("unknown", "Version unknown", "The management API does not report the version.")
+    if (3,) <= tuple(int(part) for part in versions[0].split(".")[:2] if part.isdigit()) < _OLDEST_SUPPORTED:
+        return HealthLine("warning", f"RabbitMQ {versions[0]}", "This release series is out of community support.")
+    return HealthLine("ok", f"RabbitMQ {versions[0]}", f"Erlang {', '.join(erlang)}." if erlang else "")
 
 
 def _leaders(nodes: Sequence[NodeFigures]) -> list[HealthLine]:
@@ -135,5 +142,5 @@ def _leaders(nodes: Sequence[NodeFigures]) -> list[HealthLine]:
     if not counts:
         return []
     figures = " · ".join(formats.count(number) for number in counts)
-    remedy = "To spread them evenly, run rabbitmq-queues rebalance all."
-    return [HealthLine("notice", f"Queue leaders per node are uneven: {figures}", remedy)]
+    remedy = "To rebalance, run rabbitmq-queues rebalance all."
+    return [HealthLine("notice", f"Queue leaders are unevenly distributed: {figures}", remedy)]

@@ -1,22 +1,19 @@
-"""One broker: its figures, what needs somebody, its nodes and vhosts, how it is polled."""
+"""The live part of Cluster › Nodes: nodes, vhosts, traffic and polling. It is also the live topic `broker`."""
 
 from __future__ import annotations
 
 import datetime as dt
 import math
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
-from brokers.collect.models import PollState
 from brokers.health.analysis import VhostFigures
+from brokers.health.judge import rank
+from brokers.health.problem import Severity
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
-from dashboard.queries.attention.broker import problem_notices
-from dashboard.queries.attention.notice_rows import NoticeRow, notice_rows, unchanging, why_cells
-from dashboard.queries.attention.problem_notice import SHOWN, ProblemNotice
-from dashboard.queries.attention.state_start import with_starts
 from dashboard.queries.broker.exchanges import Exchanges, exchanges
 from dashboard.queries.broker.nodes import HealthLine, health, node_cells
 from dashboard.queries.broker.publishing import Publishing, publishing
@@ -25,15 +22,19 @@ from dashboard.queries.charts.marks import Mark, marks
 from dashboard.queries.collector.broker_polling import PollingSummary, poll_state, polled
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.cell_keys import vhost_key
-from dashboard.queries.figures.facts import BrokerFacts, facts_of
+from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
 from dashboard.queries.figures.read_time import read_ms, with_read_time
-from dashboard.queries.fleet.page import churn, grows, state_cell
-from dashboard.queries.fleet.timeline import Day, recent_events
+from dashboard.queries.overview.broker_rows import state_cell
+from dashboard.queries.overview.timeline import Day, recent_events
+from dashboard.queries.overview.totals import churn, grows
+from dashboard.queries.problems.open_problems import ScopeProblems, scope_problems
+from dashboard.queries.problems.rows import OpenProblem, count_by_severity, problem_cells
 from dashboard.queries.queues.addresses import queues_url
-from dashboard.queries.queues.states import badge_of
 from dashboard.queries.wording import number_of, redelivered
 
+# The topic has the details of this many problems.
+_PROBLEMS = 12
 VHOSTS_SHOWN = 60
 
 
@@ -62,8 +63,6 @@ class BrokerPage:
 
     facts: BrokerFacts
     stale: bool
-    needs: tuple[NoticeRow, ...]
-    more_needs: int
     nodes: tuple[NodeRow, ...]
     vhosts: tuple[VhostRow, ...]
     more_vhosts: int
@@ -100,7 +99,6 @@ class BrokerPage:
             self.facts.condition,
             bool(self.facts.at_ms),
             self.stale,
-            (unchanging(self.needs), self.more_needs),
             self.nodes,
             # Their order is the view's.
             sorted(self.vhosts, key=lambda row: row.key),
@@ -124,70 +122,53 @@ def broker_page(
 
     `exchanges_by` orders its exchanges (dashboard.queries.broker.exchanges).
     """
-    all_facts = facts_of(rights, now_ms, [broker_id])
-    if not all_facts:
+    problems = scope_problems(rights, broker_id, None, now_ms, live=True)
+    if not problems.facts:
         return None
-    [facts] = all_facts
+    [facts] = problems.facts
     poll = poll_state(facts)
-    page = assemble(facts, recent_events(rights, [broker_id], zone, now_ms), poll, zone, now_ms, exchanges_by)
-    fired = fired_marks(rights, [ChartedObject(broker_id, Kind.BROKER)], zone, now_ms)
-    return replace(page, marks=(*marks(rights, [(broker_id, None)], zone, now_ms), *fired))
-
-
-def assemble(
-    facts: BrokerFacts,
-    days: tuple[Day, ...],
-    poll: PollState | None,
-    zone: dt.tzinfo,
-    now_ms: int,
-    exchanges_by: str = "",
-) -> BrokerPage:
-    """Make the page of facts."""
-    notices = problem_notices(facts)
     how = polled(poll, now_ms, facts.snapshot) if poll is not None else None
-    rows = by_trouble(facts.vhosts)
-    cells: Cells = {**_head(facts, notices), **_figures(facts), **node_cells(facts)}
-    for row in rows[:VHOSTS_SHOWN]:
-        cells.update(_vhost_cells(facts, row))
-    if how is not None:
-        cells.update(how.cells)
-    published, own = publishing(facts, poll, zone)
-    cells.update(own)
-    routed, own = exchanges(facts, exchanges_by)
-    cells.update(own)
-    listed = notice_rows(with_starts(notices[:SHOWN], now_ms), zone, now_ms)
-    cells.update(why_cells(listed))
+    by_vhost: dict[str, list[OpenProblem]] = {}
+    for problem in problems.active:
+        for name in problem.alert.vhosts if problem.alert else [problem.vhost or ""]:
+            by_vhost.setdefault(name, []).append(problem)
+    vhosts = by_trouble(facts.vhosts, by_vhost)
+    shown = vhosts[:VHOSTS_SHOWN]
+    published, publishing_cells = publishing(facts, poll, zone)
+    routed, exchange_cells = exchanges(facts, exchanges_by)
+    cells = _head(facts, problems) | _figures(facts) | node_cells(facts) | publishing_cells | exchange_cells
+    cells |= problem_cells(problems.active[:_PROBLEMS]) | (how.cells if how else {})
+    for vhost in shown:
+        cells |= _vhost_cells(facts, vhost, by_vhost.get(vhost.name, []))
+    fired = fired_marks(rights, [ChartedObject(broker_id, Kind.BROKER)], zone, now_ms)
     return BrokerPage(
         facts=facts,
         stale=facts.lags,
-        needs=listed,
-        more_needs=max(0, len(notices) - SHOWN),
         nodes=tuple(NodeRow(f"n.{facts.id}.{node.slot}", node.name, node.rabbitmq_version) for node in facts.nodes),
-        vhosts=tuple(_vhost_row(facts, row) for row in rows[:VHOSTS_SHOWN]),
-        more_vhosts=max(0, len(rows) - VHOSTS_SHOWN),
+        vhosts=tuple(_vhost_row(facts, vhost, by_vhost.get(vhost.name, [])) for vhost in shown),
+        more_vhosts=len(vhosts) - len(shown),
         health=tuple(health(facts)) if facts.fresh else (),
-        days=days,
+        days=recent_events(rights, [broker_id], zone, now_ms),
         polled=how,
         publishing=published,
         exchanges=routed,
         cells=cells,
+        marks=(*marks(rights, [(broker_id, None)], zone, now_ms), *fired),
     )
 
 
-def _vhost_row(facts: BrokerFacts, vhost: VhostFigures) -> VhostRow:
-    severity = "critical" if vhost.down or vhost.losing else "warning" if vhost.unconsumed else ""
-    severity = severity if facts.fresh else ""
+def _vhost_row(facts: BrokerFacts, vhost: VhostFigures, problems: Sequence[OpenProblem]) -> VhostRow:
+    worst = problems[0].severity if problems else ""
+    severity = worst if worst in {Severity.CRITICAL, Severity.WARNING} else ""
     return VhostRow(vhost_key(facts.id, vhost.slot), vhost.name, severity, queues_url(facts.id, vhost=vhost.name))
 
 
-def by_trouble(vhosts: Sequence[VhostFigures]) -> list[VhostFigures]:
-    """Order vhosts by what is wrong with them, then by their backlog, then by name."""
+def by_trouble(vhosts: Sequence[VhostFigures], problems: Mapping[str, Sequence[OpenProblem]]) -> list[VhostFigures]:
+    """Order vhosts by their worst problem, then by backlog, then by name."""
     return sorted(
         vhosts,
         key=lambda vhost: (
-            -min(vhost.down, 1),
-            -min(vhost.losing, 1),
-            -min(vhost.unconsumed, 1),
+            rank(problems[vhost.name][0].severity) if vhost.name in problems else len(Severity),
             vhost.readable is not False,
             -(0.0 if math.isnan(vhost.ready) else vhost.ready),
             vhost.name.casefold(),
@@ -195,9 +176,9 @@ def by_trouble(vhosts: Sequence[VhostFigures]) -> list[VhostFigures]:
     )
 
 
-def _head(facts: BrokerFacts, notices: Sequence[ProblemNotice]) -> Cells:
+def _head(facts: BrokerFacts, problems: ScopeProblems) -> Cells:
     return {
-        f"b.{facts.id}.state": state_cell(facts, notices),
+        f"b.{facts.id}.state": state_cell(facts, problems),
         f"b.{facts.id}.age": cell_of.age(facts),
         "page.summary": Cell(text=summary(facts)),
         "page.balance": Cell(text=_flow_sentence(facts)),
@@ -222,7 +203,7 @@ def summary(facts: BrokerFacts) -> str:
 
 
 def _flow_sentence(facts: BrokerFacts) -> str:
-    """Say how fast messages move and whether the backlog grows. The two rates are no balance: see `fleet.grows`."""
+    """Say how fast messages move and whether the backlog grows. The two rates are no balance: see `grows`."""
     entered, left, grown = facts.total("publish_rate"), facts.total("ack_rate"), grows(facts)
     if not facts.fresh or math.isnan(entered) or math.isnan(left) or max(entered, left) < 0.05:
         return ""
@@ -231,7 +212,7 @@ def _flow_sentence(facts: BrokerFacts) -> str:
         return f"{moves}."
     if abs(grown) < 0.5:
         return f"{moves}; the backlog is steady."
-    change = f"{'grows' if grown > 0 else 'shrinks'} by {formats.count(abs(round(grown)))} per minute"
+    change = f"{'is growing' if grown > 0 else 'is shrinking'} by {formats.count(abs(round(grown)))} per minute"
     return f"{moves}; the backlog {change}."
 
 
@@ -250,9 +231,7 @@ def _figures(facts: BrokerFacts) -> Cells:
         # A stock keeps its last figure in grey, with its time; a rate of a broker that is silent is unknown.
         f"{key}.ready": cell_of.count(facts.total("ready"), cell_of.why_total(facts, "ready")),
         f"{key}.ready.spark": line("ready", floor=50),
-        f"{key}.ready.detail": Cell(
-            text=at or ("" if math.isnan(unacked) else f"{formats.count(unacked)} unacknowledged")
-        ),
+        f"{key}.ready.detail": Cell(text=at or ("" if math.isnan(unacked) else f"{formats.count(unacked)} unacked")),
         f"{key}.publish": cell_of.total_rate(facts, "publish_rate"),
         f"{key}.publish.spark": line("publish_rate", area=False),
         f"{key}.publish.detail": Cell(text=_unroutable(facts)),
@@ -307,28 +286,20 @@ def _unroutable(facts: BrokerFacts) -> str:
     return f"unroutable {formats.rate(returned + dropped)}/s"
 
 
-def _vhost_state(facts: BrokerFacts, vhost: VhostFigures) -> Cell:
+def _vhost_state(facts: BrokerFacts, vhost: VhostFigures, problems: Sequence[OpenProblem]) -> Cell:
     if not facts.fresh:
         return Cell(text="Unknown", state="stale")
     if vhost.readable is False:
         return Cell(text="No access", state="unknown")
-    if vhost.down:
-        return Cell(text=f"{formats.queues(vhost.down)} down", state="critical")
-    if vhost.losing:
-        queues = "1 queue loses" if vhost.losing == 1 else f"{formats.count(vhost.losing)} queues lose"
-        return Cell(text=f"{queues} messages", state="critical")
-    if vhost.unconsumed:
-        return Cell(text=f"{formats.count(vhost.unconsumed)} without consumer", state="warning")
-    if vhost.trouble:
-        worst, queues_in_it = vhost.trouble
-        badge = badge_of(worst)
-        return Cell(text=f"{formats.count(queues_in_it)} {badge.word.lower()}", state=badge.icon)
+    if problems:
+        text = problems[0].title if len(problems) == 1 else count_by_severity(problems)
+        return Cell(text=text, state=problems[0].severity.value)
     if math.isnan(vhost.ready):
         return Cell(text="Unknown", state="unknown")
-    return Cell(text="Quiet", state="ok")
+    return Cell(text="No problems", state="ok")
 
 
-def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
+def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures, problems: Sequence[OpenProblem]) -> Cells:
     key = vhost_key(facts.id, vhost.slot)
     why = "Warren has no access to this vhost." if vhost.readable is False else cell_of.why_unknown(facts)
 
@@ -354,5 +325,5 @@ def _vhost_cells(facts: BrokerFacts, vhost: VhostFigures) -> Cells:
         f"{key}.returned": rate("return_rate", vhost.return_rate, lost=True),
         f"{key}.dropped": rate("drop_rate", vhost.drop_rate, lost=True),
         f"{key}.out": rate("ack_rate", vhost.ack_rate),
-        f"{key}.state": _vhost_state(facts, vhost),
+        f"{key}.state": _vhost_state(facts, vhost, problems),
     }

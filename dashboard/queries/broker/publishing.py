@@ -44,6 +44,7 @@ class ListedChannel:
     vhost: str
     user: str
     figure: str
+    client: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +67,8 @@ _FIGURES = (
     ("Confirmed", "confirm_rate"),
     ("Confirm gap", "confirm_gap"),
     ("Without confirms", "no_confirm_rate"),
-    ("Unconfirmed now", "unconfirmed"),
-    ("Most on one channel", "unconfirmed_highest"),
+    ("Unconfirmed", "unconfirmed"),
+    ("Unconfirmed, worst channel", "unconfirmed_highest"),
     ("Returned", "return_rate"),
     ("Dropped", "drop_rate"),
 )
@@ -135,9 +136,9 @@ def _group(facts: BrokerFacts, kind: Kind, lines: Sequence[tuple[str, str]], cel
 
 def _waiting(publisher: Publisher) -> ListedChannel:
     unconfirmed = formats.UNKNOWN if publisher.unconfirmed is None else formats.count(publisher.unconfirmed)
-    return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", unconfirmed)
+    return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", unconfirmed, publisher.client)
 
 
 def _bare(publisher: Publisher) -> ListedChannel:
     rate = formats.UNKNOWN if publisher.rate is None else f"{formats.rate(publisher.rate)}/s"
-    return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", rate)
+    return ListedChannel(publisher.channel, publisher.vhost, publisher.user or "", rate, publisher.client)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from brokers.health.stuck_consumers import HeldMessages, stuck
 from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.structs import Consumer
+from brokers.rabbitmq.stuck_consumers import HeldMessages, stuck
 from dashboard import formats
 from dashboard.queries.queue_page.definition import arguments_text
 

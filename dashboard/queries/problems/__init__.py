@@ -1,0 +1,1 @@
+"""Health problems and alerts as one list, for Overview, Problems, the sidebar and object pages."""
