@@ -11,7 +11,6 @@ from django.urls import reverse
 from brokers.health.dead_letters import DeadLetters
 from brokers.health.problem import Code, Problem
 from brokers.health.queues import TROUBLES, QueueGroup
-from brokers.lag.state import ConsumerState
 from dashboard import formats
 from dashboard.queries.attention.problem_notice import ProblemNotice, QueuesInState, notice_of
 from dashboard.queries.figures.cell_keys import queue_key, vhost_key
@@ -87,7 +86,7 @@ def _losing(group: QueueGroup) -> _Wording:
     if group.queues > 1:
         detail += f" {formats.isolated(group.largest)} is losing the most."
     detail += f" {full_text(group.full)}"
-    if group.state is ConsumerState.STOPPED:
+    if group.seen.consumers == 0:
         detail += " No consumers."
     elif group.state in TROUBLES:
         detail += f" {evidence(_state(group), group.seen)}"
@@ -96,7 +95,7 @@ def _losing(group: QueueGroup) -> _Wording:
 
 def _filling(group: QueueGroup) -> _Wording:
     title = f"Full in {max(1, round((group.full_in_s or 0) / 60))} min"
-    if group.state is ConsumerState.STOPPED:
+    if group.seen.consumers == 0:
         title = f"No consumers, {title.lower()}"
     limit, ready = group.limit, formats.count(group.seen.ready)
     of = f" of {formats.count(limit.messages)}" if limit and limit.messages is not None else ""
