@@ -40,11 +40,11 @@ def problems(note: NoteDocument, now_ms: int) -> dict[str, str]:
     if not note.clean_text:
         errors["text"] = "Describe what happened."
     elif len(note.clean_text) > LONGEST:
-        errors["text"] = f"A note can have {LONGEST} characters. This one has {len(note.clean_text)}."
+        errors["text"] = f"A note can have at most {LONGEST} characters. This one has {len(note.clean_text)}."
     if note.at_ms is None or not EARLIEST_MS <= note.at_ms <= now_ms + AHEAD_MS:
         errors["at"] = INVALID_START
     elif note.end_ms is not None and not note.at_ms <= note.end_ms <= now_ms + AHEAD_MS:
         errors["end"] = INVALID_END
     if note.vhost is not None and note.broker_id is None:
-        errors["vhost"] = "A vhost needs a broker."
+        errors["vhost"] = "Select a broker for this vhost."
     return errors

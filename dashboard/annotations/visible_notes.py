@@ -21,7 +21,7 @@ def note_or_404(rights: Rights, note_id: int) -> Annotation:
     """Return a note that the person may read. Raises Http404."""
     note = Annotation.objects.select_related("broker").filter(pk=note_id).first()
     if note is None or not _sees_place(rights, note.broker_id, note.vhost):
-        raise Http404("There is no such note, or none that you may see.")
+        raise Http404("This note does not exist, or you don’t have access to it.")
     return note
 
 

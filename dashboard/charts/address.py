@@ -130,17 +130,17 @@ def read_address(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) 
     tops = _read(params.get("top", ()), _top, problems)
     if len(sources) > MOST_SERIES:
         problems.append(
-            f"A chart has at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
+            f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
         )
     if len(tops) > MOST_TOPS:
-        problems.append(f"A chart has at most {MOST_TOPS} top lists. The last {len(tops) - MOST_TOPS} are not shown.")
+        problems.append(f"A chart can have at most {MOST_TOPS} top lists. The last {len(tops) - MOST_TOPS} are not shown.")
     compare = _last(params, "compare")
     if compare and compare not in COMPARES:
-        problems.append("A chart can be compared with yesterday or last week. The comparison was removed.")
+        problems.append("Invalid comparison. You can compare with yesterday or last week.")
         compare = ""
     step = _last(params, "step")
     if step and not (step.isascii() and step.isdigit() and len(step) <= 8 and int(step) > 0):
-        problems.append("A step is a whole number of seconds. The default step is used.")
+        problems.append("The step must be a whole number of seconds. Using the default step.")
         step = ""
     window = {name: _last(params, name) for name in ("range", "from", "to") if params.get(name)}
     window |= {name: moment_ms(window[name], zone, latest=name == "to") for name in ("from", "to") if name in window}
@@ -185,7 +185,7 @@ def _read(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: li
     for text in (text.encode("utf-8", "replace").decode() for text in texts[:100]):
         try:
             if len(text) > LONGEST or "\x00" in text or "%00" in text:
-                raise ValueError("A series in the address has a name that RabbitMQ does not allow.")
+                raise ValueError("The URL contains a name that RabbitMQ does not allow.")
             part = parse(text.split(":"))
         except ValueError as error:
             problems.append(str(error))
@@ -197,20 +197,20 @@ def _read(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: li
 
 def _source(parts: list[str]) -> ChartedMeasure:
     if len(parts) != 5:
-        raise ValueError("A series in the address can't be read. The format is measure:kind:broker:vhost:name.")
+        raise ValueError("Invalid series in the URL. The format is metric:kind:broker:vhost:name.")
     measure, kind_text, broker, vhost, name = parts
     kind = _kind(kind_text, tuple(Kind))
     _check_measure(measure, kind)
     source = ChartedMeasure(measure, kind, _broker(broker), unquote(vhost), unquote(name))
     has_vhost, has_name = kind in {*_WITH_VHOST, Kind.VHOST}, kind in {*_WITH_VHOST, Kind.NODE}
     if (source.vhost and not has_vhost) or (source.name and not has_name):
-        raise ValueError(f"A series of a {kind.value} in the address has a name too many.")
+        raise ValueError(f"Invalid {kind.value} series in the URL: too many names.")
     return source
 
 
 def _top(parts: list[str]) -> Top:
     if len(parts) not in {5, 6}:
-        raise ValueError("A top list in the address can't be read. The format is number:measure:by:kind:broker:vhost.")
+        raise ValueError("Invalid top list in the URL. The format is number:metric:by:kind:broker:vhost.")
     number, measure, by, kind_text, broker = parts[:5]
     kind = _kind(kind_text, RANKED)
     _check_measure(measure, kind)
@@ -218,20 +218,20 @@ def _top(parts: list[str]) -> Top:
     if ranked_by is None:
         raise ValueError(f"A top list can be ranked by {', '.join(BYS)}.")
     if not (number.isascii() and number.isdigit() and len(number) <= 4 and 1 <= int(number) <= MOST_SERIES):
-        raise ValueError(f"A top list has 1 to {MOST_SERIES} series.")
+        raise ValueError(f"A top list must have 1 to {MOST_SERIES} series.")
     vhost = unquote(parts[5]) if len(parts) == 6 and kind in _WITH_VHOST else None
     return Top(int(number), measure, ranked_by, kind, _broker(broker), vhost)
 
 
 def _kind(text: str, possible: Sequence[Kind]) -> Kind:
     if text not in possible:
-        raise ValueError(f"There is no kind “{_short(text)}”. Possible are: {', '.join(possible)}.")
+        raise ValueError(f"Unknown kind “{_short(text)}”. Use one of: {', '.join(possible)}.")
     return Kind(text)
 
 
 def _check_measure(name: str, kind: Kind) -> None:
     if name not in measures_of(kind):
-        raise ValueError(f"{_A[kind]} has no measure “{_short(name)}”.")
+        raise ValueError(f"{_A[kind]} has no metric “{_short(name)}”.")
 
 
 def _broker(text: str) -> int:

@@ -75,8 +75,8 @@ def does_not_fit(lines: Sequence[ChartLine]) -> str:
     others = get_text_list([*units[2:]], "and")
     are = "is" if left_out == 1 else "are"
     return (
-        f"A chart has two axes, here {units[0]} and {units[1]}. {left_out} series in {others} {are} not "
-        "drawn. Remove other series, or use a second chart."
+        f"{left_out} series ({others}) {are} not shown, because both axes are in use ({units[0]} and {units[1]}). "
+        "Remove a series or open a second chart."
     )
 
 

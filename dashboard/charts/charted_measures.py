@@ -19,13 +19,13 @@ _AXES = {
     "messages/min": (Axis.STOCK, "messages per minute"),
     "bytes": (Axis.BYTES, "bytes"),
     "s": (Axis.SECONDS, "seconds"),
-    "ratio": (Axis.SHARE, "share"),
-    "flag": (Axis.STOCK, "1 is yes, 0 is no"),
+    "ratio": (Axis.SHARE, "percent"),
+    "flag": (Axis.STOCK, "1 = yes, 0 = no"),
 }
 # Codes have words of their own, and no axis with anything else.
 _CODES = {
     "consumer_state": (Axis.CONSUMER_STATE, "consumer state"),
-    "lag_source": (Axis.LAG_SOURCE, "source of the time lag"),
+    "lag_source": (Axis.LAG_SOURCE, "consumer lag source"),
 }
 # A backlog that grows is never empty, and no line can show that.
 _ENDLESS = frozenset({"drain_time", "drain_time_recent"})

@@ -74,17 +74,17 @@ def window_of(params: Mapping[str, str], now_ms: int, oldest_ms: int | None, lea
     """
     if "from" in params or "to" in params:
         start, end = _moment(params.get("from", "")), _moment(params.get("to", ""))
-        problem = "The address has no window of time. Showing 1 h."
+        problem = "Invalid time range in the URL. Showing the last hour."
         if start is not None and end is not None and end <= start:
-            problem = "The window ends before it begins. Showing 1 h."
+            problem = "The time range ends before it starts. Showing the last hour."
         elif start is not None and start >= now_ms:
-            problem = "The window has not begun yet. Showing 1 h."
+            problem = "The time range is in the future. Showing the last hour."
         elif start is not None and end is not None:
             return fixed(start, end, now_ms, least_ms)
         return following(DEFAULT_RANGE, now_ms, oldest_ms, problem, least_ms)
     name = params.get("range", DEFAULT_RANGE)
     if name not in RANGES:
-        return following(DEFAULT_RANGE, now_ms, oldest_ms, "There is no such range. Showing 1 h.", least_ms)
+        return following(DEFAULT_RANGE, now_ms, oldest_ms, "Unknown time range. Showing the last hour.", least_ms)
     return following(name, now_ms, oldest_ms, least_ms=least_ms)
 
 

@@ -28,9 +28,9 @@ class NoteForm(Form):
     document: NoteDocument
 
     kind = fields.OpenChoice("Type", choices=Annotation.Kind.choices)
-    at = fields.Moment("Start (empty: now)", attrs={"step": 1}, error_messages={"invalid": INVALID_START})
+    at = fields.Moment("Start", "Leave blank for the current time.", attrs={"step": 1}, error_messages={"invalid": INVALID_START})
     end = fields.Moment(
-        "End (empty: a single moment)", latest=True, attrs={"step": 1}, error_messages={"invalid": INVALID_END}
+        "End", "Leave blank for a point in time.", latest=True, attrs={"step": 1}, error_messages={"invalid": INVALID_END}
     )
     text = fields.Text(
         "Text",
@@ -70,10 +70,10 @@ class NoteForm(Form):
 def _scopes(rights: Rights, brokers: Iterable[BrokerFacts]) -> Iterator[tuple[str, str]]:
     """Yield the scopes on which the user may write notes, with their labels."""
     if may_change(rights, None, None):
-        yield "all", "all brokers"
+        yield "all", "All brokers"
     for broker in brokers:
         if may_change(rights, broker.id, None):
             yield str(broker.id), broker.name
         for vhost in broker.vhosts[:_MOST_VHOSTS]:
             if may_change(rights, broker.id, vhost.name):
-                yield f"{broker.id}:{quote(vhost.name, safe='')}", f"vhost {visible(vhost.name)} of {broker.name}"
+                yield f"{broker.id}:{quote(vhost.name, safe='')}", f"{broker.name} / {visible(vhost.name)}"

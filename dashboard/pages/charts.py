@@ -1,8 +1,9 @@
-"""The page at /charts: any measures of any objects on one chart. Its address is all that it shows."""
+"""The Charts page: any metrics of any objects on one chart. The URL describes the whole chart."""
 
 from __future__ import annotations
 
 import datetime as dt
+from dataclasses import replace
 from typing import Any
 
 from django.http import HttpRequest, HttpResponse, JsonResponse
@@ -24,7 +25,7 @@ from dashboard.pages import chart_notes
 from dashboard.pages.responses import CSV, download
 from dashboard.queries.charts.object_picker import grouped, pick, ranked_measures
 from dashboard.queries.charts.page import ChartPage, chart_page, charts_of, columns_of, page_url, window_points
-from dashboard.queries.charts.series_list import series_rows, starters, top_places
+from dashboard.queries.charts.series_list import scope_tops, series_rows, starters, top_places
 from dashboard.queries.charts.top_lists import words
 from dashboard.queries.figures.facts import facts_of
 
@@ -32,15 +33,18 @@ from dashboard.queries.figures.facts import facts_of
 @never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def charts_view(request: HttpRequest) -> HttpResponse:
-    """Show a chart, what is on it, and what can be added to it; a POST writes a note onto it."""
+    """Show a chart; a POST adds a note. Without series, `broker` and `vhost` select that scope's deepest queues."""
     rights, now_ms, zone = rights_for(request), leases.now_ms(), timezone.get_current_timezone()
     address = _address(request)
     added, problem = top_of(request.GET)
     if added is not None:
         return redirect(page_url(address.with_top(added)))
     if request.method != "POST" and any(request.GET.get(name) != text for name, text in address.times.items()):
-        # Local times are other ones for somebody else: the address names moments.
+        # Replace local times by timestamps, so that the URL works in every time zone.
         return redirect(page_url(address))
+    broker, vhost = request.GET.get("broker", ""), request.GET.get("vhost", "")
+    if request.method != "POST" and (broker or vhost) and not address.sources and not address.tops:
+        return redirect(page_url(replace(address, tops=scope_tops(facts_of(rights, now_ms), broker, vhost))))
     if problem:
         address = address.with_problem(problem)
     chart = chart_page(rights, address, zone, now_ms)
@@ -117,7 +121,7 @@ def _address(request: HttpRequest) -> ChartAddress:
 
 def _compares(address: ChartAddress) -> list[dict[str, object]]:
     """Return what the chart can be compared with, as links."""
-    words = {"": "Nothing", **{name: word.capitalize() for name, (word, _) in COMPARES.items()}}
+    words = {"": "None", **{name: word.capitalize() for name, (word, _) in COMPARES.items()}}
     return [
         {"word": word, "url": page_url(address.compared(name)), "chosen": name == address.compare}
         for name, word in words.items()

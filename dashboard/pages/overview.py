@@ -18,6 +18,7 @@ from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, by_request
 from dashboard.accounts.guards import broker_or_404, no_such_broker
 from dashboard.accounts.rights import Role, rights_for
+from dashboard.queries.overview.activity import activity_runs
 from dashboard.queries.overview.charts import overview_charts, window_points
 from dashboard.queries.overview.page import counted_brokers, overview
 from dashboard.queries.overview.top_queues import top_queues
@@ -37,6 +38,8 @@ def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpRes
         "page": page,
         "live": page.cells,
         "charts": charts,
+        "activity": activity_runs(rights, broker_id, vhost, page.days) if page.rows else [],
+        "has_several_brokers": len(page.rows) > 1,
         "params": {"broker": broker_id, "vhost": vhost, "range": charts.window.range},
         "broker_id": broker_id,
         "vhost": vhost,

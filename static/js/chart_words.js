@@ -46,8 +46,8 @@ const stock = (value) => (Number.isInteger(value) || Math.abs(value) >= 99.95 ? 
 
 // States are numbers, the worse the higher; brokers/measures/registry.py has the codes.
 const WORDS = {
-  consumer_state: ["idle", "ok", "falling behind", "starved by prefetch", "stalled", "stopped"],
-  lag_source: ["counters", "head's timestamp", "stream offsets", "at least", "about"],
+  consumer_state: ["idle", "ok", "falling behind", "limited by prefetch", "stalled", "no consumers"],
+  lag_source: ["counters", "message timestamp", "stream offsets", "at least", "about"],
 };
 const worded = (words) => (value) => words[Math.round(value)] ?? String(value);
 

@@ -221,7 +221,7 @@ async function fetchPoints(window_) {
         const told = await answer.json();
         if (number === view.asked) receive(told, window_);
       } catch {
-        if (number === view.asked) say("This time range could not be loaded. Choose a range to try again.");
+        if (number === view.asked) say("Could not load this time range. Select a range to try again.");
       }
     }),
   );

@@ -3,6 +3,7 @@
 import { figureOf } from "./chart_figure.js";
 import { shownCharts, shownWindow } from "./charts.js";
 import { plain } from "./chart_words.js";
+import { copyText } from "./copy.js";
 
 const SAID_MS = 2500;
 const LEGEND_ROW = 19;
@@ -23,22 +24,10 @@ function withWindow(link) {
 }
 
 async function copy(event) {
-  const link = event.currentTarget;
-  const address = withWindow(link);
-  if (!navigator.clipboard) {
-    // Copying is for secure origins alone: the link itself then shows what is to be copied, in the address bar.
-    link.href = address;
-    return;
-  }
   event.preventDefault();
+  const link = event.currentTarget;
   const words = link.querySelector("span");
-  try {
-    await navigator.clipboard.writeText(address);
-    words.textContent = "Copied";
-  } catch {
-    location.assign(address);
-    return;
-  }
+  words.textContent = (await copyText(withWindow(link), link)) ? "Copied" : "Copy failed";
   setTimeout(() => {
     words.textContent = "Copy link";
   }, SAID_MS);
@@ -97,7 +86,7 @@ async function picture(button) {
 function title() {
   const { start, end } = shownWindow();
   const zone = chart().zone;
-  const shape = new Intl.DateTimeFormat("en-GB", {
+  const shape = new Intl.DateTimeFormat("en-US", {
     timeZone: zone,
     day: "numeric",
     month: "short",
@@ -105,6 +94,7 @@ function title() {
     hour: "2-digit",
     minute: "2-digit",
     second: "2-digit",
+    hourCycle: "h23",
   });
   return `${shape.format(start)} to ${shape.format(end)} (${zone})`;
 }

@@ -193,7 +193,7 @@ def test_it_says_why_a_figure_is_unknown(page: Page, server: DashboardServer, vh
     unknown = page.locator("#last-s0 .unknown")
     expect(unknown).to_have_text("—")
     unknown.focus()
-    expect(page.locator("#tip")).to_have_text("No data in this window.")
+    expect(page.locator("#tip")).to_have_text("No data for this time range.")
 
 
 def test_it_moves_by_keyboard(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:

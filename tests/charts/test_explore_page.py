@@ -110,7 +110,7 @@ def test_it_says_that_nothing_is_known_of_a_time(viewer: Client) -> None:
     series = text("ready", "queue", polled(), "mine", "orders")
     end = now() - 3_600_000
     query = urlencode([("s", series), ("from", end - 600_000), ("to", end)])
-    assert viewer.get(f"/charts/points?{query}").json()["window"]["says"] == "no data for this time"
+    assert viewer.get(f"/charts/points?{query}").json()["window"]["says"] == "no data for this time range"
 
 
 def test_it_compares_with_the_same_time_yesterday(viewer: Client) -> None:
@@ -140,7 +140,7 @@ def test_it_says_why_nothing_of_a_series_is_known(viewer: Client) -> None:
     page = viewer.get(address("", *shown)).content.decode()
     assert re.findall(r'data-chart-last="\w+" data-why="([^"]*)"', page) == [
         "The broker tells no memory.",
-        "No data in this window.",
+        "No data for this time range.",
     ]
 
 
@@ -148,10 +148,10 @@ def test_it_does_not_call_a_backlog_that_grows_unknown(viewer: Client) -> None:
     series = text("drain_time", "queue", polled(polls=40), "mine", "orders")
     told = viewer.get(address("/points", series, range="5m")).json()
     assert known(told["charts"]["explore"]["values"]["s0"]) == []
-    assert told["window"]["says"] == "no data for this time, or a backlog that never shrinks"
+    assert told["window"]["says"] == "no data for this time range, or the backlog was not shrinking"
     shown = page(viewer, series, range="5m")
     assert '"missing": "never or unknown"' in shown
-    assert "No data in this window, or the backlog never shrinks in it." in shown
+    assert "No data for this time range, or the backlog was not shrinking." in shown
 
 
 def test_a_queue_and_an_exchange_of_one_name_are_told_apart(viewer: Client) -> None:

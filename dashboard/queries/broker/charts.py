@@ -32,7 +32,7 @@ def broker_charts(
 ) -> Charts:
     """Return the charts of a broker's page, with notes in time."""
     vhosts = len(facts.vhost_slots)
-    part = "" if facts.sees_all_vhosts else f", {vhosts} vhost{'' if vhosts == 1 else 's'} of it"
+    part = "" if facts.sees_all_vhosts else f" ({vhosts} vhost{'' if vhosts == 1 else 's'})"
     page_url = reverse("pages:cluster", args=[facts.id])
     if params.get("exchanges"):  # another time range keeps the order of the exchanges
         page_url = with_query(page_url, {"exchanges": params["exchanges"]})

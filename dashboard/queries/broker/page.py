@@ -16,6 +16,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
 from dashboard.queries.broker.exchanges import Exchanges, exchanges
 from dashboard.queries.broker.nodes import HealthLine, health, node_cells
+from dashboard.queries.broker.own_unacked import unacked_while_reading
 from dashboard.queries.broker.publishing import Publishing, publishing
 from dashboard.queries.charts.alert_marks import ChartedObject, fired_marks
 from dashboard.queries.charts.marks import Mark, marks
@@ -138,7 +139,10 @@ def broker_page(
     routed, exchange_cells = exchanges(facts, exchanges_by)
     cells = _head(facts, problems) | _figures(facts) | node_cells(facts) | publishing_cells | exchange_cells
     cells |= problem_cells(problems.active[:_PROBLEMS]) | (how.cells if how else {})
+    own = unacked_while_reading(facts, now_ms)
     for vhost in shown:
+        held = f"{formats.count(own[vhost.name])} held by Warren" if own[vhost.name] else ""
+        cells[f"{vhost_key(facts.id, vhost.slot)}.unacked.own"] = Cell(text=held)
         cells |= _vhost_cells(facts, vhost, by_vhost.get(vhost.name, []))
     fired = fired_marks(rights, [ChartedObject(broker_id, Kind.BROKER)], zone, now_ms)
     return BrokerPage(
@@ -193,7 +197,7 @@ def summary(facts: BrokerFacts) -> str:
         parts[0] += f" on Erlang {facts.erlang}"
     if not facts.sees_all_vhosts:
         vhosts = number_of(len(facts.vhosts), "vhost")
-        return f"{parts[0]}. You can see {vhosts}. All totals cover only what you can see."
+        return f"{parts[0]}. Totals cover the {vhosts} that you can see."
     if facts.nodes:
         parts.append(number_of(len(facts.nodes), "node"))
         uptimes = [node.uptime for node in facts.nodes if not math.isnan(node.uptime)]

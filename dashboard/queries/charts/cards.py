@@ -126,7 +126,7 @@ def charts(
     cards = {
         figure.key: ChartCard(
             figure=figure,
-            label=f"{figure.title} of {of}, {figure.says}",
+            label=f"{figure.title} for {of}, {figure.says}",
             points=points.get(figure.key),
             window=window,
             points_url=points_url,

@@ -48,7 +48,7 @@ def find(
     for source, top in sources:
         broker = facts.get(source.broker_id)
         if broker is None:
-            problems.append(f"There is no broker {source.broker_id}, or none that you may see.")
+            problems.append(f"Broker {source.broker_id} does not exist, or you don’t have access to it.")
         elif source.kind is Kind.BROKER:
             _add_broker(broker, source, readable, problems)
         else:
@@ -56,7 +56,7 @@ def find(
             if slot is None:
                 problems.append(
                     f"{broker.name} has no {source.kind.value} “{visible(source.name or source.vhost)}”"
-                    f"{f' in vhost “{visible(source.vhost)}”' if source.name else ''}, or none that you may see."
+                    f"{f' in vhost “{visible(source.vhost)}”' if source.name else ''} that you have access to."
                 )
                 continue
             subject = Subject(broker.id, source.kind, (slot,), (source.measure,))
@@ -107,7 +107,7 @@ def _add_broker(
         return
     if source.measure not in measures_of(Kind.VHOST):
         word = measures_of(Kind.BROKER)[source.measure].word
-        problems.append(f"{word} is a measure of the whole broker {broker.name}. You can see only some of its vhosts.")
+        problems.append(f"{word} requires access to all of {broker.name}. You can see only some vhosts.")
         return
     slots = tuple(broker.vhost_slots.tolist())
     of = f"{broker.name}, sum over {len(slots)} vhost{'' if len(slots) == 1 else 's'}"

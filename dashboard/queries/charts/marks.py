@@ -107,7 +107,7 @@ def _mark(rights: Rights, note: Annotation, zone: dt.tzinfo, now_ms: int) -> Mar
 
 
 def scope_of(note: Annotation) -> str:
-    """Say what a note is about: `all brokers`, `shop`, `vhost orders of shop`."""
+    """Say what a note is about: `all brokers`, `shop`, `shop / orders`."""
     if note.broker is None:
         return "all brokers"
-    return note.broker.name if note.vhost is None else f"vhost {visible(note.vhost)} of {note.broker.name}"
+    return note.broker.name if note.vhost is None else f"{note.broker.name} / {visible(note.vhost)}"

@@ -69,7 +69,7 @@ def grouped() -> list[tuple[str, list[MeasureStyle]]]:
         by_kinds: dict[str, list[MeasureStyle]] = {}
         for measure in unlisted:
             by_kinds.setdefault(", ".join(f"{owner.value}s" for owner in kinds_with(measure.name)), []).append(measure)
-        groups += [(f"of {words}", measures) for words, measures in by_kinds.items()]
+        groups += [(words.capitalize(), measures) for words, measures in by_kinds.items()]
     return groups
 
 
@@ -123,7 +123,7 @@ def _candidates(
                 continue
             where = f"{visible(vhost)} · {broker.name}" if kind in {Kind.QUEUE, Kind.EXCHANGE} else broker.name
             if kind is Kind.BROKER:
-                where = "whole broker" if broker.sees_all_vhosts else "sum of the vhosts that you can see"
+                where = "whole broker" if broker.sees_all_vhosts else "total of your vhosts"
             yield near, ChartedMeasure(measure, kind, broker.id, vhost, name), word, where
 
 

@@ -88,7 +88,7 @@ def chart_page(rights: Rights, address: ChartAddress, zone: dt.tzinfo, now_ms: i
         sources += [(source, top) for source in ranked if source not in listed]
     if len(sources) > MOST_SERIES:
         top_problems.append(
-            f"A chart has at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
+            f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
         )
     readable, problems = find(rights, facts, sources[:MOST_SERIES])
     lines = lines_of(readable)
@@ -258,7 +258,7 @@ def _words(chart: ChartPage, points: Points) -> str:
     lines = {line.key for line, _ in chart.drawn}
     if all(value is None for key, values in points.points.values.items() if key in lines for value in values):
         never = any(line.measure.missing == NEVER for line, _ in chart.drawn)
-        return "no data for this time, or a backlog that never shrinks" if never else "no data for this time"
+        return "no data for this time range, or the backlog was not shrinking" if never else "no data for this time range"
     words = resolution_words(chart.window.step_ms, points.resolution_ms, chart.cadence_ms)
     before = [values for key, values in points.points.values.items() if key.endswith(":then")]
     if before and all(value is None for values in before for value in values):
@@ -269,10 +269,7 @@ def _words(chart: ChartPage, points: Points) -> str:
 def _step_problem(address: ChartAddress, window: Window) -> str:
     if not address.step_s or address.step_s * 1000 >= window.step_ms:
         return ""
-    span = window.end_ms - window.start_ms
-    points = span // (address.step_s * 1000)
     return (
-        f"A point every {formats.duration(address.step_s)} is not possible here: {points:,} points in "
-        f"{formats.duration(span / 1000)}. A chart has at most {MAX_POINTS} points, and one per poll. This one has a "
-        f"point every {formats.duration(window.step_ms / 1000)}."
+        f"A step of {formats.duration(address.step_s)} is too small. A chart can have at most {MAX_POINTS} points, and "
+        f"one point per poll. Using a step of {formats.duration(window.step_ms / 1000)}."
     )

@@ -9,7 +9,7 @@ from urllib.parse import quote
 from django.urls import reverse
 
 from brokers.series.metrics import Kind
-from dashboard.charts.address import ChartAddress, ChartedMeasure
+from dashboard.charts.address import MOST_SERIES, MOST_TOPS, ChartAddress, ChartedMeasure, Top
 from dashboard.charts.charted_measures import NEVER
 from dashboard.formats import visible
 from dashboard.queries.charts.chart_series import ReadableSeries
@@ -18,8 +18,8 @@ from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.figures.measure_cells import why_measure
 from dashboard.queries.queues.addresses import queue_url, queues_url
 
-_NOTHING = "No data in this window."
-_NEVER = "No data in this window, or the backlog never shrinks in it."
+_NOTHING = "No data for this time range."
+_NEVER = "No data for this time range, or the backlog was not shrinking."
 # So many brokers are offered to begin with.
 _STARTERS = 6
 # So many vhosts of a broker stand in the form of top lists.
@@ -84,6 +84,17 @@ def object_url(series: ReadableSeries) -> str:
     return reverse("pages:broker", args=[source.broker_id])
 
 
+def scope_tops(brokers: Sequence[BrokerFacts], broker: str, vhost: str) -> tuple[Top, ...]:
+    """Return the first chart of a scope: its deepest queues. `broker` is an ID, or empty for all brokers."""
+    selected = [
+        facts
+        for facts in brokers
+        if broker in {"", str(facts.id)} and (not vhost or any(entry.name == vhost for entry in facts.vhosts))
+    ][:MOST_TOPS]
+    number = 5 if len(selected) == 1 else MOST_SERIES // MOST_TOPS
+    return tuple(Top(number, "ready", "max", Kind.QUEUE, facts.id, vhost or None) for facts in selected)
+
+
 def starters(brokers: Sequence[BrokerFacts], address: ChartAddress) -> list[Starter]:
     """Return charts of the brokers that a person sees, to begin with."""
     links = []
@@ -92,7 +103,7 @@ def starters(brokers: Sequence[BrokerFacts], address: ChartAddress) -> list[Star
         chart = ChartAddress(
             tuple(ChartedMeasure(name, Kind.BROKER, broker.id) for name in flow), window=address.window
         )
-        links.append(Starter(f"Flow and backlog of {broker.name}", page_url(chart)))
+        links.append(Starter(f"Rates and backlog on {broker.name}", page_url(chart)))
     return links
 
 
@@ -101,9 +112,9 @@ def top_places(brokers: Sequence[BrokerFacts]) -> list[tuple[str, list[tuple[str
     groups = []
     for broker in brokers:
         kinds = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, *((Kind.NODE,) if broker.sees_all_vhosts else ()))
-        places = [(f"{kind.value}s of {broker.name}", f"{kind.value}:{broker.id}") for kind in kinds]
+        places = [(f"All {kind.value}s on {broker.name}", f"{kind.value}:{broker.id}") for kind in kinds]
         for vhost in broker.vhosts[:_PLACES]:
             place = f"{broker.id}:{quote(vhost.name, safe='')}"
-            places += [(f"{kind.value}s of vhost {visible(vhost.name)}", f"{kind.value}:{place}") for kind in kinds[:2]]
+            places += [(f"{kind.value.capitalize()}s in {visible(vhost.name)}", f"{kind.value}:{place}") for kind in kinds[:2]]
         groups.append((broker.name, places))
     return groups

@@ -22,13 +22,13 @@ def sources_of(
     """Return the series of a top list, the highest first, or why there are none."""
     broker = facts.get(top_list.broker_id)
     if broker is None:
-        return [], f"There is no broker {top_list.broker_id}, or none that you may see."
+        return [], f"Broker {top_list.broker_id} does not exist, or you don’t have access to it."
     slots = _slots(rights, broker, top_list)
     # A broker's own slots are ranked without being named: a hundred thousand of them would be a long list.
     everything = broker.sees_all_vhosts and top_list.vhost is None
     if not everything and not slots:
         where = f" in vhost “{visible(top_list.vhost)}”" if top_list.vhost is not None else ""
-        return [], f"{broker.name} has no {top_list.kind.value}s{where}, or none that you may see."
+        return [], f"{broker.name} has no {top_list.kind.value}s{where} that you have access to."
     ranked = top(
         broker.id,
         top_list.kind,
@@ -42,7 +42,7 @@ def sources_of(
     if not ranked:
         return (
             [],
-            f"{words(top_list, broker.name, window, sees_all_vhosts=broker.sees_all_vhosts)}: no data in this window.",
+            f"{words(top_list, broker.name, window, sees_all_vhosts=broker.sees_all_vhosts)}: no data for this time range.",
         )
     rows = BrokerObject.objects.filter(
         broker_id=broker.id, kind=top_list.kind.value, slot__in=[entry.slot for entry in ranked]
@@ -59,14 +59,14 @@ def sources_of(
 
 
 def words(top_list: Top, broker: str, window: Window, *, sees_all_vhosts: bool = True) -> str:
-    """Say what a top list has: `Top 10 queues of vhost shop on eu by Ready, average of 1 h`."""
+    """Say what a top list has: `Top 10 queues in shop on eu by Ready (average over 1 h)`."""
     kind = top_list.kind.value if top_list.number == 1 else f"{top_list.kind.value}s"
-    of = f"vhost {visible(top_list.vhost)} on {broker}" if top_list.vhost is not None else broker
+    of = f"in {visible(top_list.vhost)} on {broker}" if top_list.vhost is not None else f"on {broker}"
     if not sees_all_vhosts and top_list.vhost is None:
-        kind, of = f"{kind} that you can see", broker
+        kind = f"{kind} that you can see"
     word = measures_of(top_list.kind)[top_list.measure].word
     span = RANGES[window.range][0] if window.range else formats.duration((window.end_ms - window.start_ms) / 1000)
-    return f"Top {top_list.number} {kind} of {of} by {word}, {BYS[top_list.by]} of {span}"
+    return f"Top {top_list.number} {kind} {of} by {word} ({BYS[top_list.by]} over {span})"
 
 
 def _slots(rights: Rights, broker: BrokerFacts, top_list: Top) -> list[int]:

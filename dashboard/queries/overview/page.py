@@ -13,6 +13,7 @@ from dashboard.cells import Cell, Cells, ChartPoints, View, shape_of
 from dashboard.queries.charts.alert_marks import ChartedObject, fired_marks
 from dashboard.queries.charts.marks import Mark, marks
 from dashboard.queries.figures.facts import BrokerFacts
+from dashboard.queries.overview.activity import activity_version
 from dashboard.queries.overview.broker_rows import BrokerRow, broker_cells, broker_row
 from dashboard.queries.overview.headline_values import headline_cells
 from dashboard.queries.overview.timeline import Day, recent_events
@@ -34,6 +35,7 @@ class Overview:
     counted: tuple[BrokerFacts, ...]
     top: TopQueues
     days: tuple[Day, ...]
+    activity_version: object
     marks: tuple[Mark, ...]
     cells: Cells
 
@@ -45,7 +47,8 @@ class Overview:
     def view(self, charts: dict[str, ChartPoints] | None = None) -> View:
         """Return what a live subscription gets."""
         problems = [problem.shape for problem in self.top_problems], self.problems.count
-        shape = shape_of(self.rows, problems, self.days, self.marks, len(self.top.depth), len(self.top.lag))
+        activity = self.days, self.activity_version
+        shape = shape_of(self.rows, problems, activity, self.marks, len(self.top.depth), len(self.top.lag))
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
         return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape)
 
@@ -77,6 +80,7 @@ def overview(
         counted=counted,
         top=top,
         days=recent_events(rights, ids, zone, now_ms),
+        activity_version=activity_version(ids, vhost),
         marks=(
             *marks(rights, [(one, vhost or None) for one in ids], zone, now_ms),
             *fired_marks(rights, [ChartedObject(one, Kind.BROKER) for one in ids], zone, now_ms),

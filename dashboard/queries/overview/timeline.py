@@ -1,4 +1,4 @@
-"""What happened on the brokers, newest first and by day: the timeline of fleet and broker page."""
+"""Broker events such as outages, alarms and restarts, newest first and by day."""
 
 from __future__ import annotations
 
@@ -31,11 +31,6 @@ class TimelineEvent:
     detail: str
 
     @property
-    def rest(self) -> str:
-        """The sentence behind the broker's name, where that stands before it already."""
-        return self.sentence.removeprefix(f"{self.broker} ")
-
-    @property
     def clock(self) -> str:
         """Hours and minutes in the viewer's zone."""
         return f"{self.at:%H:%M}"
@@ -55,7 +50,7 @@ class Day:
 
 
 def recent_events(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, now_ms: int) -> tuple[Day, ...]:
-    """Return the newest events of those brokers whose whole the person sees, by day. One query, none for nobody."""
+    """Return the newest events by day. Members who are limited to some vhosts of a broker don't get its events."""
     visible_ids = [broker_id for broker_id in broker_ids if rights.sees_whole(broker_id)]
     if not visible_ids:
         return ()
@@ -80,7 +75,7 @@ def recent_events(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, no
 
 
 def renamed(kind: str, sentence: str, broker: str) -> str:
-    """Return the sentence of an event with the broker's name of now: it was written with the name of then."""
+    """Return an event's message with the broker's current name."""
     after = _AFTER_NAME.get(kind, "")
     return f"{broker}{after}{sentence.partition(after)[2]}" if after and after in sentence else sentence
 
