@@ -105,16 +105,21 @@ function axisOf(figure, points, window_, right) {
   return axisFor(right ? figure.right : figure.axis, top, right ? figure.right_floor : figure.floor, bottom);
 }
 
-/** Return an axis of a kind with round ticks (niceAxis) and their texts: lag is in seconds, from 10 h up in hours. */
+const TIME_UNITS = [
+  { from: 10_800, seconds: 3600, name: "h" },
+  { from: 180, seconds: 60, name: "min" },
+];
+
+/** Return an axis of a kind with round ticks (niceAxis) and their texts: lag is in seconds, minutes or hours. */
 export function axisFor(kind, top, floor, bottom = 0) {
-  const inHours = kind === "seconds" && Math.max(top, -bottom) >= 36000;
+  const time = kind === "seconds" && TIME_UNITS.find(({ from }) => Math.max(top, -bottom) >= from);
   // Sizes have round ticks in their own unit: of bytes, 2,000,000 would read as 1.9 MiB.
   const powers =
     kind === "bytes" ? Math.max(0, Math.min(4, Math.floor(Math.log2(Math.max(top, -bottom, floor, 1)) / 10))) : 0;
-  const unit = inHours ? 3600 : 1024 ** powers;
+  const unit = time ? time.seconds : 1024 ** powers;
   const axis = niceAxis(top / unit, floor / unit, bottom / unit);
   const shape = TICKS[kind] ?? short;
-  const texts = axis.ticks.map((tick) => (inHours ? `${tick.toLocaleString("en-US")} h` : shape(tick * unit)));
+  const texts = axis.ticks.map((tick) => (time ? `${tick.toLocaleString("en-US")} ${time.name}` : shape(tick * unit)));
   return { start: axis.start * unit, end: axis.end * unit, ticks: axis.ticks.map((tick) => tick * unit), texts };
 }
 

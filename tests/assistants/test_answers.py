@@ -108,7 +108,7 @@ def test_problems_names_and_alerts_are_those_of_the_vhosts_that_the_person_sees(
         assert limited.ask("find_by_name", text="theirs") == "Nothing has such a name."
         hidden = limited.refusal("failed_messages", broker="shop", vhost="theirs", queue="work")
     link = f"{ORIGIN}/brokers/{broker.pk}/queue?vhost=mine&name=work"
-    assert "no consumer" in attention
+    assert "No consumers: work" in attention
     assert link in attention
     assert f"Queues: 1\n- work (mine, shop) {link}" in found
     assert "- warning: Many wait." in alerts

@@ -218,20 +218,22 @@ def test_it_fits_a_phone_and_a_resized_window(
     )
     assert page.evaluate(wide)
     page.set_viewport_size({"width": 360, "height": 740})
-    page.goto(f"{server.url}/brokers/1")
-    page.wait_for_selector("[data-chart=churn] .main-svg")
+    page.goto(f"{server.url}/brokers/1/cluster")
+    page.wait_for_selector("[data-chart=flow] .main-svg")
     # The table beside each chart, for whoever hears the page, is wider than a phone.
     page.wait_for_selector(".plot__t tbody tr", state="attached")
     assert page.evaluate(wide)
 
 
-def test_it_charts_the_broker(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
-    opened(page, server, vhost)
-    page.goto(f"{server.url}/brokers/1?range=15m")
-    for name in ("flow", "waiting", "churn"):
+def test_overview_charts_follow_the_top_queue(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
+    sign_in_page(page, server)
+    page.goto(f"{server.url}/brokers/1?{urlencode({'vhost': vhost, 'range': '15m'})}")
+    for name in ("depth", "lag", "confirms"):
         page.wait_for_selector(f"[data-chart={name}] .main-svg")
+    channel.queue_declare("backlog", durable=True)
+    for _ in range(7):
+        channel.basic_publish("", "backlog", b"x")
     page.wait_for_function(
-        "() => document.querySelector('[data-chart=flow]').data.find((one) => one.name === 'confirm')"
-        "?.y.some((one) => one !== null)",
+        "() => document.querySelector('[data-chart=depth]').data.find((one) => one.name === 'backlog')?.y.includes(7)",
         timeout=SLOW_MS,
     )

@@ -175,7 +175,7 @@ def test_a_zoom_outlives_another_series_a_comparison_and_a_note(
     page.get_by_role("link", name="Yesterday").click()
     page.wait_for_url("**compare=day**")
     assert kept()
-    page.get_by_text("Write a note").press("Enter")
+    page.get_by_text("Add note").press("Enter")
     # A note is on what the chart shows.
     proposed = page.evaluate("() => Date.parse(`${document.getElementById('f-note-at').value}Z`)")
     assert proposed // 1000 == int(window["from"][0]) // 1000
@@ -183,7 +183,7 @@ def test_a_zoom_outlives_another_series_a_comparison_and_a_note(
     page.keyboard.press("Enter")
     expect(page.locator("#notes")).to_contain_text("looked at closely")
     assert kept()
-    page.get_by_role("button", name="Remove the note").first.click()
+    page.get_by_role("button", name="Remove note").first.click()
     expect(page.locator("#notes")).not_to_contain_text("looked at closely")
     assert kept()
 
@@ -215,8 +215,8 @@ def test_notes_are_written_and_read_on_the_charts(
 ) -> None:
     note = f"deployed {vhost} <img src=x>"
     opened(page, server, vhost, series("ready", vhost, "orders"), ("range", "5m"))
-    page.get_by_text("Write a note").press("Enter")
-    page.locator("#f-note-scope").select_option(label=f"vhost {vhost} of shop")
+    page.get_by_text("Add note").press("Enter")
+    page.locator("#f-note-scope").select_option(label=f"shop / {vhost}")
     page.locator("#f-note-text").fill(note)
     page.keyboard.press("Enter")
     expect(page.locator("#notes")).to_contain_text(note)
@@ -232,7 +232,7 @@ def test_notes_are_written_and_read_on_the_charts(
     other.goto(page.url)
     other.locator("[data-chart-explore]").first.click()
     other.wait_for_selector(f"{PLOT} .main-svg")
-    other.get_by_role("button", name="Remove the note").first.click()
+    other.get_by_role("button", name="Remove note").first.click()
     expect(other.locator("#notes")).not_to_contain_text(note)
     # A page that somebody else looks at takes it away as well, by itself.
     expect(page.locator(".plot-mark")).to_have_count(0, timeout=SLOW_MS)

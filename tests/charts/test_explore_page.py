@@ -121,7 +121,7 @@ def test_it_compares_with_the_same_time_yesterday(viewer: Client) -> None:
     assert known(told["values"]["s0"])[-1] == 16
     assert known(told["values"]["s0:then"])[-1] == 511
     shown = page(viewer, series, range="5m", compare="day")
-    assert "the same time yesterday" in shown
+    assert "Same time yesterday" in shown
 
 
 def test_it_draws_two_units_and_says_that_a_third_does_not_fit(viewer: Client) -> None:
@@ -129,7 +129,7 @@ def test_it_draws_two_units_and_says_that_a_third_does_not_fit(viewer: Client) -
     queue = ("queue", broker, "mine", "orders")
     series = [text(measure, *queue) for measure in ("ready", "memory", "publish_rate", "unacked")]
     shown = page(viewer, *series, range="5m")
-    assert "A chart has two axes, here messages and bytes. 1 series in messages per second is not drawn" in shown
+    assert "1 series (messages per second) is not shown, because both axes are in use (messages and bytes)" in shown
     assert set(points(viewer, *series, range="5m")["values"]) == {"s0", "s1", "s3"}
 
 
@@ -180,7 +180,7 @@ def test_a_person_sees_sums_over_their_vhosts_and_nothing_else() -> None:
     shown = page(client, *hidden, range="5m", q="secret")
     assert "7654321" not in shown
     assert "7,654,321" not in shown
-    assert "Connections is a measure of the whole broker shop. You can see only some of its vhosts." in shown
+    assert "Connections requires access to all of shop." in shown
     assert points(client, *hidden, range="5m")["values"] == {}
     lines = client.get(address("/csv", *hidden, range="5m")).content.decode().splitlines()
     assert lines == ["time"]
@@ -195,7 +195,7 @@ def test_it_answers_alike_for_what_is_hidden_and_what_is_not_there() -> None:
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     hidden = page(client, text("ready", "queue", broker, "theirs", "secret"))
     absent = page(client, text("ready", "queue", broker, "theirs", "secreT"))
-    assert "has no queue “secret” in vhost “theirs”, or none that you may see." in hidden
+    assert "has no queue “secret” in vhost “theirs” that you have access to." in hidden
     plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-now="\d+"')
     assert plain.sub("", hidden).replace("secret", "secreT") == plain.sub("", absent)
 
@@ -203,12 +203,12 @@ def test_it_answers_alike_for_what_is_hidden_and_what_is_not_there() -> None:
 @all_cases(
     ("params", "says"),
     [
-        ({"s": "nonsense:queue:1::x"}, "A queue has no measure “nonsense”."),
-        ({"s": "ready:queue:999::x"}, "There is no broker 999, or none that you may see."),
-        ({"s": "<script>alert(1)</script>"}, "can't be read"),
-        ({"from": "1790000000000", "to": "1780000000000"}, "The window ends before it begins"),
-        ({"range": "1y", "step": "1"}, "A point every 1 s is not possible here: 31,"),
-        ({"top": "10:ready:mean:queue:999"}, "There is no broker 999"),
+        ({"s": "nonsense:queue:1::x"}, "A queue has no metric “nonsense”."),
+        ({"s": "ready:queue:999::x"}, "Broker 999 does not exist"),
+        ({"s": "<script>alert(1)</script>"}, "Invalid series"),
+        ({"from": "1790000000000", "to": "1780000000000"}, "The time range ends before it starts"),
+        ({"range": "1y", "step": "1"}, "A step of 1 s is too small."),
+        ({"top": "10:ready:mean:queue:999"}, "Broker 999 does not exist"),
         ({"top_of": "queue:999", "top_n": "50", "top_measure": "ready", "top_by": "mean"}, "1 to 10 series"),
     ],
 )
@@ -222,19 +222,19 @@ def test_it_says_what_can_not_be_shown(viewer: Client, params: dict[str, str], s
 def test_it_takes_top_lists_for_series(viewer: Client) -> None:
     broker = polled()
     shown = page(viewer, top=f"2:ready:mean:queue:{broker.pk}", range="5m")
-    assert "Top 2 queues of shop by Ready, average of 5 min" in shown
+    assert "Top 2 queues on shop by Ready (average over 5 min)" in shown
     assert shown.index(">secret<") < shown.index(">orders<")
     assert 'data-ranked="yes"' in shown
     # The ranking is that of the page's opening; the page says so, and how to have it anew.
     assert re.search(r"ranked at \d\d:\d\d:\d\d", shown)
     again = urlencode({"top": f"2:ready:mean:queue:{broker.pk}", "range": "5m"}, safe=":")
-    assert f'href="?{again}">Rank again</a>' in urllib.parse.unquote(shown)
+    assert f'href="?{again}">Update ranking</a>' in urllib.parse.unquote(shown)
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     limited = page(client, top=f"5:ready:max:queue:{broker.pk}", range="5m")
     assert "secret" not in limited
     assert limited.index(">orders<") < limited.index(f">{HOSTILE}<")
     hidden = page(client, top=f"5:ready:max:queue:{broker.pk}:theirs", range="5m")
-    assert "shop has no queues in vhost “theirs”, or none that you may see." in hidden
+    assert "shop has no queues in vhost “theirs” that you have access to." in hidden
 
 
 def test_it_adds_a_top_list_by_its_form(viewer: Client) -> None:
@@ -326,7 +326,7 @@ def test_it_finds_objects_by_what_is_typed(viewer: Client) -> None:
     both = urlencode([("s", drawn), ("s", text("memory", "queue", broker, "mine", "orders"))])
     assert f'href="/charts?{both}"' in picked
     again = html.unescape(viewer.get(address("/pick", drawn, q="orders", measure="ready")).content.decode())
-    assert "on the chart" in again
+    assert "already added" in again
     every = html.unescape(viewer.get("/charts/pick?measure=ready").content.decode())
     kinds = re.findall(r">(broker|vhost|node|exchange|queue) · ", every)
     assert kinds == sorted(kinds, key=["broker", "vhost", "node", "exchange", "queue"].index)
@@ -351,22 +351,30 @@ def test_it_leads_from_a_queues_chart_to_the_same_view(viewer: Client) -> None:
 
 def test_a_viewer_is_offered_no_form(viewer: Client) -> None:
     broker = polled()
-    assert "Write a note" not in page(viewer, text("ready", "queue", broker, "mine", "orders"))
+    assert "Add note" not in page(viewer, text("ready", "queue", broker, "mine", "orders"))
 
 
 def test_it_begins_empty(viewer: Client) -> None:
     broker = polled()
     shown = page(viewer)
     assert "Empty chart" in shown
-    assert "Flow and backlog of shop" in shown
+    assert "Rates and backlog on shop" in shown
     assert text("publish_rate", "broker", broker).replace(":", "%3A") in shown
     assert "plotly" not in shown
     nobody = page(signed_in(make_user("n")))
     assert "You may not see any broker yet" in nobody
-    assert "Add a series" not in nobody
+    assert "Add series" not in nobody
 
 
 def test_it_leads_to_the_first_broker_where_there_is_none() -> None:
     administrator = signed_in(make_user("a", Role.ADMINISTRATOR))
     for shown in (page(administrator), administrator.get("/settings/collector").content.decode()):
         assert "/settings/brokers/add" in shown
+
+
+def test_scope_opens_a_chart_of_its_deepest_queues(viewer: Client) -> None:
+    broker = polled()
+    answer = viewer.get(f"/charts?broker={broker.pk}&vhost=mine&range=5m", follow=True)
+    assert "Top 5 queues in mine on shop by Ready" in answer.content.decode()
+    for unknown in ("broker=x", "vhost=missing"):
+        assert viewer.get(f"/charts?{unknown}").headers["Location"] == "/charts"

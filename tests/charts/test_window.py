@@ -57,12 +57,12 @@ def test_it_spans_all_that_is_stored() -> None:
 @all_cases(
     ("params", "says"),
     [
-        ({"range": "<script>"}, "no such range"),
-        ({"from": "10"}, "no window"),
-        ({"from": "20", "to": "10"}, "ends before it begins"),
-        ({"from": "x", "to": "10"}, "no window"),
-        ({"from": str(NOW + 1), "to": str(NOW + 99)}, "not begun yet"),
-        ({"from": "1" * 30, "to": "2" * 30}, "no window"),
+        ({"range": "<script>"}, "Unknown time range"),
+        ({"from": "10"}, "Invalid time range"),
+        ({"from": "20", "to": "10"}, "ends before it starts"),
+        ({"from": "x", "to": "10"}, "Invalid time range"),
+        ({"from": str(NOW + 1), "to": str(NOW + 99)}, "in the future"),
+        ({"from": "1" * 30, "to": "2" * 30}, "Invalid time range"),
     ],
 )
 def test_it_says_where_an_address_makes_no_sense(params: dict[str, str], says: str) -> None:

@@ -1,4 +1,4 @@
-"""The fleet's page in a real browser: its table fits into its card, and it leads to who is at fault."""
+"""Overview in a real browser: it leads to the consumer that stalls a queue."""
 
 from __future__ import annotations
 
@@ -24,19 +24,6 @@ def server(any_broker: TestBroker, make_dashboard: Callable[..., DashboardServer
     started = make_dashboard(brokers=(f"{any_broker.management_url}#shop-production-eu",))
     yield started
     started.stop()
-
-
-def test_no_column_is_pushed_out_of_sight(new_context: Callable[..., BrowserContext], server: DashboardServer) -> None:
-    page = new_context().new_page()
-    sign_in_page(page, server)
-    expect(page.locator("main table")).to_contain_text("RabbitMQ", timeout=SLOW_MS)
-    table = page.locator(".tw[aria-label=Brokers]")
-    for width in (1081, 1279, 1366, 1440, 1639, 1700, 1859, 1900, 1920, 2560):
-        page.set_viewport_size({"width": width, "height": 900})
-        assert table.evaluate("one => one.scrollWidth - one.clientWidth") <= 1, width
-        version = table.locator(".sub").first
-        assert version.evaluate("one => one.scrollWidth <= one.clientWidth"), width
-    expect(page.get_by_role("columnheader", name="Memory to limit")).to_be_visible()
 
 
 @pytest.fixture
@@ -75,9 +62,9 @@ def test_two_steps_by_keyboard_lead_to_the_consumer_that_stalls_a_queue(
 ) -> None:
     page = new_context().new_page()
     sign_in_page(page, server)
-    need = page.locator(".note").filter(has=page.get_by_role("link", name=stalled, exact=True))
-    expect(need).to_contain_text("is stalled", timeout=SLOW_MS)
-    tab_to(page, stalled)
+    page.goto(f"{server.url}/?vhost={vhost}")
+    expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=SLOW_MS)
+    tab_to(page, "Stalled")
     page.keyboard.press("Enter")
     says = "nightly-mailer from 127.0.0.1 holds 20 of 20 messages and acknowledges none."
     expect(page.locator("#at-fault")).to_contain_text(says, timeout=SLOW_MS)

@@ -223,7 +223,7 @@ async def test_it_turns_a_broker_unreachable_that_writes_no_snapshot() -> None:
     state = f"b.{broker.pk}.state"
     socket = await socket_of(await viewer())
     await socket.subscribe("fleet")
-    assert (await socket.hear())["cells"][state]["text"] == "Quiet"
+    assert (await socket.hear())["cells"][state]["text"] == "No problems"
 
     @sync_to_async
     def fail() -> None:

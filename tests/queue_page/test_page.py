@@ -265,11 +265,11 @@ def test_it_survives_any_query(query: str) -> None:
 
 def test_it_sums_a_brokers_charts_over_the_vhosts_that_a_person_sees() -> None:
     broker = polled()
-    whole = signed_in(make_user("a", Role.VIEWER)).get(f"/brokers/{broker.pk}/points?range=5m").json()
+    whole = signed_in(make_user("a", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster/points?range=5m").json()
     assert whole["charts"]["waiting"]["values"]["ready"][-1] == 7_654_321
     assert "churn" in whole["charts"]
     limited = (
-        signed_in(make_user("v", (Role.VIEWER, broker, "mine"))).get(f"/brokers/{broker.pk}/points?range=5m").json()
+        signed_in(make_user("v", (Role.VIEWER, broker, "mine"))).get(f"/brokers/{broker.pk}/cluster/points?range=5m").json()
     )
     assert limited["charts"]["waiting"]["values"]["ready"][-1] == 7
     assert "churn" not in limited["charts"]
@@ -277,7 +277,7 @@ def test_it_sums_a_brokers_charts_over_the_vhosts_that_a_person_sees() -> None:
     assert "7654321" not in json.dumps(limited)
     nothing = (
         signed_in(make_user("n", (Role.VIEWER, broker, "none-such")))
-        .get(f"/brokers/{broker.pk}/points?range=5m")
+        .get(f"/brokers/{broker.pk}/cluster/points?range=5m")
         .json()
     )
     assert nothing["charts"]["waiting"]["times"] == []
@@ -285,9 +285,8 @@ def test_it_sums_a_brokers_charts_over_the_vhosts_that_a_person_sees() -> None:
 
 def test_it_charts_a_broker_on_its_page() -> None:
     broker = polled()
-    page = signed_in(make_user("a", Role.VIEWER)).get(f"/brokers/{broker.pk}?range=5m").content.decode()
+    page = signed_in(make_user("a", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster?range=5m").content.decode()
     assert data_of(page, "waiting")["points"]["values"]["ready"][-1] == 7_654_321
-    assert data_of(page, "churn")
 
 
 def test_a_stream_shows_who_reads_it_by_group_and_how_far_behind() -> None:

@@ -61,7 +61,7 @@ def read_at(page: str) -> dict[str, str]:
     [
         ("/queues?cols=ready,consumers,publish", {"consumers", "publish"}),
         ("queue", {"consumers", "publish"}),
-        ("broker", {"publish", "publish_rate", "confirm_rate", "return_rate", "in", "confirm", "gap", "returned"}),
+        ("broker", {"publish_rate", "confirm_rate", "return_rate", "in", "confirm", "gap", "returned"}),
         ("/", {"publish"}),
     ],
 )
@@ -71,7 +71,7 @@ def test_says_when_it_was_read(address: str, told: set[str]) -> None:
     client.force_login(make_user(None, Role.VIEWER))
     named = {
         "queue": f"/brokers/{broker.id}/queue?{urlencode({'vhost': '/', 'name': 'orders'})}",
-        "broker": f"/brokers/{broker.id}",
+        "broker": f"/brokers/{broker.id}/cluster",
     }
 
     page = client.get(named.get(address, address)).content.decode()
@@ -92,7 +92,7 @@ def test_what_is_known_or_held_is_not_listed_as_unknown() -> None:
     client = Client()
     client.force_login(make_user(None, Role.ADMINISTRATOR))
 
-    for address in (f"/brokers/{broker.id}", "/settings/collector"):
+    for address in (f"/brokers/{broker.id}/cluster", "/settings/collector"):
         page = client.get(address).content.decode()
         assert "<b>queue: memory</b>: not told" in page
         assert "not due" not in page

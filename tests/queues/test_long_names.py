@@ -15,7 +15,7 @@ ESCAPED = LONG.replace("<", "&lt;").replace(">", "&gt;")
 CUT = f'<bdi class="cut" data-tip="{ESCAPED}" tabindex="0">{ESCAPED}</bdi>'
 
 
-@pytest.mark.parametrize("address", ["/queues", "/brokers/{}"])
+@pytest.mark.parametrize("address", ["/queues", "/brokers/{}/cluster"])
 def test_it_is_cut_off_and_whole_in_its_tip(address: str) -> None:
     broker = make_broker("shop")
     append_snapshot(

@@ -35,12 +35,12 @@ def test_the_first_page_leads_to_the_culprit(server: DashboardServer, page: Page
     for _ in range(50):
         shop.channel.basic_publish("orders", "order.created", b"{}")
     sign_in_page(page, server)
-    problem = page.locator("#needs").locator(".note", has_text=vhost)
+    problem = page.locator("#needs").locator("li", has_text=vhost)
     for _ in range(POLLED_MS // 1000):
         if problem.count():
             break
         page.wait_for_timeout(1000)
         page.reload()
-    expect(problem).to_contain_text("no consumer")
+    expect(problem).to_contain_text("No consumers")
     problem.get_by_role("link").first.click()
     expect(page.locator("h1")).to_contain_text("work")

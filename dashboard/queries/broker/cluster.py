@@ -50,6 +50,8 @@ def cluster_page(broker: Broker) -> ClusterPage:
     """Ask a broker. Raises BrokerError and SealedError."""
     api = _as_watcher(broker)
     checks = [(title, check) for address, title in HEALTH_CHECKS.items() if (check := api.health_check(address))]
+    # The live Health card already shows that there are no alarms.
+    checks = [(title, check) for title, check in checks if title != HEALTH_CHECKS["alarms"] or check.status != "ok"]
     checks.sort(key=lambda item: item[1].status == "ok")
     return ClusterPage(api.nodes(), api.overview().node or "", checks, _features(broker))
 

@@ -16,6 +16,8 @@ from dashboard.queries.figures.measure_cells import lag_cell
 from dashboard.queries.overview.top_queues import DEPTH, LAG, Candidates, TopQueue, TopQueues
 from dashboard.queries.queues.addresses import queue_url
 
+_NOTABLE_SHARE = 0.01
+
 
 def headline_cells(all_facts: Sequence[BrokerFacts], top: TopQueues) -> Cells:
     """Return the cells of the three chart cards."""
@@ -74,7 +76,12 @@ def _confirms(fresh: Sequence[BrokerFacts], why: str) -> Cells:
     else:
         # The two rates are read a moment apart, so their ratio can exceed 1.
         share = cell_of.percent(float(np.minimum(confirmed / published, 1.0)), why)
-        detail = f"confirmed, {formats.per_second(unroutable)} unroutable" if unroutable > 0 else "confirmed"
+        opted_out = 1 - total(fresh, "received_confirm_rate") / published
+        detail = "of published messages confirmed"
+        if unroutable > 0:
+            detail = f"confirmed, {formats.per_second(unroutable)} unroutable"
+        elif opted_out >= _NOTABLE_SHARE:
+            detail = f"confirmed, {formats.percent(opted_out)} sent without confirms"
     return {
         "page.confirms": share,
         "page.confirms.detail": Cell(text=detail),
