@@ -10,7 +10,6 @@ import numpy as np
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, ChartPoints, View, shape_of
-from dashboard.queries.charts.alert_marks import ChartedObject, fired_marks
 from dashboard.queries.charts.marks import Mark, marks
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.overview.activity import activity_version
@@ -81,10 +80,7 @@ def overview(
         top=top,
         days=recent_events(rights, ids, zone, now_ms),
         activity_version=activity_version(ids, vhost),
-        marks=(
-            *marks(rights, [(one, vhost or None) for one in ids], zone, now_ms),
-            *fired_marks(rights, [ChartedObject(one, Kind.BROKER) for one in ids], zone, now_ms),
-        ),
+        marks=marks(rights, [(one, vhost or None) for one in ids], zone, now_ms),
         cells=cells,
     )
 

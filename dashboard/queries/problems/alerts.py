@@ -17,7 +17,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import Cells
 from dashboard.queries.alerts.firing import Card, cards
 from dashboard.queries.alerts.open_alerts import MOST, OpenAlert, Standing, firing, read
-from dashboard.queries.alerts.visible_alerts import sees, vhost_of
+from dashboard.queries.alerts.visible_alerts import FIRING, sees, vhost_of
 from dashboard.queries.problems.rows import OpenProblem, from_alert
 
 # An alert storm takes long to group. Until an alert changes, live updates spend at most this share of the time on it.
@@ -41,7 +41,10 @@ def alert_rows(
     rights: Rights, brokers: Mapping[int, Broker], vhost: str | None, now_ms: int, *, queue: str | None = None
 ) -> AlertRows:
     """Return the alerts in a vhost and those of the whole broker, or with `queue` only the alerts of that queue."""
-    pending = Alert.objects.filter(broker_id__in=list(brokers), state=AlertPhase.PENDING).order_by("pk")[:MOST]
+    of_brokers = Alert.objects.filter(broker_id__in=list(brokers))
+    if not of_brokers.filter(state__in=(*FIRING, AlertPhase.PENDING)).exists():
+        return AlertRows((), (), {})
+    pending = of_brokers.filter(state=AlertPhase.PENDING).order_by("pk")[:MOST]
     alerts = firing(rights, brokers, now_ms)
     alerts += [OpenAlert(alert, Standing.PENDING) for alert in read(pending, brokers) if sees(rights, alert)]
     if vhost:
