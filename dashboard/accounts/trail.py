@@ -34,6 +34,13 @@ OUTCOMES = {
     ActOutcome.UNKNOWN.value: "Outcome unknown",
     DOUBT: "Interrupted",
 }
+# The entries that record no change.
+NO_CHANGE = Q(
+    action__in=(
+        *("user.sign_in", "user.sign_out", "letters.look", "letters.dry_run", "aliveness_test"),
+        *("broker.test", "broker.poll_now", "channel.test"),
+    )
+) | (Q(action="letters.export") & ~Q(intent__has_key="take"))
 _HAS_UNDO = Exists(AuditStep.objects.filter(entry=OuterRef("pk")).exclude(sealed_undo=b""))
 _REPLAY = Subquery(Job.objects.filter(audit_id=OuterRef("pk"), kind=REPLAY).values("pk")[:1])
 _HAS_LIVE_JOB = Exists(Job.objects.filter(audit_id=OuterRef("pk"), state__in=LIVE))

@@ -1,4 +1,4 @@
-"""What a person is told where a broker fails or refuses something."""
+"""The error messages that users see when a broker fails or rejects a request."""
 
 from __future__ import annotations
 
@@ -7,29 +7,28 @@ from contextlib import contextmanager
 
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, PermissionRefusedError, RejectedError
 from brokers.rabbitmq.operations.calls import OutcomeUnknownError
+from brokers.rabbitmq.operations.missing_end import MissingEndError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError
 from dashboard.accounts.rights import Rights
 
 
 def explain(rights: Rights, broker: Broker, error: BrokerError) -> str:
-    """Return what went wrong. Whoever sees only some vhosts of the broker is not told its addresses."""
-    if rights.sees_whole(broker.pk) or isinstance(error, OutcomeUnknownError):
+    """Return what went wrong. A user who sees only some vhosts is not shown the broker's URLs."""
+    if rights.sees_whole(broker.pk) or isinstance(error, OutcomeUnknownError | MissingEndError):
         return f"{error.sentence} {error.remedy}"
     if isinstance(error, RejectedError):
-        return f"{broker.name} refused this: {error.reason.rstrip('.')}. {error.remedy}"
+        return f"{broker.name} rejected the request: {error.reason.rstrip('.')}. {error.remedy}"
     if isinstance(error, PermissionRefusedError):
         return f"{broker.name} refused {error.reason} Ask the broker's administrator to grant it."
     if isinstance(error, NotFoundError):
-        return f"{broker.name} does not have that. It may have been deleted meanwhile."
-    return (
-        f"{broker.name} refused this, or can't be reached. Whoever administers it finds the reason in the audit trail."
-    )
+        return f"The object was not found on {broker.name}. It may have been deleted."
+    return f"{broker.name} rejected the request or is unreachable. An administrator can see why in the audit log."
 
 
 @contextmanager
 def as_refusal(rights: Rights, broker: Broker) -> Iterator[None]:
-    """Turn a BrokerError into an ActRefusedError with the sentence that this person may read."""
+    """Turn a BrokerError into an ActRefusedError with a message that this user may read."""
     try:
         yield
     except BrokerError as error:

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from html import unescape
 from typing import Any, Final
 
-from django.db.models import Q
 from django.urls import reverse
 from django.utils import timezone
 from django.utils.html import strip_tags
@@ -26,7 +25,7 @@ from brokers.messages.look_plan import Method, WayToLook
 from brokers.messages.scan import WantedLetters
 from brokers.series.metrics import Kind
 from dashboard import formats
-from dashboard.accounts import sign_ins, trail
+from dashboard.accounts import trail
 from dashboard.accounts.audit import ActOutcome, ActRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
@@ -64,13 +63,6 @@ _CODES: Final = {
         (Uncounted.ENTERING | Uncounted.LEAVING).value: "RabbitMQ does not count some publishes and deliveries",
     },
 }
-# Audit log entries that record no change.
-_NO_CHANGE: Final = Q(
-    action__in=(
-        *(sign_ins.SIGN_IN, sign_ins.SIGN_OUT, "letters.look", "letters.dry_run", "aliveness_test"),
-        *("broker.test", "broker.poll_now", "channel.test"),
-    )
-) | (Q(action="letters.export") & ~Q(intent__has_key="take"))
 
 
 def attention() -> str:
@@ -222,7 +214,7 @@ def changes(hours: int = 24) -> str:
     """What users changed through Warren in the last hours, newest first. Omits sign-ins and peeks."""
     asker = CALLER.get()
     since = timezone.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
-    rows = trail.visible(asker.rights).filter(at__gte=since).exclude(_NO_CHANGE).order_by("-pk")
+    rows = trail.visible(asker.rights).filter(at__gte=since).exclude(trail.NO_CHANGE).order_by("-pk")
     lines = [f"Changes: {rows.count()}."]
     if not _has_role_wherever_it_sees(asker.rights, Role.ADMINISTRATOR):
         lines.append("Changes by other users are listed only where you have the administrator role.")

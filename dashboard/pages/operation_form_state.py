@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -10,14 +11,15 @@ from typing import Any
 import msgspec
 
 from brokers.rabbitmq.operations.documents import keys_without_field
-from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
+from brokers.rabbitmq.operations.missing_end import MissingEndError
+from brokers.rabbitmq.operations.operation import Field, InvalidValuesError, Operation
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError
-from dashboard.acting import operation_form as forms
 from dashboard.acting import operations
 from dashboard.confirmations.contract import Consent
 from dashboard.confirmations.preview import Preview
+from dashboard.forms import operation_texts as forms
 
 
 @dataclass(slots=True)
@@ -53,6 +55,18 @@ class FormState:
         """The label of the submit button, unless it is a confirmation."""
         return self.operation.title if self.initial is None else "Save"
 
+    def fixed_fields(self, in_url: Collection[str]) -> list[Field]:
+        """Return the fields that can't be changed here, because they name the object that the form was opened for."""
+        operation = self.operation
+        names = {field.name for field in operation.named if operation.deletes or self.initial is not None}
+        if operation.kind == "binding":
+            names = {"source", "destination"}.intersection(in_url)
+            names |= {"destination_type"} if "destination" in names else set()
+        names = {name for name in names | {"vhost"}.intersection(in_url) if self.texts.get(name)}
+        if operation.name == "binding.delete" and "routing_key" in in_url:
+            names |= {"routing_key", "arguments"}
+        return [field for field in operation.fields if field.name in names]
+
     @property
     def initial_json(self) -> str:
         """The hidden field of an edit form."""
@@ -80,6 +94,8 @@ class FormState:
         """Show an error in the form."""
         if isinstance(error, InvalidValuesError):
             self.errors = error.errors
+        elif isinstance(error.__cause__, MissingEndError):
+            self.errors = {error.__cause__.field: str(error)}
         else:
             self.problem, self.is_unavailable = str(error), is_unavailable
 
@@ -101,12 +117,12 @@ class FormState:
         if stored is None and initial is None:
             return forms.entered_values(self.operation, posted)
         if stored is None:
-            raise ActRefusedError("Someone has deleted this since you opened it. Save again to create it.")
+            raise ActRefusedError("This object was deleted after you opened the form. Save again to recreate it.")
         if initial is None:
             entered = [f.name for f in fields if posted.get(f.name, "") not in {"", forms.default_text(f)}]
             self.texts = {**stored, **{name: posted[name] for name in entered}}
             raise ActRefusedError(
-                "This already exists. The form now shows its settings and your entries. Save again to change it."
+                "This name already exists. The form now shows its settings with your changes. Save again to apply them."
             )
         untouched = [f.name for f in fields if forms.is_same_text(f, posted.get(f.name, ""), initial.get(f.name, ""))]
         self.texts = {**posted, **{name: stored[name] for name in untouched if name in stored}}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from urllib.parse import urlencode, urlsplit
 
@@ -16,7 +17,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import leases
 from brokers.jobs.models import Job
-from brokers.rabbitmq.operations.operation import InvalidValuesError
+from brokers.rabbitmq.operations.operation import Field, InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
@@ -26,9 +27,9 @@ from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import rights_for
 from dashboard.acting import operations as acting
 from dashboard.acting import undo as undoing
-from dashboard.acting.operation_form import fields_shown
 from dashboard.acting.outcome_checks import OutcomePendingError
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.forms.operation import OperationForm
 from dashboard.in_place import page_behind
 from dashboard.pages.confirmation import confirmation_page, consent_of, prompt_for
 from dashboard.pages.operation_form_state import FormState
@@ -36,6 +37,7 @@ from dashboard.pages.responses import local_path
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.operations.effects import describe_undo
 from dashboard.queries.operations.places import page_after, page_of, vhosts_of
+from dashboard.queries.operations.suggestions import suggest_values
 
 # These have a preview there.
 _UNDER_ACCESS = frozenset({"user", "permission", "topic_permission"})
@@ -54,57 +56,83 @@ def operation_page(request: HttpRequest, broker_id: int, name: str) -> HttpRespo
     vhost, back = params.get("vhost", ""), local_path(params.get("back", "")) or page_behind(request)
     if vhost:
         check_vhost(rights, broker, vhost)
-    form = FormState(by_request(request), broker, operation, params)
+    state = FormState(by_request(request), broker, operation, params)
     cancel_url = back or page_of(broker.pk, operation, params)
     if request.method == "GET":
-        form.fill(from_broker=may(rights, operation, broker_id, vhost))
-        return _render(request, form, back, cancel_url)
+        state.fill(from_broker=may(rights, operation, broker_id, vhost))
+        return _render(request, state, back, cancel_url)
     try:
-        tell_done(request, broker, form.submit(consent_of(request)))
+        tell_done(request, broker, state.submit(consent_of(request)))
     except ConfirmationRequiredError as error:
-        if form.is_confirmation:
-            return _render(request, form, back, cancel_url, error)
+        if state.is_confirmation:
+            return _render(request, state, back, cancel_url, error)
         return confirmation_page(request, error, cancel_url)
     except OutcomePendingError as error:
         messages.warning(request, str(error))
         return redirect(cancel_url)
     except (InvalidValuesError, ActRefusedError) as error:
-        form.reject(error)
-        return _render(request, form, back, cancel_url)
+        state.reject(error)
+        return _render(request, state, back, cancel_url)
     return redirect(page_after(broker.pk, operation, params, back))
 
 
 def _render(
-    request: HttpRequest, form: FormState, back: str, cancel_url: str, rejected: ConfirmationRequiredError | None = None
+    request: HttpRequest,
+    state: FormState,
+    back: str,
+    cancel_url: str,
+    rejected: ConfirmationRequiredError | None = None,
 ) -> HttpResponse:
-    rights, broker, operation, vhost = form.actor.rights, form.broker, form.operation, form.texts.get("vhost", "")
+    rights, broker, operation, vhost = state.actor.rights, state.broker, state.operation, state.texts.get("vhost", "")
     allowed = may(rights, operation, broker.pk, vhost)
-    asked = rejected or (form.preview() if allowed and form.is_confirmation else None)
+    asked = rejected or (state.preview() if allowed and state.is_confirmation else None)
     vhosts = vhosts_of(rights, broker.pk, operation)
     [facts] = facts_of(rights, leases.now_ms(), [broker.pk])
-    # The name of a new vhost is in no list.
-    choices = {"vhost": [] if operation.name == "vhost.set" else vhosts, "node": [node.name for node in facts.nodes]}
+    fixed = {field.name: field for field in state.fixed_fields(request.GET)}
+    form = OperationForm.showing(
+        operation.fields,
+        state.texts,
+        state.errors,
+        fixed=fixed,
+        # A new vhost's name is in no list.
+        choices={"vhost": [] if operation.name == "vhost.set" else vhosts, "node": [one.name for one in facts.nodes]},
+        suggestions=suggest_values(broker.pk, operation, state.texts, skip=fixed) if allowed else {},
+    )
     context = {
         "broker": broker,
+        "vhost": vhost if "vhost" in fixed else "",
+        "facts": _facts(operation, fixed.values(), state.texts),
         "operation": operation,
+        "state": state,
         "form": form,
+        "problems": [*filter(None, [state.problem]), *form.non_field_errors()],
         "prompt": asked and prompt_for(request, asked),
-        "fields": fields_shown(operation, form.texts, form.errors, choices, form.initial),
         "undo": describe_undo(operation) if operation.deletes or operation.lasting or operation.destroys else "",
         "may": allowed or bool(vhosts and not vhost),
-        # The title has it, except for a replica.
-        "subject": form.texts.get("name", "") if asked and operation.kind != "replica" else "",
         "back": back,
-        "leave": cancel_url,
+        "cancel_url": cancel_url,
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if request.method == "POST" else HTTPStatus.OK
     return render(request, "operations/form.html", context, status=status)
 
 
+def _facts(operation: Operation, fixed: Iterable[Field], texts: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return the labels and values of the fields that the dialog shows read-only, below the broker and vhost."""
+    labels = {
+        "Name": operation.kind.replace("_", " ").capitalize(),
+        "Destination": f"To {texts.get('destination_type') or 'queue'}",
+    }
+    return [
+        (labels.get(field.label, field.label), texts[field.name])
+        for field in fixed
+        if field.name not in {"vhost", "destination_type"} and texts.get(field.name, "") not in {"", "{}"}
+    ]
+
+
 @never_cache
 @require_safe
 def operations_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """List what can be added to a broker or set there. What deletes or closes a thing is on the page of that thing."""
+    """List the operations that create or set something. Those that delete an object are on that object's page."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
     [facts] = facts_of(rights, leases.now_ms(), [broker.pk])

@@ -24,6 +24,7 @@ from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights, rights_for
 from dashboard.acting.batch_operations import Batch, Selection, run_selection
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.forms.operation import OperationForm
 from dashboard.lists.listing import Listing
 from dashboard.lists.registry import LISTS
 from dashboard.pages.confirmation import consent_of, prompt_for
@@ -49,13 +50,12 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
         if not chosen.things:
             messages.warning(request, "Nothing was changed. Select at least one row that you have permission to change.")
             return redirect(back)
-        fields = [
-            (field, request.POST.get(field.name, "")) for field in operation.fields if field not in operation.named
-        ]
+        fields = [field for field in operation.fields if field not in operation.named]
+        texts = {field.name: request.POST.get(field.name, "") for field in fields}
         # A confirmation is for the rows that it showed, even if some of them are gone by now.
         keys = request.POST["rows"].split() if _is_confirmation(request) else chosen.keys
         batches = [
-            Batch(broker_or_404(rights, pk), [{**thing, **{f.name: text for f, text in fields}} for thing in things])
+            Batch(broker_or_404(rights, pk), [{**thing, **texts} for thing in things])
             for (pk, _), things in chosen.things.items()
         ]
         title = f"{operation.verb} {listing.counted(len(keys))}"
@@ -70,7 +70,7 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
                 "names": chosen.names[:_NAMED],
                 "more": max(0, len(chosen.names) - _NAMED),
                 "back": back,
-                "fields": fields,
+                "form": OperationForm.showing(fields, texts, {}),
             }
             return render(request, "operations/chosen.html", context)
         except (ActRefusedError, InvalidValuesError) as error:

@@ -1,5 +1,6 @@
 // `data-dialog` on a link, form or submit button shows the response in a modal dialog over the current page. Forms in
-// the dialog submit in place. A redirect means success and ends the dialog. See dashboard/in_place.py.
+// the dialog submit in place. A link with `data-dialog="inside"` does so only from within a dialog.
+// A redirect means success and ends the dialog. See dashboard/in_place.py.
 
 import { current, showError, showPage } from "./dialog_view.js";
 
@@ -100,7 +101,7 @@ document.addEventListener("click", (event) => {
   if (current()?.contains(target) && isCancel(target) && !target.hasAttribute("popovertarget")) {
     event.preventDefault();
     if (!busy) current().close();
-  } else if (target.matches("a[data-dialog]")) {
+  } else if (target.matches("a[data-dialog]") && (current() || target.dataset.dialog !== "inside")) {
     event.preventDefault();
     load(target, target.href);
   }

@@ -1,4 +1,4 @@
-// Live figures: one websocket a page, whose protocol stands in docs/architecture.md. Every element with `data-topic` is
+// Live updates: one websocket a page, whose protocol stands in docs/architecture.md. Every element with `data-topic` is
 // subscribed; frames are applied once an animation frame and acknowledged then, so that a slow browser gets the newest.
 //
 // For other modules:
@@ -211,13 +211,13 @@ function stopSignedOut() {
   clear("lost");
   const address = location.pathname + location.search;
   say("stopped", "Signed out", { text: "Sign in", address });
-  notice("signed-out", "Your session has ended. Figures are no longer updated.", { text: "Sign in again", address });
+  notice("signed-out", "Your session has ended. This page is no longer updating.", { text: "Sign in again", address });
 }
 
 /** Say how live the page is. The connection may be well, and the figures late all the same. */
 function sayHow() {
   if (document.hidden) say("paused", "Paused");
-  else if (document.querySelector("[data-late]")) say("late", "Figures are late");
+  else if (document.querySelector("[data-late]")) say("late", "Data is stale");
   else say("live", "Live");
 }
 
@@ -266,7 +266,7 @@ function take(frame) {
 
 function refuse({ sub, sentence }) {
   if (!sub) {
-    console.warn(`Live figures: ${sentence}`);
+    console.warn(`Live updates: ${sentence}`);
     return;
   }
   const one = subscriptions.get(sub);

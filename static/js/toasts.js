@@ -41,10 +41,10 @@ document.addEventListener("htmx:responseError", (event) => {
     status === 403
       ? "You no longer have access. Reload the page."
       : status === 404
-        ? "This no longer exists. Reload the page."
-        : `Part of this page could not be updated (error ${status}). You see older data.`,
+        ? "This object no longer exists. Reload the page."
+        : `Part of this page could not be updated (error ${status}). The data shown may be stale.`,
   );
 });
 for (const name of ["htmx:sendError", "htmx:timeout"]) {
-  document.addEventListener(name, () => toast("Warren does not answer. You see older data."));
+  document.addEventListener(name, () => toast("Warren is not responding. The data shown may be stale."));
 }

@@ -61,7 +61,7 @@ def policy_page(scene: Scene, key: str, value: str):
 
 def policy_form(scene: Scene):
     entered = {"name": "cap", "pattern": f"^{QUEUE}$", "definition": json.dumps({"max-length": 2})}
-    return confirm_page(form(scene, "policy.set").press("Set a policy", **entered), "Save policy cap")
+    return confirm_page(form(scene, "policy.set").press("Set policy", **entered), "Save policy cap")
 
 
 def hide_a_limit(scene: Scene, path: str = "policies"):

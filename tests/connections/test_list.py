@@ -86,7 +86,7 @@ def test_it_finds_the_client_that_holds_most_and_closes_it_with_a_reason(
     question = Page(client.post(path.replace("?", "/chosen?"), asked))
     assert "Close 1 connection?" in question.text
     assert "stuck-worker" in question.text
-    assert "all done" in question.press("Close 1 connection", reason="holds all mails").text
+    assert "Closed " in question.press("Close 1 connection", reason="holds all mails").text
     with pytest.raises(ConnectionClosedByBroker, match="holds all mails"):
         holder.process_data_events(60)
     assert all(one.is_open for one in others)

@@ -80,6 +80,6 @@ def test_an_administrator_closes_it_from_its_page(
     address = address_of_the_connection(any_broker, shop, vhost)
     question = page_with(make_user("root", Role.ADMINISTRATOR), address, "Close…", "No channels").press("Close…")
     assert "Close 1 connection?" in question.text
-    assert "all done" in question.press("Close 1 connection", reason="It leaks").text
+    assert "Closed " in question.press("Close 1 connection", reason="It leaks").text
     with pytest.raises(ConnectionClosedByBroker, match="It leaks"):
         amqp.process_data_events(60)

@@ -77,6 +77,6 @@ def test_two_steps_by_keyboard_lead_to_the_consumer_that_stalls_a_queue(
     dialog = page.get_by_role("dialog", name="Close the connection of nightly-mailer?")
     expect(dialog).to_contain_text("(20 here) returns to its queues")
     dialog.get_by_role("button", name="Close connection").click()
-    expect(page.get_by_text("The connection of nightly-mailer was closed.")).to_be_visible()
+    expect(page.get_by_text("Closed nightly-mailer.")).to_be_visible()
     with pika.BlockingConnection(pika.URLParameters(f"{any_broker.amqp.rsplit('/', 1)[0]}/{vhost}")) as connection:
         assert connection.channel().queue_declare(stalled, passive=True).method.message_count == 50

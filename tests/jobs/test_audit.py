@@ -68,7 +68,7 @@ def test_its_entry_is_under_way_until_the_job_ends(
     assert shown() == shown("running") == ["running"]
     assert shown("doubt") == shown("done") == []
     client.force_login(make_user("anna", Role.ADMINISTRATOR))
-    assert "Under way" in client.get("/settings/audit?outcome=running").content.decode()
+    assert "In progress" in client.get("/settings/audit?outcome=running").content.decode()
 
     services.resume(job.pk)
     worker.look()

@@ -247,7 +247,7 @@ def test_a_broker_that_falls_silent_turns_so_on_the_open_page_and_comes_back(
     expect(fleet.locator("tr.is-stale")).to_have_count(1, timeout=SLOW_MS)
     expect(fleet.locator('[data-live="b.1.state"]')).to_have_text("Unreachable")
     expect(broker.locator(".staleband")).to_contain_text("does not answer", timeout=SLOW_MS)
-    expect(broker.locator("#live-state")).to_have_text("Figures are late", timeout=SLOW_MS)
+    expect(broker.locator("#live-state")).to_have_text("Data is stale", timeout=SLOW_MS)
     for switch in watched.switches:
         switch.on()
     expect(fleet.locator("tr.is-stale")).to_have_count(0, timeout=SLOW_MS)

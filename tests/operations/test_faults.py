@@ -143,7 +143,7 @@ def test_killed_job_repeats_no_step_and_keeps_every_undo(any_broker, vhost, amqp
         assert "2 of 3 queues done. This deleted 2 messages. 1 has an unknown outcome." in go_on(job).sentence
         assert [channel.basic_get(name)[2] for name in names] == [b"new", b"new", None]
     else:
-        assert go_on(job).sentence == "Delete: 3 queues, all done. This deleted 3 messages."
+        assert go_on(job).sentence == "Deleted 3 queues. This deleted 3 messages."
         restoring = undo(by_command(), broker, job.audit_id)
-        assert go_on(restoring).sentence == "Restored 3 queues. The deleted messages were not restored."
+        assert go_on(restoring).sentence == "Restored 3 queues. Their 3 messages were not restored."
         assert sorted(queue["name"] for queue in any_broker.api("GET", f"queues/{vhost}")) == names

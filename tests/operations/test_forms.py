@@ -83,14 +83,19 @@ def test_an_exchange_is_declared_as_entered_and_undone(
     shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
 ) -> None:
     page = form(admin, shop, "exchange.declare", vhost=vhost).press(
-        "Declare an exchange", name="refunds", internal="1", arguments='{"alternate-exchange": "orders"}'
+        "Declare exchange", name="refunds", internal="1", arguments='{"alternate-exchange": "orders"}'
     )
     assert "Exchange refunds was declared." in page.text
     assert page.path == f"/brokers/{shop.pk}/exchange"
     made = any_broker.api("GET", f"exchanges/{vhost}/refunds")
     assert (made["type"], made["durable"], made["auto_delete"], made["internal"]) == ("direct", True, False, True)
     assert made["arguments"] == {"alternate-exchange": "orders"}
-    assert "Removed exchange refunds." in page.press("Undo").text
+    preview = Page.open(admin, "/settings/audit").follow("Undo…")
+    assert "Change to undo: Exchange refunds was declared." in preview.text
+    undone = page.press("Undo")
+    assert "Removed exchange refunds." in undone.text
+    assert undone.path == f"/brokers/{shop.pk}/exchanges"
+    assert "Undo…" not in Page.open(admin, "/settings/audit").text
     assert "refunds" not in names(any_broker, f"exchanges/{vhost}")
     assert "This was already undone." in page.press("Undo").text
 
@@ -98,12 +103,12 @@ def test_an_exchange_is_declared_as_entered_and_undone(
 @all_cases(
     ("entered", "sentence"),
     [
-        ({"name": ""}, "Required."),
-        ({"name": "é" * 128}, "This is longer than 255 bytes."),
+        ({"name": ""}, "This field is required."),
+        ({"name": "é" * 128}, "Enter at most 255 bytes."),
         ({"priority": "high"}, "Enter a whole number."),
-        ({"definition": "max-length: 5"}, "Enter a JSON object, such as"),
+        ({"definition": "max-length: 5"}, "Invalid JSON at line 1, column 1."),
         ({"definition": "[5]"}, "Enter a JSON object."),
-        ({"apply_to": "vhosts"}, "One of these is possible: all, queues,"),
+        ({"apply_to": "vhosts"}, "Choose one of: all, queues,"),
         ({"definition": '{"max-lenght": 5}'}, "not recognised policy settings"),
     ],
 )
@@ -111,10 +116,10 @@ def test_wrong_input_is_named_and_kept_and_changes_nothing(
     shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, entered: dict[str, str], sentence: str
 ) -> None:
     sent = {"name": "limits", "pattern": "^mails$", "definition": '{"max-length": 5}', **entered}
-    page = form(admin, shop, "policy.set", vhost=vhost).press("Set a policy", **sent)
+    page = form(admin, shop, "policy.set", vhost=vhost).press("Set policy", **sent)
     assert page.status == 422
     assert sentence in page.text
-    kept = page.fields("Set a policy")
+    kept = page.fields("Set policy")
     assert (kept["name"], kept["pattern"], kept["definition"]) == (sent["name"], "^mails$", sent["definition"])
     assert any_broker.api("GET", f"policies/{vhost}") == []
 
@@ -141,8 +146,21 @@ def test_a_binding_is_added_and_leads_back_to_where_it_was_asked_for(
     assert page.path == back
     # An address of another site is not followed.
     elsewhere = form(admin, shop, "binding.add", **given).press("Bind", routing_key="sent", back="//shop.invalid/")
-    assert elsewhere.path == f"/brokers/{shop.pk}/exchange"
+    assert elsewhere.path == f"/brokers/{shop.pk}/queue"
     assert keys(any_broker, vhost) == ["paid.#", "sent"]
+
+
+def test_bind_suggests_exchanges_and_corrects_a_typo(shop: Broker, any_broker: TestBroker, vhost: str) -> None:
+    client = signed_in(make_user("ada", (Role.ADMINISTRATOR, shop, vhost)))
+    given = {"vhost": vhost, "destination": "mails"}
+    suggested = client.get(f"/brokers/{shop.pk}/operations/binding.add", given).context["form"].suggestions
+    assert suggested["source"][0] == "orders"
+    page = form(client, shop, "binding.add", **given)
+    assert f"Broker shop Vhost {vhost} To queue mails" in page.text
+    assert f'There is no exchange "order" in {vhost}. Did you mean "orders"?' in page.press("Bind", source="order").text
+    gone = page.press("Bind", source="orders", destination="xyz")
+    assert f'There is no queue "xyz" in {vhost}. Check the name' in gone.text
+    assert keys(any_broker, vhost) == []
 
 
 def test_a_purge_counts_the_messages_and_takes_the_typed_name(
@@ -175,7 +193,7 @@ def test_a_delete_names_what_is_lost_and_undo_brings_the_bindings_back(
     done = question.press("Delete mails", typed="mails")
     assert "Queue mails was deleted." in done.text
     assert names(any_broker, f"queues/{vhost}") == set()
-    assert "Restored queue mails and 6 bindings. The deleted messages were not restored." in done.press("Undo").text
+    assert "Restored mails and its 6 bindings. Its message was not restored." in done.press("Undo").text
     assert keys(any_broker, vhost) == bound
     assert ready(amqp) == 0
 
@@ -203,7 +221,7 @@ def test_deleting_a_policy_says_how_many_queues_lose_it(
     any_broker.api("PUT", f"policies/{vhost}/limits", {"pattern": "^mails$", "definition": {"max-length": 5}})
     wait_until(lambda: any_broker.api("GET", f"queues/{vhost}")[0].get("policy"), 90, "the queue has the policy")
     question = form(admin, shop, "policy.delete", vhost=vhost, name="limits")
-    assert "It applies to 1 queue." in question.text
+    assert "This policy applies to 1 queue." in question.text
     assert "Policy limits was deleted." in question.press("Delete limits").text
     assert any_broker.api("GET", f"policies/{vhost}") == []
 
@@ -211,7 +229,7 @@ def test_deleting_a_policy_says_how_many_queues_lose_it(
 def test_a_viewer_gets_no_form_and_changes_nothing(shop: Broker, any_broker: TestBroker, vhost: str) -> None:
     viewer = signed_in(make_user("viewer", Role.VIEWER))
     page = form(viewer, shop, "queue.delete", vhost=vhost, name="mails")
-    assert "Delete a queue: you don’t have permission for this here." in page.text
+    assert "You don’t have permission for this operation." in page.text
     assert "will be deleted" not in page.text
     assert viewer.post(page.path, {"vhost": vhost, "name": "mails", "typed": "mails"}).status_code == 403
     assert names(any_broker, f"queues/{vhost}") == {"mails"}

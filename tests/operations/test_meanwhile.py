@@ -42,7 +42,7 @@ def test_undo_keeps_the_change_of_a_colleague(broker, vhost):
     shop, policy = watched(broker), {"pattern": "^mails$", "definition": {"max-length": 5}}
     done = operations.run(by_command(), shop, OPERATIONS["policy.set"], {"vhost": vhost, "name": "limits", **policy})
     broker.api("PUT", f"policies/{vhost}/limits", {**policy, "definition": {"max-length": 9}})
-    with pytest.raises(ActRefusedError, match="Someone has changed limits since"):
+    with pytest.raises(ActRefusedError, match="someone has changed limits in the meantime"):
         undo(by_command(), shop, done.entry_id)
     assert broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 9}
 
@@ -63,12 +63,12 @@ def test_form_keeps_a_colleagues_change_and_reports_a_conflict(any_broker, vhost
     policy_page = Page.open(client, f"{base}/policies", vhost=vhost, policy="limits")
     any_broker.api("PUT", path, {**policy, "pattern": "^theirs"})
     assert "Someone has changed this policy since you opened it" in policy_page.press("Save", priority="3").text
-    assert "Someone has changed this to ^theirs." in form.press("Save", pattern="^mine").text
+    assert "Someone else changed this to ^theirs." in form.press("Save", pattern="^mine").text
     form.press("Save", priority="2")
     blank = Page.open(client, f"{base}/operations/policy.set", vhost=vhost)
     assert (
         "This already exists."
-        in blank.press("Set a policy", name="limits", pattern="x", definition='{"expires": 1}').text
+        in blank.press("Set policy", name="limits", pattern="x", definition='{"expires": 1}').text
     )
     stored = any_broker.api("GET", path)
     assert {key: stored[key] for key in policy} == {**policy, "pattern": "^theirs", "priority": 2}
@@ -111,7 +111,7 @@ def test_entry_of_a_released_version_can_still_be_undone(any_broker, vhost):
     intent = {"undo": [{"operation": "policy.set", "values": old}], "result": result}
     entry = AuditEntry.objects.create(action="policy.set", broker=shop, vhost=vhost, intent=intent, outcome="done")
     any_broker.api("PUT", path, {"pattern": "^a", "priority": 3, "definition": {"expires": 9}})
-    with pytest.raises(ActRefusedError, match="Someone has changed this since"):
+    with pytest.raises(ActRefusedError, match="someone has changed this object"):
         undo(by_command(), shop, entry.pk)
     any_broker.api("PUT", path, {"pattern": "^a", "priority": 2, "definition": {"expires": 9}})
     undo(by_command(), shop, entry.pk)
@@ -158,6 +158,6 @@ def test_undo_asks_before_it_deletes_what_was_added_later(any_broker, vhost):
         any_broker.delete_user(user)
     assert notes == [
         "This also deletes 1 binding: orders → mails.",
-        "RabbitMQ then deletes 1 auto-delete exchange with no bindings left: orders.",
+        "RabbitMQ will also delete 1 auto-delete exchange with no bindings left: orders.",
         f"This also deletes the permissions of {user} in {vhost}.",
     ]

@@ -37,9 +37,9 @@ def test_it_declares_a_queue_with_the_arguments_of_its_type(
         "x-overflow": "reject-publish",
         "x-single-active-consumer": "true",
         # Only classic queues take it.
-        "x-max-priority": "5",
+        "x-max-priority": "high",
     }
-    page = new_queue().press("Declare the queue", name="orders", **entered)
+    page = new_queue().press("Declare queue", name="orders", **entered)
     assert "Queue orders was declared." in page.text
     made = any_broker.api("GET", f"queues/{vhost}/orders")
     assert made["durable"]
@@ -53,7 +53,7 @@ def test_it_declares_a_queue_with_the_arguments_of_its_type(
 
 
 def test_the_administrator_of_a_vhost_reads_why_rabbitmq_refuses(new_queue: Open, any_broker: TestBroker) -> None:
-    page = new_queue().press("Declare the queue", name="orders", **{"x-dead-letter-routing-key": "dead"})
+    page = new_queue().press("Declare queue", name="orders", **{"x-dead-letter-routing-key": "dead"})
     assert "routing_key_but_no_dlx_defined" in page.text
     assert "Correct the request and try again." in page.text
     assert "127.0.0.1" not in page.text
@@ -62,17 +62,17 @@ def test_the_administrator_of_a_vhost_reads_why_rabbitmq_refuses(new_queue: Open
 @all_cases(
     ("entered", "sentence"),
     [
-        ({"name": ""}, "Enter a name."),
-        ({"name": "q" * 256}, "This is longer than 255 bytes."),
+        ({"name": ""}, "This field is required."),
+        ({"name": "q" * 256}, "Enter at most 255 bytes."),
         ({"x-message-ttl": "5 s"}, "Enter a whole number."),
-        ({"x-overflow": "explode"}, "One of these is possible: drop-head, reject-publish."),
-        ({"x-message-ttl": "-1"}, "shop refused this"),
+        ({"x-overflow": "explode"}, "Choose one of the options."),
+        ({"x-message-ttl": "-1"}, "shop rejected the request"),
     ],
 )
 def test_it_says_what_is_wrong_and_declares_nothing(
     new_queue: Open, any_broker: TestBroker, vhost: str, entered: dict[str, str], sentence: str
 ) -> None:
-    page = new_queue(type="classic").press("Declare the queue", **{"name": "orders", **entered})
+    page = new_queue(type="classic").press("Declare queue", **{"name": "orders", **entered})
     assert page.status == 422
     assert sentence in page.text
     assert any_broker.api("GET", f"queues/{vhost}") == []
@@ -85,10 +85,10 @@ def test_it_shows_the_policies_that_will_apply_and_a_name_that_is_taken(
     any_broker.api("PUT", f"operator-policies/{vhost}/ttl", {"pattern": "^orders", "definition": {"message-ttl": 900}})
     any_broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
     page = new_queue(name="orders.eu", type="classic", **{"x-max-length": "20"})
-    assert "Policy that will apply limits, and operator policy ttl" in page.text
-    assert "max-length 500 → 20 yours" in page.text
-    assert "There is a queue with this name" not in page.text
+    assert "Matching policy limits Operator policy ttl" in page.text
+    assert "max-length 500 → 20 argument" in page.text
+    assert "already exists" not in page.text
     taken = new_queue(name="mails")
-    assert f"There is a queue with this name in {vhost}." in taken.text
-    assert "Policy that will apply none" in taken.text
+    assert f"A queue with this name already exists in {vhost}." in taken.text
+    assert "Matching policy None" in taken.text
     assert [one["name"] for one in any_broker.api("GET", f"queues/{vhost}")] == ["mails"]

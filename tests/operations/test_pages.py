@@ -62,7 +62,7 @@ def test_all_that_match_are_deleted_together_after_their_number_is_typed_and_com
     asked = asked.press("Delete 2 queues", typed="3")
     assert "Type 2 to confirm." in asked.text
     assert len(any_broker.api("GET", place)) == 2
-    assert "2 queues, all done." in asked.press("Delete 2 queues", typed="2").text
+    assert "Deleted 2 queues." in asked.press("Delete 2 queues", typed="2").text
     assert any_broker.api("GET", place) == []
     assert "was already used" in asked.press("Delete 2 queues", typed="2").text
     entry = AuditEntry.objects.filter(action="queue.delete", outcome="done").earliest("pk")
@@ -81,7 +81,7 @@ def test_more_than_a_few_go_on_in_a_job_that_says_how_far_it_is_and_can_be_undon
     assert "0 of 2" in admin.get(answer["Location"]).content.decode()
     assert worker.look() == 1
     wait_until(lambda: not Job.objects.get().is_live, 60, "the job ends")
-    assert "1 of 2 queues done. 1 was already gone." in admin.get(answer["Location"]).content.decode()
+    assert "Deleted 1 of 2 queues. 1 was already gone." in admin.get(answer["Location"]).content.decode()
     place = f"queues/{quote(vhost, safe='')}"
     assert any_broker.api("GET", place) == []
     entry = AuditEntry.objects.get(action="queue.delete", outcome="done")

@@ -69,13 +69,13 @@ def test_it_closes_the_connection_for_who_may(
     assert f'value="{given["connection"]}"' in asked
     assert "127.0.0.1" not in asked
     assert (
-        "This connection has ended already." in client.post(place, {"connection": name}, follow=True).content.decode()
+        "This connection is already closed." in client.post(place, {"connection": name}, follow=True).content.decode()
     )
     answer = client.post(place, given, follow=True).content.decode()
-    assert "The connection was closed." in answer
+    assert "Closed 127.0.0.1:" in answer
     with pytest.raises(ConnectionClosedByBroker, match="Closed in Warren by operator-True"):
         amqp.process_data_events(60)
-    assert "This connection has ended already." in client.post(place, given, follow=True).content.decode()
+    assert "This connection is already closed." in client.post(place, given, follow=True).content.decode()
     entries = AuditEntry.objects.filter(action="connection.close").order_by("pk")
     assert [entry.outcome for entry in entries] == ["refused", "refused", "done", "refused"]
 

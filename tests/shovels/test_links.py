@@ -125,7 +125,7 @@ def test_the_list_shows_one_that_runs_and_restarts_it(
     assert "Restart shovels…" in told
     assert "Edit shovel" in Page(client.get(page)).follow("move").text
     question = Page(client.post(page.replace("?", "/chosen?"), {"operation": "shovel.restart", "all": "1"}))
-    assert "all done" in question.press("Restart 1 shovel or federation link").text
+    assert "Restarted " in question.press("Restart 1 shovel or federation link").text
 
 
 @pytest.mark.django_db(transaction=True)

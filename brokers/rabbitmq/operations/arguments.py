@@ -1,11 +1,10 @@
-"""The optional arguments of queues: which types take them, from which release on, and what they do.
+"""The optional arguments of queues: which types accept them, since which release, and what they do.
 
 Those that a type accepts without any effect are not in the table. Policies set most of them too, without the `x-`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -13,11 +12,11 @@ from brokers.rabbitmq.policy import version_numbers
 
 CLASSIC, QUORUM, STREAM = "classic", "quorum", "stream"
 TYPES: Final = {
-    CLASSIC: "One copy on one node. Fast and cheap, and not available while that node is down.",
-    QUORUM: "A copy on several nodes. Available as long as most of them run. Each message is written to all.",
-    STREAM: "A log that many consumers can read again from any point. Messages go by age or size, not by reading.",
+    CLASSIC: "Stored on one node. Fast, but unavailable while that node is down.",
+    QUORUM: "Replicated across nodes. Available while a majority of its replicas is online.",
+    STREAM: "An append-only log. Messages are removed by age or size, not when consumed.",
 }
-_FAILS, _FILLS, _READS, _PLACE = "When a message fails", "When the queue fills", "Consumers", "Copies"
+_FAILS, _FILLS, _READS, _PLACE = "Dead-lettering", "Limits", "Consumers", "Replication"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,10 +40,10 @@ class Argument:
         return self.name.removeprefix("x-")
 
     def read(self, text: str) -> Any:
-        """Return what was entered as RabbitMQ takes it. Raises ValueError with a sentence."""
+        """Convert text to the value that RabbitMQ expects. Raises ValueError with an error message."""
         if self.choices:
             if text not in self.choices:
-                raise ValueError(f"One of these is possible: {', '.join(self.choices)}.")
+                raise ValueError(f"Choose one of: {', '.join(self.choices)}.")
             return {"true": True, "false": False}.get(text, text)
         if self.text:
             return text
@@ -57,67 +56,66 @@ class Argument:
 ARGUMENTS: Final = (
     Argument(
         name="x-delivery-limit",
-        label="Give up after",
-        unit="returns",
-        says="A message that was returned more often is dead-lettered, or dropped. Since 4.0 the default is 20.",
+        label="Delivery limit",
+        says="After this many redeliveries, a message is dead-lettered or dropped. RabbitMQ 4 defaults to 20.",
         group=_FAILS,
         types=(QUORUM,),
     ),
     Argument(
         name="x-dead-letter-exchange",
-        label="Send dead letters to",
-        says="The exchange that gets rejected and expired messages. Without one they are dropped.",
+        label="Dead-letter exchange",
+        says="Receives rejected and expired messages, which are otherwise dropped.",
         group=_FAILS,
         text=True,
     ),
     Argument(
         name="x-dead-letter-routing-key",
-        label="With the routing key",
-        says="Empty: each message keeps its own.",
+        label="Dead-letter routing key",
+        says="Leave blank to keep each message’s routing key.",
         group=_FAILS,
         text=True,
     ),
     Argument(
         name="x-dead-letter-strategy",
-        label="On the way there",
-        says="at-least-once loses no letter when a node stops. It needs reject-publish, and more memory.",
+        label="Dead-letter guarantee",
+        says="at-least-once loses no messages if a node stops. It requires reject-publish and uses more memory.",
         group=_FAILS,
         types=(QUORUM,),
         choices=("at-most-once", "at-least-once"),
     ),
     Argument(
         name="x-max-length",
-        label="Hold at most",
+        label="Max length",
         unit="messages",
-        says="Ready messages that the queue holds.",
+        says="The maximum number of ready messages.",
         group=_FILLS,
     ),
     Argument(
         name="x-max-length-bytes",
-        label="Hold at most",
+        label="Max size",
         unit="bytes",
-        says="Beyond it a stream deletes its oldest segments.",
+        says="The maximum total size of the stored messages.",
         group=_FILLS,
         types=(CLASSIC, QUORUM, STREAM),
     ),
     Argument(
         name="x-overflow",
-        label="When that is reached",
-        says="drop-head drops the oldest message. reject-publish refuses the newest, and publishers get a nack.",
+        label="Overflow behavior",
+        says="drop-head drops the oldest message. reject-publish rejects new messages with a nack.",
         group=_FILLS,
         choices=("drop-head", "reject-publish"),
     ),
     Argument(
         name="x-message-ttl",
-        label="Messages expire after",
+        label="Message TTL",
         unit="ms",
-        says="They are dead-lettered, or dropped.",
+        says="Expired messages are dead-lettered or dropped.",
         group=_FILLS,
     ),
     Argument(
         name="x-max-age",
-        label="Keep messages for",
-        says="Such as 7D or 12h. Whole segments are deleted.",
+        label="Max age",
+        says="For example, 7D or 12h.",
         group=_FILLS,
         types=(STREAM,),
         text=True,
@@ -126,49 +124,49 @@ ARGUMENTS: Final = (
         name="x-stream-max-segment-size-bytes",
         label="Segment size",
         unit="bytes",
-        says="A stream deletes whole segments.",
+        says="Old messages are deleted one segment at a time.",
         group=_FILLS,
         types=(STREAM,),
     ),
     Argument(
         name="x-single-active-consumer",
-        label="One consumer at a time",
-        says="Keeps the order. One consumer does all the work, another takes over when it ends.",
+        label="Single active consumer",
+        says="Delivers to one consumer at a time, which preserves message order.",
         group=_READS,
         choices=("true", "false"),
     ),
     Argument(
         name="x-max-priority",
-        label="Highest priority",
-        says="1 to 255, better not above 10: each level costs memory.",
+        label="Max priority",
+        says="1 to 255. Each level uses memory, so 10 or fewer is recommended.",
         group=_READS,
         types=(CLASSIC,),
     ),
     Argument(
         name="x-expires",
-        label="Delete the queue after",
+        label="Queue TTL",
         unit="ms",
-        says="So long without consumers and use.",
+        says="The queue is deleted after being unused for this long.",
         group=_READS,
     ),
     Argument(
         name="x-quorum-initial-group-size",
-        label="Copies",
-        says="The number of nodes that get a copy at first.",
+        label="Replicas",
+        says="The initial number of replicas.",
         group=_PLACE,
         types=(QUORUM,),
     ),
     Argument(
         name="x-initial-cluster-size",
-        label="Copies",
-        says="The number of nodes that get a copy at first.",
+        label="Replicas",
+        says="The initial number of replicas.",
         group=_PLACE,
         types=(STREAM,),
     ),
     Argument(
         name="x-queue-leader-locator",
-        label="Leader on",
-        says="client-local: the node that declares it. balanced: a node with few leaders.",
+        label="Leader locator",
+        says="client-local uses the node that declares the queue. balanced picks a node with few leaders.",
         group=_PLACE,
         types=(CLASSIC, QUORUM, STREAM),
         choices=("client-local", "balanced"),
@@ -186,18 +184,3 @@ def arguments_for(version: str) -> list[Argument]:
         else argument
         for argument in ARGUMENTS
     ]
-
-
-def read_arguments(entered: Mapping[str, str], queue_type: str, version: str) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return what was entered for a type as a queue's arguments, and a sentence for each that can't be used."""
-    arguments: dict[str, Any] = {"x-queue-type": queue_type}
-    errors = {}
-    for argument in arguments_for(version):
-        text = entered.get(argument.name, "").strip()
-        if not text or queue_type not in argument.types:
-            continue
-        try:
-            arguments[argument.name] = argument.read(text)
-        except ValueError as error:
-            errors[argument.name] = str(error)
-    return arguments, errors

@@ -16,6 +16,7 @@ from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, Rejec
 from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.management import Management, api_url, check_nameable
 from brokers.rabbitmq.operations.documents import document_of, patch
+from brokers.rabbitmq.operations.missing_end import find_missing_end
 from brokers.rabbitmq.operations.operation import OLDEST_VERSION, Operation, Record, Step, Values, subject_of
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.operations.undo_steps import UndoPlan, plan_undo
@@ -119,6 +120,9 @@ class OperationCalls:
         except BrokerError as error:
             if may_have_arrived(error):
                 raise OutcomeUnknownError(error) from error
+            is_missing_end = operation.name == "binding.add" and isinstance(error, NotFoundError)
+            if is_missing_end and (missing := find_missing_end(self.read, change.values)):
+                raise missing from error
             raise
 
     def record(self, operation: Operation, values: Values) -> Record | None:
@@ -164,7 +168,7 @@ class OperationCalls:
         where = f"in {values['vhost']} " if values.get("vhost") else ""
         place = values["node"] if "vhost" in values and "node" in values else self.client.endpoint.address
         sentence = f"There is no {what} {subject_of(values)} {where}on {place}."
-        return NotFoundError(ErrorKind.NOT_FOUND, sentence, "It may have been deleted meanwhile.", status=404)
+        return NotFoundError(ErrorKind.NOT_FOUND, sentence, "It may have been deleted.", status=404)
 
 
 def identify(step: Step) -> dict[str, Any]:

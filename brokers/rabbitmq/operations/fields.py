@@ -9,7 +9,7 @@ NAME = Field(name="name", label="Name")
 NODE = Field(name="node", label="Node")
 ARGUMENTS = Field(name="arguments", label="Arguments", kind=FieldKind.OBJECT, default={})
 DURABLE = Field(
-    name="durable", label="Durable", says="It is there again after a restart.", kind=FieldKind.FLAG, default=True
+    name="durable", label="Durable", says="Survives a broker restart.", kind=FieldKind.FLAG, default=True
 )
 QUEUE = (
     VHOST,
@@ -18,14 +18,14 @@ QUEUE = (
     Field(
         name="auto_delete",
         label="Auto-delete",
-        says="RabbitMQ deletes the queue with its last consumer.",
+        says="The queue is deleted when its last consumer unsubscribes.",
         kind=FieldKind.FLAG,
         default=False,
     ),
     Field(
         name="arguments",
         label="Arguments",
-        says="`x-queue-type` and the other optional arguments.",
+        says="Optional arguments, such as `x-queue-type`.",
         kind=FieldKind.OBJECT,
         default={},
     ),
@@ -43,14 +43,14 @@ EXCHANGE = (
     Field(
         name="auto_delete",
         label="Auto-delete",
-        says="RabbitMQ deletes the exchange with its last binding.",
+        says="The exchange is deleted when its last binding is removed.",
         kind=FieldKind.FLAG,
         default=False,
     ),
     Field(
         name="internal",
         label="Internal",
-        says="Clients can't publish to it, only other exchanges.",
+        says="Receives messages only from other exchanges, not from clients.",
         kind=FieldKind.FLAG,
         default=False,
     ),
@@ -59,8 +59,8 @@ EXCHANGE = (
 BINDING = (
     VHOST,
     Field(name="source", label="From exchange"),
-    Field(name="destination", label="To"),
-    Field(name="destination_type", label="Which is", choices=("queue", "exchange"), default="queue"),
+    Field(name="destination", label="Destination"),
+    Field(name="destination_type", label="Destination type", choices=("queue", "exchange"), default="queue"),
     Field(name="routing_key", label="Routing key", default=""),
     ARGUMENTS,
 )
@@ -83,11 +83,11 @@ POLICY = (
     Field(
         name="priority",
         label="Priority",
-        says="Of all policies that match, the one with the highest priority applies.",
+        says="Only the highest-priority matching policy applies.",
         kind=FieldKind.NUMBER,
         default=0,
     ),
-    Field(name="definition", label="Definition", says="What it sets.", kind=FieldKind.OBJECT),
+    Field(name="definition", label="Definition", says="The policy’s keys and values.", kind=FieldKind.OBJECT),
 )
 # `amqp://` alone would be the vhost `/`, wherever a shovel is declared [measured on 4.0 and 4.3].
 HERE = "amqp:///{vhost}"
@@ -102,17 +102,17 @@ SHOVEL = (
         key="value.src-queue",
         replaces=("src-exchange", "src-exchange-key"),
     ),
-    Field(name="target_uri", label="Target URI", key="value.dest-uri", kind=FieldKind.URIS, default=HERE, says=_URI),
+    Field(name="target_uri", label="Destination URI", key="value.dest-uri", kind=FieldKind.URIS, default=HERE, says=_URI),
     Field(
         name="target_queue",
-        label="Target queue",
+        label="Destination queue",
         key="value.dest-queue",
         replaces=("dest-exchange", "dest-exchange-key"),
     ),
     Field(
         name="delete_after",
         label="Delete after",
-        says="`queue-length`: after moving the messages that are queued when it starts. A number counts messages.",
+        says="`queue-length` deletes the shovel after it has moved the messages that were queued when it started.",
         key="value.src-delete-after",
         choices=("never", "queue-length"),
         default="never",
@@ -125,21 +125,21 @@ UPSTREAM = (
     Field(
         name="exchange",
         label="Upstream exchange",
-        says="Without it, anyone who can set policies in this vhost can federate any exchange that the URI reaches.",
+        says="If blank, anyone who can set policies in this vhost can federate any exchange on the upstream.",
         key="value.exchange",
         default=None,
     ),
     Field(
         name="queue",
         label="Upstream queue",
-        says="Without it, a federated queue consumes from the upstream queue with the same name.",
+        says="If blank, a federated queue consumes from the upstream queue with the same name.",
         key="value.queue",
         default=None,
     ),
     Field(
         name="expires",
         label="Expires",
-        says="After so many milliseconds without a link the upstream drops what it keeps for this broker.",
+        says="The upstream deletes its queue for this broker after the link is down for this many milliseconds.",
         key="value.expires",
         kind=FieldKind.NUMBER,
         default=None,
@@ -147,7 +147,7 @@ UPSTREAM = (
     Field(
         name="max_hops",
         label="Max hops",
-        says="How many brokers a message may cross.",
+        says="The maximum number of federation links that a message can cross.",
         key="value.max-hops",
         kind=FieldKind.NUMBER,
         default=None,
@@ -155,7 +155,7 @@ UPSTREAM = (
 )
 PARAMETER = (
     VHOST,
-    Field(name="component", label="Component", says="Such as `operator_policy`, `shovel` or `vhost-limits`."),
+    Field(name="component", label="Component", says="For example, `operator_policy`, `shovel` or `vhost-limits`."),
     NAME,
     Field(name="value", label="Value", says="JSON in the component's format.", kind=FieldKind.JSON),
 )
@@ -163,11 +163,11 @@ GLOBAL_PARAMETER = (NAME, Field(name="value", label="Value", says="Any JSON.", k
 ONE_VHOST = (
     VHOST,
     Field(name="description", label="Description", kind=FieldKind.TEXT, default=""),
-    Field(name="tags", label="Tags", says="Separated by commas.", kind=FieldKind.TEXT, default=""),
+    Field(name="tags", label="Tags", says="Separate tags with commas.", kind=FieldKind.TEXT, default=""),
     Field(
         name="default_queue_type",
         label="Default queue type",
-        says="For queues that are declared without a type.",
+        says="Used for queues that are declared without a type.",
         choices=("classic", "quorum", "stream"),
         default="classic",
         older_key="defaultqueuetype",
@@ -175,7 +175,7 @@ ONE_VHOST = (
     Field(
         name="tracing",
         label="Tracing",
-        says="Copies of all messages go to the exchange `amq.rabbitmq.trace`. That costs the broker much.",
+        says="Copies every message to the `amq.rabbitmq.trace` exchange. This slows the broker down.",
         kind=FieldKind.FLAG,
         default=None,
     ),
@@ -184,16 +184,16 @@ USER = (
     NAME,
     Field(
         name="password_hash",
-        label="Password’s hash",
-        says="Empty: the user can’t sign in with a password.",
+        label="Password hash",
+        says="If blank, the user can’t sign in with a password.",
         kind=FieldKind.TEXT,
         default="",
         secret=True,
     ),
     Field(name="hashing_algorithm", label="Hashing algorithm", default="rabbit_password_hashing_sha256"),
-    Field(name="tags", label="Tags", says="Separated by commas.", kind=FieldKind.TEXT, default=""),
+    Field(name="tags", label="Tags", says="Separate tags with commas.", kind=FieldKind.TEXT, default=""),
 )
-_EXPRESSION = "A regular expression. Empty: nothing."
+_EXPRESSION = "A regular expression. Leave blank to allow nothing."
 CONFIGURE, WRITE, READ = (
     Field(name=name, label=name.capitalize(), says=_EXPRESSION, kind=FieldKind.TEXT, default="")
     for name in ("configure", "write", "read")
@@ -207,7 +207,7 @@ SUPER_STREAM = (
     Field(
         name="arguments",
         label="Arguments",
-        says="Of each partition, without `x-`: `max-age`, `max-length-bytes`.",
+        says="Applied to each partition. Omit the `x-` prefix, as in `max-age`.",
         kind=FieldKind.OBJECT,
         default={},
     ),
@@ -220,7 +220,7 @@ GROWTH = (
     Field(
         name="strategy",
         label="Strategy",
-        says="`even`: only queues that have an even number of replicas.",
+        says="`even` selects only queues that have an even number of replicas.",
         choices=("all", "even"),
         default="all",
     ),

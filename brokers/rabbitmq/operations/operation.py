@@ -82,13 +82,13 @@ class Field:
     def read(self, value: Any) -> Any:
         """Return a value as the call takes it. Raises ValueError with a sentence."""
         if self.choices and value not in self.choices:
-            raise ValueError(f"One of these is possible: {', '.join(filter(None, self.choices))}.")
+            raise ValueError(f"Choose one of: {', '.join(filter(None, self.choices))}.")
         expected, sentence = _KINDS[self.kind]
         if not isinstance(value, expected) or (expected is int and isinstance(value, bool)):
             raise ValueError(sentence)
         _check_json(value)
         if self.kind is FieldKind.NAME and len(str(value).encode("utf-8", "replace")) > LONGEST_NAME:
-            raise ValueError(f"This is longer than {LONGEST_NAME} bytes.")
+            raise ValueError(f"Enter at most {LONGEST_NAME} bytes.")
         return value
 
 
@@ -99,11 +99,11 @@ def _check_json(value: Any) -> None:
         nested = (item.values() if isinstance(item, dict) else item for item in level if isinstance(item, dict | list))
         level = [child for children in nested for child in children]
     if level:
-        raise ValueError(f"This is nested more than {_MAX_DEPTH} levels deep.")
+        raise ValueError(f"The JSON is nested more than {_MAX_DEPTH} levels deep.")
     try:
         json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
     except ValueError:
-        raise ValueError("This has an invalid character or number.") from None
+        raise ValueError("The value contains an invalid character or number.") from None
 
 
 _KINDS: dict[FieldKind, tuple[type, str]] = {
@@ -226,7 +226,7 @@ class Operation:
             value = entered.get(field.name)
             is_missing = value is None or (value == "" and field.name in self.addressed)
             if is_missing and field.required and (field in must_have or field.name in entered):
-                errors[field.name] = "Required."
+                errors[field.name] = "This field is required."
             elif field.name in entered:
                 try:
                     values[field.name] = field.default if value is None else field.read(value)

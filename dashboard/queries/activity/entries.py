@@ -15,12 +15,12 @@ from dashboard.accounts.audit import ActOutcome
 from dashboard.accounts.models import AuditEntry, AuditStep
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights, Role
-from dashboard.queries.activity.labels import READ_ONLY, icon_of, label_of
+from dashboard.queries.activity.labels import icon_of, label_of
 
 # The prefixes of the actions whose subject is an object of this kind.
 _AREAS: Final = {
     "queue": ("queue.", "letters.", "messages.get", "replica.", "retry."),
-    "exchange": ("exchange.", "messages.publish", "super_stream."),
+    "exchange": ("exchange.", "messages.publish", "letters.publish", "super_stream."),
     "policy": ("policy.", "operator_policy."),
     "connection": ("connection.",),
 }
@@ -66,7 +66,7 @@ def recent_activity(
 
     `kind` is queue, exchange, policy or connection. Reads, refusals and failures are only in the audit log.
     """
-    entries = trail.visible(rights).exclude(action__in=READ_ONLY)
+    entries = trail.visible(rights).exclude(trail.NO_CHANGE)
     entries = entries.exclude(outcome__in=(ActOutcome.REFUSED, ActOutcome.FAILED))
     entries = entries.filter(broker__isnull=False) if broker_id is None else entries.filter(broker_id=broker_id)
     if vhost:

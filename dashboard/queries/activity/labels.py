@@ -6,21 +6,7 @@ from typing import Final
 
 from brokers.rabbitmq.operations.table import OPERATIONS
 
-# These change nothing, so only the audit log lists them.
-READ_ONLY: Final = {
-    "aliveness_test": "Run aliveness test",
-    "broker.poll_now": "Refresh broker",
-    "broker.test": "Test connection to broker",
-    "channel.test": "Test notification channel",
-    "definitions.export": "Export definitions",
-    "letters.dry_run": "Preview replay",
-    "letters.export": "Export messages",
-    "letters.look": "Peek at messages",
-    "probe.run": "Run flow probe",
-    "user.sign_in": "Sign in",
-    "user.sign_out": "Sign out",
-}
-_CHANGES: Final = {
+_LABELS: Final = {
     "access.accept_risk": "Accept permission risk",
     "access.apply": "Change permissions",
     "access.reopen_risk": "Reopen permission risk",
@@ -30,19 +16,27 @@ _CHANGES: Final = {
     "alert.acknowledge": "Acknowledge alert",
     "alert.silence": "Add silence",
     "alert.unsilence": "End silence",
+    "aliveness_test": "Run aliveness test",
     "annotation.add": "Add annotation",
     "annotation.remove": "Remove annotation",
     "backup.move": "Move database",
     "backup.restore": "Restore backup",
     "broker.drop_future_history": "Delete future-dated history",
+    "broker.poll_now": "Refresh broker",
     "broker.retention": "Change history retention",
     "broker.rotate_keys": "Rotate encryption keys",
+    "broker.test": "Test connection to broker",
     "channel.add": "Add notification channel",
     "channel.change": "Edit notification channel",
     "channel.delete": "Delete notification channel",
+    "channel.test": "Test notification channel",
     "connection.close_of_user": "Close connections of user",
     "letters.count_as_arrived": "Mark messages as delivered",
+    "letters.describe_group": "Edit failure group",
     "letters.discard": "Delete archived messages",
+    "letters.dry_run": "Preview replay",
+    "letters.export": "Export messages",
+    "letters.look": "Peek at messages",
     "letters.put_back": "Restore archived messages",
     "letters.replay": "Replay messages",
     "letters.send_again": "Resend messages",
@@ -51,6 +45,7 @@ _CHANGES: Final = {
     "load.run": "Run load test",
     "load.stop": "Stop load test",
     "probe.plan": "Schedule flow probe",
+    "probe.run": "Run flow probe",
     "probe.unplan": "Unschedule flow probe",
     "queue.action": "Run queue action",
     "queue.all_matter": "Unmark as latest-only queue",
@@ -70,9 +65,10 @@ _CHANGES: Final = {
     "user.password": "Change password",
     "user.remove": "Remove member",
     "user.reset_password": "Reset password",
+    "user.sign_in": "Sign in",
+    "user.sign_out": "Sign out",
     "user.withdraw": "Revoke role",
-}
-_LABELS: Final = READ_ONLY | _CHANGES | {name: operation.title for name, operation in OPERATIONS.items()}
+} | {name: operation.title for name, operation in OPERATIONS.items()}
 _ICONS: Final = {
     "access": "access",
     "alert": "alert",

@@ -30,7 +30,7 @@ def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> I
         ends = [_other_end(binding, values["name"]) for binding in bindings]
         yield f"This also deletes {count_of(len(bindings), 'binding')}: {list_some(ends)}."
     if exchanges := list(plan.cascade.exchanges):
-        yield f"RabbitMQ then deletes {count_of(len(exchanges), 'auto-delete exchange')}: {list_some(exchanges)}."
+        yield f"RabbitMQ will also delete {count_of(len(exchanges), 'auto-delete exchange')}: {list_some(exchanges)}."
     if kind == "node":
         listed = calls.read("queues", disable_stats="true", columns="type,members") or ()
         members = [queue.get("members") or () for queue in listed if queue.get("type") == "quorum"]
@@ -38,9 +38,9 @@ def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> I
         yield f"{count_of(count, 'replica')} will be deleted."
     if kind in {"policy", "operator_policy"}:
         queues = calls.read("queues", values["vhost"], columns=f"name,{kind}") or ()
-        yield f"It applies to {count_of(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
+        yield f"This policy applies to {count_of(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
     if kind == "shovel":
-        yield "A temporary or auto-delete source queue is deleted too. Warren can count only those on this broker."
+        yield "A temporary or auto-delete source queue is deleted too. Warren can only count its messages on this broker."
     if kind == "federation_upstream":
         yield "Exchange links delete their queues on the upstream broker, with any messages that are waiting there."
 
@@ -50,10 +50,10 @@ def describe_policy(change: Change, *, drops_messages: bool) -> Iterator[str]:
     if drops_messages:
         yield (
             "A queue with a dead-letter exchange sends dropped messages there. "
-            "They can push older messages out of a dead-letter queue that has a length limit."
+            "These can push older messages out of a dead-letter queue that has a length limit."
         )
     if later := sorted(_DROPS_LATER.intersection(change.body.get("definition") or ())):
-        yield f"The count is for the messages that are queued now. Later ones can be dropped too: {', '.join(later)}."
+        yield f"This count covers current messages only. Future messages can also be dropped by {', '.join(later)}."
 
 
 def count_of(number: int, noun: str) -> str:

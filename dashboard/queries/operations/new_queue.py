@@ -1,8 +1,7 @@
-"""What somebody would get who declares a queue: its definition, and the policies that would apply to it."""
+"""The policies and settings that would apply to a new queue."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -18,7 +17,7 @@ from dashboard.queries.queue_page.definition import value_text
 
 @dataclass(frozen=True, slots=True)
 class NewSetting:
-    """A setting as it will hold. `hidden` is a value that it goes before, with its `source` where that isn't it."""
+    """An effective setting. `hidden` is a value that it overrides."""
 
     name: str
     text: str
@@ -29,9 +28,8 @@ class NewSetting:
 
 @dataclass(frozen=True, slots=True)
 class NewQueue:
-    """What would be declared. `problem` says why policies are unknown; `taken`: there is a queue with this name."""
+    """`problem` says why the policies are unknown. `taken` means that a queue with this name exists."""
 
-    definition: str
     policy: str = ""
     operator_policy: str = ""
     settings: tuple[NewSetting, ...] = ()
@@ -40,12 +38,9 @@ class NewQueue:
 
 
 def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any], version: str) -> NewQueue:
-    """Return what declaring a queue would give. Asks the broker for its policies."""
+    """Match a new queue against the policies that the broker has now."""
     kind = str(arguments["x-queue-type"])
     own = {key: value for key, value in arguments.items() if key != "x-queue-type"}
-    definition = json.dumps({"type": kind, "durable": True, "arguments": own}, indent=2, ensure_ascii=False)
-    if not vhost or not name:
-        return NewQueue(definition)
     try:
         pools = http_clients(broker)
         api = Management(pools.endpoint, client=pools.management)
@@ -55,13 +50,12 @@ def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any],
         ]
         taken = api.get(["queues", vhost, name], {"columns": "name"}).status == 200
     except SealedError as error:
-        return NewQueue(definition, problem=str(error))
+        return NewQueue(problem=str(error))
     except BrokerError as error:
-        return NewQueue(definition, problem=error.sentence)
+        return NewQueue(problem=error.sentence)
     policy, operator = applying
     settings = effective(own, policy, operator, kind, version)
     return NewQueue(
-        definition,
         policy.name if policy else "",
         operator.name if operator else "",
         tuple(_setting(value) for value in settings if value.source != ARGUMENT or value.hides or value.remark),
@@ -70,6 +64,6 @@ def preview(broker: Broker, vhost: str, name: str, arguments: Mapping[str, Any],
 
 
 def _setting(setting: Setting) -> NewSetting:
-    source = {ARGUMENT: "yours", DEFAULT: "the default"}.get(setting.source, setting.source)
+    source = {ARGUMENT: "argument", DEFAULT: "default"}.get(setting.source, setting.source)
     hidden = value_text(setting.hides[0].value) if setting.hides else ""
     return NewSetting(setting.name, value_text(setting.value), source, hidden, setting.remark)

@@ -28,7 +28,7 @@ class SideEffects:
             yield f"This also deletes {count_of(len(self.bindings), 'binding')}: {names}."
         if self.exchanges:
             count = count_of(len(self.exchanges), "auto-delete exchange")
-            yield f"RabbitMQ then deletes {count} with no bindings left: {list_some(self.exchanges)}."
+            yield f"RabbitMQ will also delete {count} with no bindings left: {list_some(self.exchanges)}."
 
     def undo_limit(self) -> str:
         """Return a sentence with a leading space about what undo can't restore, or ""."""

@@ -1,0 +1,29 @@
+"""Explaining why RabbitMQ answered a new binding with 404."""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+
+from brokers.rabbitmq.errors import ErrorKind, NotFoundError
+from brokers.rabbitmq.operations.operation import Read, Values
+
+
+class MissingEndError(NotFoundError):
+    """A binding's `field`, source or destination, doesn't exist. The message names only objects in its vhost."""
+
+    def __init__(self, field: str, sentence: str, remedy: str) -> None:
+        super().__init__(ErrorKind.NOT_FOUND, sentence, remedy, status=404)
+        self.field = field
+
+
+def find_missing_end(read: Read, binding: Values) -> MissingEndError | None:
+    """Return an error that suggests the most similar name, or None if both ends exist."""
+    vhost = binding["vhost"]
+    for field, kind in (("source", "exchange"), ("destination", binding["destination_type"])):
+        name = binding[field]
+        if read(f"{kind}s", vhost, name, disable_stats="true") is None:
+            names = [row["name"] for row in read(f"{kind}s", vhost, columns="name", disable_stats="true") or ()]
+            similar = get_close_matches(name, names, n=1)
+            remedy = f'Did you mean "{similar[0]}"?' if similar else f"Check the name, or declare the {kind} first."
+            return MissingEndError(field, f'There is no {kind} "{name}" in {vhost}.', remedy)
+    return None

@@ -1,0 +1,117 @@
+"""The form of an operation, built from its entry in the operations table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from django import forms
+from django.core.validators import ProhibitNullCharactersValidator
+
+from brokers.rabbitmq.operations.operation import Field, FieldKind, InvalidValuesError
+from dashboard.forms import fields as shared
+from dashboard.forms.base import Form
+
+YES = frozenset({"1", "true", "on", "yes"})
+
+
+class _Json(shared.Text):
+    """Any JSON value. None if empty."""
+
+    def to_python(self, value: Any) -> Any:
+        """Parse the text. The operation checks the value's type and depth."""
+        text = super().to_python(value)
+        try:
+            return json.loads(text) if text else None
+        except json.JSONDecodeError as error:
+            raise forms.ValidationError(
+                f'Invalid JSON at line {error.lineno}, column {error.colno}. Example: {{"x-max-length": 1000}}'
+            ) from None
+        except (ValueError, RecursionError):
+            raise forms.ValidationError("This JSON is too large or too deeply nested.") from None
+
+
+class OperationForm(Form):
+    """Some fields of an operation. Use `parse` to read posted texts, and `showing` to render them.
+
+    These are two forms, because an edit validates only the fields that were changed.
+    """
+
+    def __init__(self, specs: Sequence[Field], data: Mapping[str, Any] | None = None, **kwargs: Any) -> None:
+        super().__init__(data, **kwargs)
+        self.specs = specs
+        self.fields |= {spec.name: _form_field(spec) for spec in specs}
+        self.suggestions: Mapping[str, Sequence[str]] = {}
+
+    @classmethod
+    def parse(cls, specs: Sequence[Field], texts: Mapping[str, str]) -> dict[str, Any]:
+        """Return the values of `specs`. An empty one is None, and gets its default. Raises InvalidValuesError."""
+        form = cls(specs, _widget_values(specs, texts))
+        if not form.is_valid():
+            raise InvalidValuesError({name: str(errors[0]) for name, errors in form.errors.items()})
+        # An empty JSON string is a value.
+        kept = {spec.name for spec in specs if spec.kind in {FieldKind.JSON, FieldKind.OBJECT}}
+        return {name: None if value == "" and name not in kept else value for name, value in form.cleaned_data.items()}
+
+    @classmethod
+    def showing(
+        cls,
+        specs: Sequence[Field],
+        texts: Mapping[str, str],
+        errors: Mapping[str, str],
+        *,
+        fixed: Collection[str] = (),
+        choices: Mapping[str, Sequence[str]] | None = None,
+        suggestions: Mapping[str, Sequence[str]] | None = None,
+    ) -> OperationForm:
+        """Return a form to render. `fixed` fields are hidden, `choices` become selects, and `suggestions` datalists."""
+        form = cls(specs, initial=_widget_values(specs, texts))
+        form.suggestions = {name: names for name, names in (suggestions or {}).items() if name not in fixed}
+        for spec in specs:
+            field, text = form.fields[spec.name], texts.get(spec.name, "")
+            options = list((choices or {}).get(spec.name, spec.choices))
+            if spec.name in fixed:
+                field.widget = forms.HiddenInput()
+            elif options:
+                # A stored value can be one that the form doesn't offer.
+                own = [text] if spec.name in texts and text not in options and (text or spec.choices) else []
+                field.widget = forms.Select(choices=[(option, option) for option in (*own, *options)])
+            elif spec.name in form.suggestions:
+                field.widget.attrs["list"] = f"suggested-{spec.name}"
+        form.cleaned_data = {}
+        form.add_problems({name: error for name, error in errors.items() if name not in fixed})
+        for spec in specs:
+            if spec.name in fixed and spec.name in errors:
+                form.add_error(None, f"{spec.label}: {errors[spec.name]}")
+        return form
+
+    @property
+    def rows(self) -> list[tuple[forms.BoundField, bool]]:
+        """Each field, and whether it starts collapsed. Optional arguments do, unless they are filled in."""
+        optional = {spec.name for spec in self.specs if spec.kind is FieldKind.OBJECT and not spec.required}
+        return [
+            (field, field.name in optional and not field.is_hidden and not field.value() and not field.errors)
+            for field in self
+        ]
+
+
+def _form_field(spec: Field) -> forms.Field:
+    # The API shows the same hint as Markdown.
+    hint = spec.says.replace("`", "")
+    match spec.kind:
+        case FieldKind.FLAG:
+            return shared.Checkbox(spec.label, hint)
+        case FieldKind.NUMBER:
+            return shared.WholeNumber(spec.label, hint)
+        case FieldKind.OBJECT | FieldKind.JSON:
+            return _Json(spec.label, hint, rows=4, example='{"key": "value"}')
+    field = shared.Name(spec.label, hint, mono=spec.name not in {"reason", "description"})
+    # RabbitMQ allows NUL in names, and such an object must be deletable.
+    field.validators = [one for one in field.validators if not isinstance(one, ProhibitNullCharactersValidator)]
+    return field
+
+
+def _widget_values(specs: Sequence[Field], texts: Mapping[str, str]) -> dict[str, Any]:
+    values: dict[str, Any] = {spec.name: texts.get(spec.name, "").replace("\r\n", "\n") for spec in specs}
+    return values | {spec.name: values[spec.name].lower() in YES for spec in specs if spec.kind is FieldKind.FLAG}
