@@ -43,7 +43,7 @@ async function refreshToken(body) {
 
 function describeFailure(status, page, isPost) {
   const explanation = page.querySelector("#main .blank p")?.textContent.trim();
-  if (status < 500) return explanation || `The request was rejected (error ${status}). Reload the page and try again.`;
+  if (status < 500) return explanation || `The request was rejected (error ${status}). Nothing was changed. Try again.`;
   return `Warren returned error ${status}. ${isPost ? UNCERTAIN : "Try again."}`;
 }
 
