@@ -291,3 +291,10 @@ def empty_state(content: SafeString, title: str = "") -> SafeString:
     return format_html(
         '<div class="blank">{}{}{}</div>', SafeString(render_to_string("shell/burrow.html")), heading, content
     )
+
+
+@register.simple_tag
+def broker_label(broker: Any) -> SafeString:
+    """Render a broker's name, with a mark if it is in production. Takes anything with `name` and `production`."""
+    mark = SafeString(' <span class="env env--prod">Production</span>') if broker.production else ""
+    return format_html("<bdi>{}</bdi>{}", formats.unturned(broker.name), mark)
