@@ -133,7 +133,7 @@ class RunningJob:
         try:
             self._lost = not self._lease.renew()
         except (DatabaseError, InterfaceError) as error:
-            logger.warning("The lease of job %s is not renewed: %s. It is tried again.", self.job.pk, error)
+            logger.warning("Could not renew the lease of job %s: %s. Retrying.", self.job.pk, error)
             connections.close_all()
 
     def _sync(self) -> None:

@@ -67,7 +67,7 @@ def create(
             who = f", started by {other.by_whom}," if other.by_whom else ""
             # Not its title: that may name a place that the person may not see.
             raise BusyError(
-                f"Job {other.pk}{who} works on the same source and is {other.state}. Wait until it has ended, or "
+                f"Job {other.pk}{who} is using the same source and is {other.state}. Wait for the job to end, or "
                 "cancel it.",
                 other,
             ) from failure
@@ -102,7 +102,7 @@ def cancel(job_id: int) -> Job:
         if job.state == JobState.RUNNING:
             job.asked = JobRequest.CANCEL
         else:
-            end(job, JobState.CANCELLED, "It was cancelled.")
+            end(job, JobState.CANCELLED, "The job was canceled.")
     return job
 
 
@@ -130,6 +130,6 @@ def _changed(job_id: int) -> Iterator[Job]:
     with transaction.atomic():
         job = Job.objects.select_for_update().get(pk=job_id)
         if not job.is_live:
-            raise EndedError(f"Job {job.pk} has ended: it is {job.state}.", job)
+            raise EndedError(f"Job {job.pk} has already ended ({job.state}).", job)
         yield job
         job.save(update_fields=["state", "asked", "confirmed", "sentence", "ended_ms"])

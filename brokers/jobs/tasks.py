@@ -28,7 +28,7 @@ def look() -> int:
     try:
         return worker.look()
     except DatabaseError as error:
-        logger.warning("No job can be taken up for now: %s. It is tried again by itself.", error)
+        logger.warning("Could not claim a job: %s. Retrying.", error)
         return 0
 
 

@@ -76,7 +76,7 @@ class Worker:
             run(job_id, lease, self._ending)
         except (OperationalError, InterfaceError) as error:
             # Its lease runs out, and whoever takes it up then finds how far it got.
-            logger.warning("Job %s waits until the database can be used again: %s", job_id, error)
+            logger.warning("Job %s is waiting for the database: %s", job_id, error)
         finally:
             connections.close_all()
 
@@ -85,7 +85,10 @@ def run(job_id: int, lease: Lease, ending: threading.Event) -> None:
     """Run one job under its lease, and write what became of it. Raises OperationalError where the database is away."""
     job = Job.objects.select_related("broker").get(pk=job_id)
     if job.interruptions > MOST_INTERRUPTIONS:
-        sentence = f"It was interrupted {job.interruptions} times in a row and got no further. The log may say why."
+        sentence = (
+            f"The job was interrupted {job.interruptions} times in a row without making progress. Check the worker's "
+            "log."
+        )
         _settle(job_id, lease, JobState.FAILED, sentence)
         return
     kind = kinds.kind_of(job.kind)
@@ -149,7 +152,7 @@ def _settle(job_id: int, lease: Lease, state: JobState, sentence: str, **saved: 
         state = state_after_request(state, JobRequest(job.asked))
         job.asked = JobRequest.NOTHING
         if state in {JobState.DONE, JobState.FAILED, JobState.CANCELLED}:
-            end(job, state, sentence or ("It was cancelled." if state is JobState.CANCELLED else ""))
+            end(job, state, sentence or ("The job was canceled." if state is JobState.CANCELLED else ""))
         else:
             job.state, job.sentence = state, sentence
         job.save()
@@ -170,4 +173,4 @@ def _sentence_of(error: Exception) -> str:
     sentence = getattr(error, "sentence", None)
     if isinstance(sentence, str) and sentence:
         return sentence
-    return f"It broke off: {type(error).__name__}. The log of the worker has the details."
+    return f"The job failed with {type(error).__name__}. See the worker's log for details."

@@ -75,7 +75,7 @@ def readable_body(
     if not body:
         return ShownBody(BodyForm.EMPTY, "", 0)
     if message_type == b"amqp-1.0":
-        remark = "The body is encoded with the types of AMQP 1.0, by whose clients it was published."
+        remark = "The body was published by an AMQP 1.0 client and uses AMQP 1.0 encoding."
         return replace(_binary(body, len(body)), form=BodyForm.AMQP_1_0, remark=remark)
     encodings = re.split(r"[\s,;:]+", content_encoding.decode(errors="replace").lower())
     data, unpacked_from, remark = _unpacked(body, encodings)
@@ -89,17 +89,17 @@ def _unpacked(body: bytes, encodings: list[str]) -> tuple[bytes, str, str]:
         if name in _ENCODINGS or name == "zstd":
             data = _unpack(body, name)
             if data is None:
-                return body, "", f"The message says that its body is compressed with {name}, and it is not."
+                return body, "", f"The content encoding is {name}, but the body is not valid {name} data."
             return data, name, ""
         if name in {"br", "lz4", "snappy", "compress", "bzip2", "xz"}:
-            return body, "", f"The body is compressed with {name}, which Warren can't unpack."
+            return body, "", f"The body is compressed with {name}, which Warren can't decompress."
     guess = "zstd" if body[:4] == _ZSTD_MAGIC else "gzip" if body[:3] == b"\x1f\x8b\x08" else ""
     if not guess and body[:1] == b"\x78" and int.from_bytes(body[:2], "big") % 31 == 0:
         guess = "zlib"
     data = _unpack(body, guess) if guess else None
     if data is None or _looks_like_text(body):
         return body, "", ""
-    return data, guess, f"The body is compressed with {guess}, and the message has no content_encoding that says so."
+    return data, guess, f"The body is compressed with {guess}, but content_encoding does not declare it."
 
 
 def _unpack(body: bytes, name: str) -> bytes | None:
@@ -144,7 +144,7 @@ def _readable(data: bytes, charset: str, says_json: bool) -> ShownBody:
             formatted = msgspec.json.format(text.encode()).decode()
             return ShownBody(BodyForm.JSON, formatted.translate(_VISIBLE), 0)
         except (msgspec.MsgspecError, RecursionError):
-            remark = "The message says that its body is JSON, and it is not." if says_json else ""
+            remark = "The content type is JSON, but the body is not valid JSON." if says_json else ""
             return ShownBody(BodyForm.TEXT, text.translate(_VISIBLE), 0, remark=remark)
     return ShownBody(BodyForm.TEXT, text.translate(_VISIBLE), 0, cut=cut)
 

@@ -81,7 +81,7 @@ def take(
             raise look.LookRefusedError(plan, info.facts, queue)
         info, plan = look.protect(hold, info, plan)
         taking = _Take(broker, vhost, queue, by_whom, info, plan, hold)
-        with connect(facts.address_of(broker, vhost, info), "Warren: inbox") as connection:
+        with connect(facts.address_of(broker, vhost, info), "Warren: archive") as connection:
             taking.run(connection, at_most_s)
     return taking.taken
 
@@ -115,7 +115,7 @@ def put_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLett
     except (BrokerError, queue_lock.QueueBusyError, QueueFullError) as error:
         if count.recorded:
             error.sentence += (
-                f" Before that, {count.recorded:,} letter{' was' if count.recorded == 1 else 's were'} put back."
+                f" {count.recorded:,} message{' was' if count.recorded == 1 else 's were'} put back before the error."
             )
         raise
     except DatabaseError as error:
@@ -136,10 +136,10 @@ class _PutBackCount:
         sentence = f"Warren's disk is full. Messages put back so far: {self.confirmed:,}."
         if self.confirmed > self.recorded:
             sentence += (
-                f" The last {self.confirmed - self.recorded:,} of them could not be removed from the archive, and will "
-                "be marked there as possible duplicates."
+                f" The last {self.confirmed - self.recorded:,} of them could not be removed from the archive and will "
+                "be marked as possible duplicates."
             )
-        return DiskFullError(sentence, "Free disk space, then put back the others.")
+        return DiskFullError(sentence, "Free up disk space, then put back the remaining messages.")
 
 
 def _put_back(broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLetter], count: _PutBackCount) -> None:
@@ -250,7 +250,9 @@ class _Take:
                     self._sort(reader, came[0], letter)
             self._store(reader)
             if at_most_s is not None and time.monotonic() - began > at_most_s and reader.left > 0:
-                taken.fewer = f"It stopped after {at_most_s:.0f} s; the other letters are still in the queue."
+                taken.fewer = (
+                    f"Archiving stopped after {at_most_s:.0f} s. The remaining messages are still in the queue."
+                )
                 reader.stop()
             self._hold.beat()
         reader.give_back()

@@ -21,10 +21,11 @@ from brokers.registry.models import Broker
 
 # Letters that are read out of the inbox at once have no more than this together.
 _BATCH_BYTES = 32 << 20
-IN_DOUBT = "It may be back in its queue already: Warren stopped before the broker confirmed it."
+# These notes are stored, and matched by their text: see `replay.inbox_source.doubt_of`.
+IN_DOUBT = "This message may already be back in its queue: Warren stopped before the broker confirmed it."
 MAY_BE_DOUBLE = (
-    "Perhaps a double: a letter like it was taken before, and Warren stopped before the broker confirmed that it had "
-    "left the queue."
+    "Possible duplicate: an identical message was archived earlier, and Warren stopped before the broker confirmed "
+    "its removal from the queue."
 )
 RESTORED = "Possibly already sent: a restored backup doesn't show what happened to this message afterward."
 

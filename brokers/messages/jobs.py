@@ -14,7 +14,7 @@ from brokers.messages.replay.spec import REPLAY, spec_of
 def register() -> None:
     """Name the function of each kind."""
     kinds.register(REPLAY, _replay)
-    job_ended.connect(_end, dispatch_uid="letters in doubt of a replay")
+    job_ended.connect(_end, dispatch_uid="resolving messages in doubt")
 
 
 def _replay(running: RunningJob) -> None:

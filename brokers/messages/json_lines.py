@@ -31,7 +31,7 @@ def read_lines(file: io.BufferedReader) -> Iterator[tuple[int, Letter]]:
 
 def _parse_message(number: int, line: str) -> Letter:
     if line.strip() in {"{", "["}:
-        cause = "This is a list, or a message that spans several lines."
+        cause = "Found a list, or a message that spans several lines."
         raise LineError(f"Line {number}: {cause} Each line must be one message as a JSON object.")
     try:
         return from_json(parse_json(line, first_line=number), ignore=BESIDE)

@@ -26,6 +26,7 @@ from brokers.messages.look_plan import (
     GiveBack,
     Guard,
     Method,
+    Note,
     QueueFacts,
     WayToLook,
     may_return,
@@ -47,6 +48,7 @@ logger = logging.getLogger(__name__)
 # Bodies of a look are kept in memory: no more than this; bytes.
 BYTES_AT_MOST = 64 << 20
 # The time to give letters back is part of the bound.
+_COUNT_WITHIN_S = 3.0
 _READ_AT_MOST_S = HELD_AT_MOST_S * 0.75
 # So many letters are read one at a time rather than behind a policy, which changes the broker's definitions.
 _FEW = 100
@@ -118,6 +120,9 @@ def plan_look(
     `raise_limit`: a policy may raise the delivery limit for the time of the look, where that makes it harmless.
     """
     info, plan = prepare(broker, vhost, queue, max_count, raise_limit=raise_limit)
+    if Note.CONSUMERS in plan.notes:
+        info = with_live_counts(broker, vhost, queue, info)
+        plan = plan_of(info.facts)
     return info.facts, plan
 
 
@@ -147,7 +152,7 @@ def look(
     report = LookReport(info.facts, plan)
     add = each or report.letters.append
     most, at_most_s = (None, None) if each else (BYTES_AT_MOST, _READ_AT_MOST_S)
-    with connect(facts.address_of(broker, vhost, info), "Warren: look") as connection:
+    with connect(facts.address_of(broker, vhost, info), "Warren: peek") as connection:
         # A stream's messages are not held, so that an export may take its time.
         for at, letter in read_stream(connection, queue.encode(), max_count, offset, most, at_most_s):
             report.count += 1
@@ -170,7 +175,7 @@ def _look_at_queue(
     """Look at a classic or quorum queue that is held. Raises LookRefusedError and BrokerError."""
     if plan.method in {Method.REFUSE, Method.TAKE}:
         raise LookRefusedError(plan, info.facts, queue)
-    with connect(facts.address_of(broker, vhost, info), "Warren: look") as connection:
+    with connect(facts.address_of(broker, vhost, info), "Warren: peek") as connection:
         info = recount(connection, queue, info)
         ready, consumers = info.facts.ready, info.facts.consumers
         # The letters themselves tell how often they were returned.
@@ -302,9 +307,9 @@ class _Look:
                     self._take_in(reader, came[0], letter)
                 self.hold.has_read(self.report.count)
             if time.monotonic() - began > _READ_AT_MOST_S:
-                self._stop(reader, f"Letters are held for at most {HELD_AT_MOST_S} s, and these took that long.")
+                self._stop(reader, f"The peek reached its time limit of {HELD_AT_MOST_S} s.")
             elif self.max_bytes is not None and self.bytes > self.max_bytes:
-                self._stop(reader, f"These letters have {self.bytes >> 20} MiB, as much as one look shows.")
+                self._stop(reader, f"The peek reached its size limit at {self.bytes >> 20} MiB.")
 
     def _take_in(self, reader: Reader, consumer: ConsumerChannel, letter: Delivery) -> None:
         times = inbox_storage.count_of(letter)
@@ -321,7 +326,9 @@ class _Look:
             reader.hold(consumer, (letter.tag,))
             self.held_count += 1
         else:
-            note = self.hold.note(letter, "It was at its delivery limit: returning it would have destroyed it.")
+            note = self.hold.note(
+                letter, "This message was at its delivery limit, so requeuing would have destroyed it."
+            )
             rows = inbox_storage.store(self.broker, self.vhost, self.queue, [letter], self.by_whom, [note])
             reader.done(consumer, [letter.tag])
             inbox_id = rows[0].pk
@@ -338,7 +345,7 @@ class _Look:
             reader.widen(window_of(again, self.info))
         else:
             self.report.must_take = self.report.count < self.to_show
-            self._stop(reader, "The letters behind these may be at their delivery limit too. Take them into the inbox.")
+            self._stop(reader, "The remaining messages may also be at their delivery limit. Archive them to read them.")
 
     def _can_go_back(self, times: int | None) -> bool:
         facts = self.info.facts
@@ -375,6 +382,21 @@ def count(connection: Connection, queue: str) -> tuple[int | None, int]:
         return None, 0  # 4.2.6 and 4.3.0 want the right to configure the queue for this question
 
 
+def with_live_counts(broker: Broker, vhost: str, queue: str, info: facts.QueueInfo) -> facts.QueueInfo:
+    """Count ready messages and consumers over AMQP; keep the management API's counts if that fails.
+
+    The management API lags, so it still counts Warren's own consumers for several seconds after a peek.
+    """
+    try:
+        address = facts.address_of(broker, vhost, info)
+        with connect(address, "Warren: count messages", timeout=_COUNT_WITHIN_S) as connection:
+            ready, consumers = count(connection, queue)
+    except BrokerError as error:
+        logger.info("Could not count the messages in %s: %s", queue, error.sentence)
+        return info
+    return info if ready is None else replace(info, facts=replace(info.facts, ready=ready, consumers=consumers))
+
+
 def wait_for_return(connection: Connection, queue: str, expected: int) -> None:
     """Wait until returned letters are ready again, so that the next look finds them, or until no more come."""
     back, since = -1, time.monotonic()
@@ -387,7 +409,7 @@ def wait_for_return(connection: Connection, queue: str, expected: int) -> None:
                 return
             time.sleep(0.01)
     except BrokerError as error:
-        logger.info("Whether the letters are back in %s is unknown: %s", queue, error.sentence)
+        logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.sentence)
 
 
 def _numbered(

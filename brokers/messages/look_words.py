@@ -1,8 +1,8 @@
-"""What a look will do, in sentences: before the button, and in a cell of the list of dead-letter queues. Pure."""
+"""Describes what a peek will do, for the Messages tab and the list of dead-letter queues. Pure."""
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 from typing import Final
 
 from brokers.messages.look_plan import HELD_AT_MOST_S, Guard, Method, Note, QueueFacts, Refusal, WayToLook, WhyTaken
@@ -17,66 +17,64 @@ class Words:
     label: str
 
 
-_QUEUE: Final = "\0"
+SAFE: Final = "Safe to peek"
 _REFUSALS: Final = {
     Refusal.EXCLUSIVE_QUEUE: (
-        "{queue} belongs to one connection.",
-        "RabbitMQ lets no other connection read an exclusive queue.",
+        "{queue} is an exclusive queue.",
+        "Only the connection that declared the queue can read it.",
     ),
     Refusal.EXCLUSIVE_CONSUMER: (
         "{queue} has an exclusive consumer.",
-        "It would miss the letters that Warren holds, and get them in another order. Stop it, then look again.",
+        "The consumer would miss the messages that Warren holds and receive them out of order. Stop the consumer, "
+        "then peek again.",
     ),
     Refusal.SINGLE_ACTIVE_CONSUMER: (
         "{queue} has a single active consumer.",
-        "Nobody else gets letters until it stops. Stop the queue's consumers, then look again.",
+        "No other consumer can receive messages while one is active. Stop the queue's consumers, then peek again.",
     ),
     Refusal.NOT_RUNNING: (
         "{queue} is not running.",
-        "RabbitMQ reports its state as {state}. Start the nodes that have it, then look again.",
+        "RabbitMQ reports its state as {state}. Start the nodes that host the queue, then peek again.",
     ),
     Refusal.QUEUE_TYPE: (
         "Warren can't read {queue}.",
-        "It reads classic queues, quorum queues and streams; the type of this one is {queue_type}.",
+        "Its type is {queue_type}. Warren can read classic queues, quorum queues and streams.",
     ),
 }
 _NOTES: Final = {
-    Note.UNTESTED_VERSION: "Warren was not tested with {broker} and assumes the worst of the versions beside it.",
-    Note.CONSUMERS: "The queue has consumers: they don't get the letters that are held, and may get others first.",
-    Note.EXPIRES: "Letters expire in this queue after {expires}, also while they are held.",
-    Note.DELAYED: "The queue has a delayed retry: letters come back to it after a while, behind others.",
-    Note.AT_LIMIT_TAKEN: "A letter that turns out to be at its delivery limit goes to the inbox instead.",
-    Note.FEWER: "At most {letters} are read in that way.",
+    Note.UNTESTED_VERSION: "Warren has not been tested with {broker}, so it assumes the worst behavior of the closest tested versions.",
+    Note.CONSUMERS: (
+        "The queue has consumers. They can't receive the messages that Warren is holding, and may receive later ones "
+        "first."
+    ),
+    Note.EXPIRES: "Messages in this queue expire after {expires}, even while Warren is holding them.",
+    Note.DELAYED: "The queue uses delayed retry, so requeued messages come back after a delay, behind other messages.",
+    Note.AT_LIMIT_TAKEN: "Any message found to be at its delivery limit is archived instead of requeued.",
+    Note.FEWER: "This method reads at most {letters} messages.",
 }
 _WHY: Final = {
-    WhyTaken.OVER_LIMIT: "Letters can arrive there with a delivery count over the limit, and can't go back once read.",
-    WhyTaken.NO_RETURNS_LEFT: "Letters there were returned so often that the next return would destroy them.",
-    WhyTaken.FIRST_RETURN: "Before RabbitMQ 4.0 a limit below zero destroys a letter the first time it is returned.",
+    WhyTaken.OVER_LIMIT: "Messages can arrive with a delivery count above the limit. Once read, such messages can't be requeued.",
+    WhyTaken.NO_RETURNS_LEFT: "Its messages have been requeued so often that one more requeue would destroy them.",
+    WhyTaken.FIRST_RETURN: "Before RabbitMQ 4.0, a negative limit destroys a message the first time it is requeued.",
 }
 _GUARDS: Final = {
-    Guard.ONE_AT_A_TIME: "Letters are read one at a time, so that a crash can't destroy several.",
-    Guard.RAISED_LIMIT: "A policy raises the delivery limit until all letters are back.",
-    Guard.SAFETY_QUEUE: "Meanwhile a policy sends letters that RabbitMQ would drop to a safety queue.",
+    Guard.ONE_AT_A_TIME: "Messages are read one at a time, so a crash can't destroy more than one.",
+    Guard.RAISED_LIMIT: "A temporary policy raises the delivery limit until all messages are requeued.",
+    Guard.SAFETY_QUEUE: "A temporary policy routes any message that RabbitMQ would drop to a safety queue.",
 }
 
 
-def words(plan: WayToLook, facts: QueueFacts, queue: str, *, letters: bool = True) -> Words:
-    """Return what the plan does, for the person who is about to look at `queue`.
-
-    `letters`: call its messages *letters*, since it is a dead-letter queue.
-    """
-    if letters:
-        return _words(plan, facts, queue)
-    # The queue's name may have the word in it.
-    texts = astuple(_words(plan, facts, _QUEUE))
-    return Words(*(_of_messages(text).replace(_QUEUE, queue) for text in texts))
+def is_harmless(plan: WayToLook) -> bool:
+    """Return whether a peek needs no warning: it can't use up, reorder or archive messages, and sets no policy."""
+    if plan.method is not Method.RETURN:
+        return plan.method is Method.OFFSET
+    uses_redelivery = plan.changes.delivery_count and plan.returns_left is not None
+    has_risk = plan.guard in _GUARDS or Note.UNTESTED_VERSION in plan.notes or Note.AT_LIMIT_TAKEN in plan.notes
+    return plan.changes.order and not uses_redelivery and not has_risk
 
 
-def _of_messages(text: str) -> str:
-    return text.replace("letter", "message").replace("Letter", "Message")
-
-
-def _words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
+def words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
+    """Describe what peeking at `queue` will do."""
     values = {
         "queue": queue,
         "queue_type": facts.queue_type,
@@ -87,9 +85,9 @@ def _words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
     }
     if plan.refusal is not None:
         title, detail = (text.format(**values) for text in _REFUSALS[plan.refusal])
-        return Words(title, detail, "Can't be read")
+        return Words(title, detail, "Can't peek")
     if plan.method is Method.OFFSET:
-        return Words("Looking changes nothing.", f"{queue} is a stream: reading takes nothing out of it.", "Safe")
+        return Words("Peeking changes nothing.", f"{queue} is a stream, so reading does not remove messages.", SAFE)
     title, details, label = (_take if plan.method is Method.TAKE else _return)(plan, facts, queue)
     if plan.guard in _GUARDS:
         details.append(_GUARDS[plan.guard])
@@ -98,19 +96,19 @@ def _words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
 
 
 def _return(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[str], str]:
-    title = "Viewing sets the “redelivered” flag. Nothing else changes."
-    label = "Safe"
+    title = "Peeking sets the “redelivered” flag. Nothing else changes."
+    label = SAFE
     if plan.changes.delivery_count and plan.returns_left is not None:
-        title = f"Viewing sets the “redelivered” flag and uses {_one_of(plan.returns_left, plan.returns_known)}."
-        label = f"{plan.returns_left:,} look{'' if plan.returns_left == 1 else 's'} left"
+        title = f"Peeking sets the “redelivered” flag and uses {_one_of(plan.returns_left, plan.returns_known)}."
+        label = f"{plan.returns_left:,} peek{'' if plan.returns_left == 1 else 's'} left"
     elif plan.changes.delivery_count:
-        title = "Viewing sets the “redelivered” flag and raises the delivery count by one."
+        title = "Peeking sets the “redelivered” flag and raises the delivery count by one."
     if not plan.changes.order:
-        title = "Viewing sets the “redelivered” flag, and the letters come back with a delay."
+        title = "Peeking sets the “redelivered” flag, and the messages are requeued with a delay."
     if Note.UNTESTED_VERSION in plan.notes:
-        label = f"Not proven on {_release(facts)}"
+        label = f"Untested on {_release(facts)}"
     letters, order = _letters(plan, facts), " in order" if plan.changes.order else ""
-    detail = f"Warren reads {letters} from {queue}, holds them for at most {HELD_AT_MOST_S} s and returns them{order}."
+    detail = f"Warren reads {letters} from {queue}, holds them for at most {HELD_AT_MOST_S} s and requeues them{order}."
     return title, [detail], label
 
 
@@ -119,30 +117,34 @@ def _take(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[str
         f"{queue} is a {facts.queue_type} queue on {_broker(facts)} with a delivery limit of {facts.delivery_limit}."
     )
     taking = (
-        f"Taking reads {_letters(plan, facts)} in the order of the queue, stores each in the inbox, and only then "
-        "acknowledges it. They leave the queue; nothing is lost, and each can be replayed from the inbox."
+        f"Archiving reads {_letters(plan, facts)} in queue order, and stores each message before acknowledging it. "
+        "The messages leave the queue, but none is lost: you can replay them from the archive."
     )
     certain = plan.why_taken is not WhyTaken.OVER_LIMIT or facts.highest_count is not None
-    title = f"Returning these letters {'would' if certain else 'could'} destroy them, so Warren takes them instead."
+    title = f"Requeuing these messages {'would' if certain else 'could'} destroy them. Archive them to read them."
     why = _WHY[plan.why_taken] if plan.why_taken else ""
-    return title, [limited, why, taking], "Would destroy" if certain else "Could destroy"
+    return title, [limited, why, taking], "Peek would destroy" if certain else "Peek could destroy"
 
 
 def _letters(plan: WayToLook, facts: QueueFacts) -> str:
     if facts.ready is None or plan.letters < facts.ready:
         of = "" if facts.ready is None else f" of {facts.ready:,}"
-        return f"{plan.letters:,}{of} letters" if plan.letters != 1 or of else "1 letter"
-    return f"all {plan.letters:,} letters" if plan.letters != 1 else "the only letter"
+        return f"{plan.letters:,}{of} messages" if plan.letters != 1 or of else "1 message"
+    return f"all {plan.letters:,} messages" if plan.letters != 1 else "the only message"
 
 
 def _one_of(left: int, is_exact: bool) -> str:
     if left == 1 and is_exact:
-        return "the last return they have"
-    return f"one of the {left:,} returns they have" if is_exact else f"one of at most {left:,} returns they have"
+        return "the last redelivery that each message has left"
+    return (
+        f"one of the {left:,} redeliveries that each message has left"
+        if is_exact
+        else f"one of at most {left:,} redeliveries that each message has left"
+    )
 
 
 def _broker(facts: QueueFacts) -> str:
-    return f"RabbitMQ {facts.version}" if facts.version else "a broker of unknown version"
+    return f"RabbitMQ {facts.version}" if facts.version else "this unknown broker version"
 
 
 def _release(facts: QueueFacts) -> str:

@@ -33,11 +33,11 @@ class LedgerPage(models.Model):
 class Place(models.TextChoices):
     """Where a letter of the inbox is now."""
 
-    HERE = "here", "In the inbox"
+    HERE = "here", "Archived"
     LEAVING = "leaving", "Being sent"  # published, and not yet confirmed
     REPLAYED = "replayed", "Replayed"
     PUT_BACK = "put_back", "Put back"
-    DISCARDED = "discarded", "Discarded"
+    DISCARDED = "discarded", "Deleted"
 
 
 class InboxLetter(models.Model):

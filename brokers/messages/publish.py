@@ -80,8 +80,8 @@ def publish(
         if not Exchanges(connection).exist(exchange.encode()):
             raise NotFoundError(
                 ErrorKind.NOT_FOUND,
-                f"There is no exchange {quoted(exchange)} in {quoted(vhost)} of {broker.name}.",
-                "Check the name. An empty one is the default exchange, which sends to the queue named by the key.",
+                f"There is no exchange {quoted(exchange)} in vhost {quoted(vhost)} on {broker.name}.",
+                "Check the name. Leave it empty to use the default exchange, which routes by queue name.",
             )
         yield from _Publisher(connection, exchange.encode(), None if key is None else key.encode(), rules).run(letters)
 
@@ -125,14 +125,14 @@ class _Publisher:
     def _send(self, number: int, letter: Letter) -> None:
         prepared = check_properties(letter, self._rules)
         key = letter.routing_key if self._key is None else self._key
-        refusal = prepared.refusal or ("" if len(key) <= _LONGEST_KEY else "Its routing key has more than 255 bytes.")
+        refusal = prepared.refusal or ("" if len(key) <= _LONGEST_KEY else "The routing key is longer than 255 bytes.")
         properties = prepared.properties
         if not refusal and not self._channel.fits(properties):
             # What Warren itself has added keeps no message from going.
             properties = shortened(properties)
             if not self._channel.fits(properties):
                 most = self._connection.frame_max >> 10
-                refusal = f"Its headers and properties have more than {most} KiB, which RabbitMQ refuses."
+                refusal = f"The headers and properties exceed RabbitMQ's limit of {most} KiB."
         if refusal:
             self._unreported[number] = PublishOutcome(number, Fate.REFUSED, refusal)
             return
@@ -176,7 +176,7 @@ class _Publisher:
         exact = next((sent for sent in alike if sent.properties == returned.properties), alike[0] if alike else None)
         if exact is not None:
             exact.fate = Fate.UNROUTABLE
-            exact.reason = "No queue takes it."
+            exact.reason = "The message was not routed to any queue."
 
     def _confirmed(self, tag: int, *, ok: bool) -> None:
         sent = self._in_flight.pop(tag)
@@ -187,7 +187,7 @@ class _Publisher:
         if self._alone < 0:
             self._window = min(_WINDOW, self._window * 2)
         if not ok:
-            sent.fate, sent.reason = Fate.REFUSED, "The broker did not take it: a queue is full, or was not available."
+            sent.fate, sent.reason = Fate.REFUSED, "A target queue is full or unavailable."
         self._unreported[sent.number] = PublishOutcome(sent.number, sent.fate, sent.reason)
 
     def _go_on_after(self, error: BrokerError) -> None:
@@ -202,7 +202,7 @@ class _Publisher:
 
     def _settle_all(self, fate: Fate, reason: str) -> None:
         if fate is Fate.UNCONFIRMED:
-            reason = f"It may have arrived: {reason}"
+            reason = f"The message may have arrived: {reason}"
         for sent in self._in_flight.values():
             self._unreported[sent.number] = PublishOutcome(sent.number, fate, reason, by_broker=True)
         self._in_flight.clear()
@@ -218,8 +218,8 @@ class _Publisher:
             return too_slow(self._connection.where, _CONFIRMED_WITHIN_S)
         return UnreachableError(
             ErrorKind.REFUSED_REQUEST,
-            f"{self._connection.where} takes no messages now: {self._connection.blocked}.",
-            "Free memory or disk space of its nodes, or wait for the consumers.",
+            f"{self._connection.where} is blocking publishers: {self._connection.blocked}.",
+            "Free up memory or disk space on the nodes, or wait for consumers to catch up.",
         )
 
     def _open(self) -> Channel:

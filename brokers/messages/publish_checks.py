@@ -60,7 +60,8 @@ def check_properties(letter: Letter, rules: Rules) -> CheckedProperties:
     if len(letter.body) > rules.largest:
         size = f"{len(letter.body) / _MIB:,.1f}"
         return CheckedProperties(
-            properties, f"Its body has {size} MiB; RabbitMQ {rules.version} takes {rules.largest // _MIB} MiB at most."
+            properties,
+            f"The body is {size} MiB, but RabbitMQ {rules.version} accepts at most {rules.largest // _MIB} MiB.",
         )
     try:
         decoded = decode(properties)
@@ -68,15 +69,15 @@ def check_properties(letter: Letter, rules: Rules) -> CheckedProperties:
         for name, value in headers:
             if name in _COPIES and value.tag != "A":
                 return CheckedProperties(
-                    properties, f"Its header {name.decode()} is no array, so RabbitMQ would refuse it."
+                    properties, f"The {name.decode()} header must be an array, or RabbitMQ rejects the message."
                 )
         if decoded.expiration is not None and not _EXPIRATION.fullmatch(decoded.expiration):
             text = decoded.expiration[:40].decode(errors="replace")
-            return CheckedProperties(properties, f"Its expiration is {text!r}; it must be a number of milliseconds.")
+            return CheckedProperties(properties, f"The expiration must be a number of milliseconds, not {text!r}.")
         if decoded.expiration is not None and int(decoded.expiration) > _LONGEST_MS:
-            return CheckedProperties(properties, "Its expiration is more than ten years, which RabbitMQ refuses.")
+            return CheckedProperties(properties, "The expiration exceeds RabbitMQ's limit of ten years.")
         if decoded.delivery_mode not in {None, 1, 2} and release_of(rules.version) < (4, 0):
-            return CheckedProperties(properties, f"Its delivery_mode is {decoded.delivery_mode}; it must be 1 or 2.")
+            return CheckedProperties(properties, f"The delivery_mode must be 1 or 2, not {decoded.delivery_mode}.")
         foreign = decoded.user_id is not None and decoded.user_id != rules.username.encode()
         drop = frozenset({"user_id"}) if foreign and not rules.impersonates else frozenset()
         died = any(name in DROPPED_HEADERS and name not in _COPIES for name, _ in headers)
@@ -86,7 +87,7 @@ def check_properties(letter: Letter, rules: Rules) -> CheckedProperties:
         history = _history(properties) if died else {}
         return CheckedProperties(edited(properties, drop=drop, drop_headers=dropped, set_headers=history))
     except CodecError as error:
-        return CheckedProperties(properties, f"Its properties can't be read: {error}")
+        return CheckedProperties(properties, f"The properties can't be read: {error}")
 
 
 def shortened(properties: bytes) -> bytes:

@@ -20,7 +20,7 @@ from brokers.rabbitmq.structs import Queue
 from brokers.registry.models import Broker
 
 # The limits of a queue, and what they count.
-_COUNTED = {"max-length": "letters", "max-length-bytes": "bytes"}
+_COUNTED = {"max-length": "messages", "max-length-bytes": "bytes"}
 # The overflow modes that reject new messages, by queue type. A quorum queue treats any other as drop-head.
 _REJECTING = {"classic": ("reject-publish", "reject-publish-dlx"), "quorum": ("reject-publish",)}
 
@@ -68,7 +68,7 @@ def refusal(queue: str, limits: Mapping[str, int], current: Mapping[str, int], m
         has = f" and has {current[name]:,} now" if name in current else ""
         return (
             f"{queue} holds at most {most:,} {_COUNTED[name]} ({name}){has}. RabbitMQ would drop or dead-letter "
-            f"letters to take {more[name]:,} more. Raise the limit first, or choose fewer letters."
+            f"messages to make room for {more[name]:,} more. Raise the limit first, or select fewer messages."
         )
     return ""
 
@@ -105,7 +105,7 @@ class QueueRoom:
     def _there(self, mean_size: float) -> dict[str, int]:
         """Count what the queue has now; empty where that is unknown. Bytes are an estimate."""
         record = self.info.record
-        with connect(facts.address_of(self.broker, self.vhost, self.info), "Warren: inbox") as connection:
+        with connect(facts.address_of(self.broker, self.vhost, self.info), "Warren: archive") as connection:
             ready, consumers = look.count(connection, self.queue)
         if ready is None:
             ready, consumers = record.messages_ready, record.consumers or 0

@@ -40,7 +40,9 @@ _RENEW_S = 15.0
 # How often it is written how many letters were read.
 _TELL_S = 1.0
 _PATIENCE_S = 5.0
-_RESCUED = "RabbitMQ took it out of the queue while Warren read there, and would have dropped it or sent it elsewhere."
+_RESCUED = (
+    "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
+)
 
 
 class QueueBusyError(MessagesError):
@@ -89,7 +91,7 @@ class QueueLock:
     def renew(self, **changes: object) -> None:
         """Let the lease last, and write `changes`. Raises QueueBusyError where another process took the queue over."""
         if not self.still_held(**changes):
-            raise QueueBusyError(f"Another process took over {self._row.queue} after this one had stood still.")
+            raise QueueBusyError(f"This process stalled, and another process took over {self._row.queue}.")
 
     def beat(self) -> None:
         """Renew the lease in time. To be called often. Raises QueueBusyError as `renew` does."""
@@ -119,7 +121,9 @@ class QueueLock:
         try:
             safety_net.set_up(self.broker, row, guard, in_force)
         except AnswerError as error:
-            logger.info("No policy protects the letters of %s while they are read: %s", row.queue, error.sentence)
+            logger.info(
+                "No policy protects the messages in %s while they are being read: %s", row.queue, error.sentence
+            )
             self.remove_guard()
             return False
         return True
@@ -137,7 +141,7 @@ class QueueLock:
             safety_net.remove(self.broker, row, lambda letters: stored.extend(self._rescue(letters)))
         except BrokerError as error:
             row.guard_problem = error.sentence
-            logger.warning("%s stays on the broker for now: %s", row.guard_words, error.sentence)
+            logger.warning("Could not remove %s from the broker yet: %s", row.guard_words, error.sentence)
         else:
             row.policy = row.safety_queue = row.guard_problem = ""
             # The connection was closed in order: the broker has heard every acknowledgement.
@@ -185,7 +189,7 @@ def lock(broker: Broker, vhost: str, queue: str, *, job_id: int | None = None) -
     """
     job = Job.objects.filter(source=source_of(broker.pk, vhost, queue), state=JobState.RUNNING).first()
     if job is not None and job.pk != job_id:
-        raise QueueBusyError(f"Job {job.pk} works on {queue} now. Pause it, or wait for its end.")
+        raise QueueBusyError(f"Job {job.pk} is using {queue}. Pause the job, or wait for it to end.")
     row, lease = _take(broker, vhost, queue, job_id)
     hold = QueueLock(broker, row, lease)
     try:
@@ -227,8 +231,8 @@ def left_on_broker(broker: Broker, vhost: str, queue: str) -> LeftGuard | None:
     if not row.guard_problem:
         return None
     return LeftGuard(
-        f"Warren could not remove {row.guard_words}, and tries again every minute. You can also delete this yourself, "
-        "a policy first, and a queue only once it is empty.",
+        f"Warren could not remove {row.guard_words}, and retries every minute. To clean up manually, delete any "
+        "policy first, and delete a queue only once it is empty.",
         row.guard_problem,
     )
 
@@ -269,5 +273,5 @@ def _take(broker: Broker, vhost: str, queue: str, job_id: int | None) -> tuple[Q
             row.refresh_from_db()
             return row, lease
         if time.monotonic() > end:
-            raise QueueBusyError(f"Somebody else reads {queue} now. Try again in a moment.")
+            raise QueueBusyError(f"Another peek is reading {queue}. Try again in a moment.")
         time.sleep(0.05)

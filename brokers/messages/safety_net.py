@@ -116,8 +116,8 @@ def _store(connection: Connection, name: bytes, ready: int, store: Callable[[Seq
 def _in_use(row: QueueHold) -> AnswerError:
     return AnswerError(
         ErrorKind.REFUSED_REQUEST,
-        f"Another program reads the queue {row.safety_queue}.",
-        "Stop it: Warren moves the letters of this queue to its inbox, and deletes it.",
+        f"Another client is consuming from the queue {row.safety_queue}.",
+        "Stop that client, so that Warren can archive the queue's messages and delete the queue.",
     )
 
 
@@ -142,7 +142,7 @@ def guard_policy(guard: Guard, queue: str, in_force: Policy | None, safety_queue
     elif guard is Guard.SAFETY_QUEUE and safety_queue:
         definition |= {"dead-letter-exchange": "", "dead-letter-routing-key": safety_queue}
     else:
-        raise ValueError(f"The guard {guard.value} is no policy, or has no safety queue.")
+        raise ValueError(f"The guard {guard.value} is not a policy, or has no safety queue.")
     return {
         "pattern": f"^{re.escape(queue)}$",
         "apply-to": "queues",

@@ -18,5 +18,5 @@ def tidy() -> int:
     try:
         return queue_lock.end_abandoned()
     except OperationalError as error:
-        logger.warning("What looks left behind is removed later: %s", error)
+        logger.warning("Cleanup after peeks is postponed: %s", error)
         return 0

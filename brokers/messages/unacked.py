@@ -12,8 +12,8 @@ from brokers.registry.models import Broker
 # The management API reports a queue's counts up to 10 s late.
 STATS_LAG_S = 11.0
 HOW_TO_FREE = (
-    "They become ready again when their consumers disconnect. If the consumers were on a node that died, start that "
-    "node, then restart the node of the queue's leader."
+    "Unacked messages become ready again when their consumers disconnect. If the consumers were on a node that "
+    "crashed, start that node, then restart the node that hosts the queue's leader."
 )
 
 

@@ -67,7 +67,7 @@ def _preview(broker: Broker, selection: ArchiveSelection, count: int) -> Preview
     if selection.text:
         notes.append(f"Only messages that contain “{selection.text}”.")
     if selection.group:
-        notes.append(f"Only messages of the failure group “{title_of(selection.group) or selection.group}”.")
+        notes.append(f"Only messages in the failure group “{title_of(selection.group) or selection.group}”.")
     return Preview(
         Destructive.DELETE_ARCHIVED,
         (broker,),
@@ -81,4 +81,6 @@ def _preview(broker: Broker, selection: ArchiveSelection, count: int) -> Preview
 
 
 def _loss(broker: Broker, vhost: str, queue: str, count: int) -> Loss:
-    return Loss(broker.name, vhost, queue, count, detail="Archived: only Warren has these messages.", kind="archive")
+    return Loss(
+        broker.name, vhost, queue, count, detail="These messages exist only in Warren's archive.", kind="archive"
+    )

@@ -55,10 +55,13 @@ def describe_body(original: str) -> str:
     """Return a hint about what the text area doesn't show of a body, or an empty string."""
     common, *others = (_ENDING_NAMES[ending] for ending in _line_endings(original))
     if others or "\0" in original:
-        hidden = "zero bytes" if "\0" in original else "mixed line endings"
-        lose = " and lose their zero bytes" if "\0" in original else ""
-        return f"The body has {hidden}. Lines from your first edit to your last get {common} line endings{lose}."
-    return "" if common == "LF" else f"Line endings stay {common}."
+        hidden = "null bytes" if "\0" in original else "mixed line endings"
+        lose = " and lose their null bytes" if "\0" in original else ""
+        return (
+            f"The body contains {hidden}. All lines from your first edit to your last will get {common} line "
+            f"endings{lose}."
+        )
+    return "" if common == "LF" else f"{common} line endings are preserved."
 
 
 def _count_unchanged(old: list[str], new: list[str]) -> int:

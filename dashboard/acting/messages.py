@@ -38,6 +38,7 @@ from dashboard.accounts.guards import require_power
 from dashboard.accounts.rights import Power
 from dashboard.acting import failures
 from dashboard.acting.replay_request import LONGEST_NAME, TOO_LONG
+from dashboard.confirmations.preview import describe_messages
 
 
 def plan(
@@ -84,7 +85,7 @@ def take(
     with _act(actor, "take", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
         refuse_while_replayed(broker, vhost, queue)
         taken = inbox.take(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
-        done.sentence = f"{_letters(len(taken.ids))} taken into the inbox."
+        done.sentence = f"Archived {describe_messages(len(taken.ids))}."
     return taken
 
 
@@ -114,10 +115,12 @@ def put_back(actor: Actor, broker: Broker, vhost: str, queue: str, letters: Quer
         letters = inbox.letters_of(broker, vhost, queue) & letters
         chosen = letters.count()
         back = inbox.put_back(broker, vhost, queue, letters)
-        done.sentence = f"{_letters(back)} put back into the queue."
+        done.sentence = f"Put {describe_messages(back)} back in the queue."
         if back < chosen:
             why = letters.exclude(note="").values_list("note", flat=True).first() or ""
-            raise ActRefusedError(f"{chosen - back:,} of {_letters(chosen)} stay in the inbox. {why}".strip())
+            raise ActRefusedError(
+                f"{chosen - back:,} of {describe_messages(chosen)} stayed in the archive. {why}".strip()
+            )
     return back
 
 
@@ -126,7 +129,7 @@ def describe_group(actor: Actor, broker: Broker, group: FailureGroup, note: str,
     with _act(actor, "describe_group", Power.LOOK, broker, group.vhost, group.queue, group=group.title) as done:
         group.note, group.silenced = note, silenced
         group.save(update_fields=["note", "silenced"])
-        done.sentence = f"It is {'silenced' if silenced else 'not silenced'}. Note: {note or 'none'}"
+        done.sentence = f"{'Silenced' if silenced else 'Not silenced'}. Note: {note or 'none'}"
 
 
 def publish(
@@ -177,7 +180,7 @@ def refuse_while_replayed(broker: Broker, vhost: str, queue: str) -> None:
     """
     job = Job.objects.filter(source=source_of(broker.pk, vhost, queue), state__in=LIVE).first()
     if job is not None:
-        raise ActRefusedError(f"Replay {job.pk} of this queue has not ended. Cancel it first, or wait for its end.")
+        raise ActRefusedError(f"Replay {job.pk} is still using this queue. Cancel the replay, or wait for it to end.")
 
 
 @contextmanager
@@ -198,7 +201,7 @@ def _act(
 
 
 def _before(counts: Counter[Fate]) -> str:
-    return f" Before that: {_counted(counts)}." if counts.total() > 1 else ""
+    return f" Before the error: {_counted(counts)}." if counts.total() > 1 else ""
 
 
 def _counted(counts: Counter[Fate]) -> str:
@@ -206,9 +209,5 @@ def _counted(counts: Counter[Fate]) -> str:
 
 
 def _read(count: int, taken: int) -> str:
-    into = f", {taken:,} of them taken into the inbox" if taken else ""
-    return f"{_letters(count)} read{into}."
-
-
-def _letters(count: int) -> str:
-    return f"{count:,} letter{'' if count == 1 else 's'}"
+    into = f" and archived {taken:,} of them" if taken else ""
+    return f"Read {describe_messages(count)}{into}."

@@ -49,7 +49,9 @@ def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent
     limits = (request.first, consent.expected_messages, allowance.limit_for(_source_loss(broker, request, None)))
     first = min((limit for limit in limits if limit is not None), default=None)
     if first == 0:
-        raise ActRefusedError("The confirmation covers no messages, so nothing was started. Start with a new dry run.")
+        raise ActRefusedError(
+            "Nothing was started, because the confirmation covers no messages. Start with a new dry run."
+        )
     may_overflow = bool(consent.token) and allowance.limit_for(_overflow_loss(broker, request)) is None
     return ConfirmedReplay(replace(request, first=first), may_overflow)
 
@@ -87,10 +89,10 @@ def preview_arrived(job: Job, broker: Broker, lines: Sequence[tuple[int, int]] |
         Destructive.DELETE_DEAD_LETTERS,
         (broker,),
         {"replay": job.pk, "lines": None if selected is None else sorted(selected)},
-        "Count as arrived and delete",
+        "Mark as delivered and delete",
         (Loss(broker.name, spec.vhost, spec.queue, count, detail=f"In doubt after replay {job.pk}."),),
         typed=spec.queue,
-        notes=("A message that did not arrive at the target will be lost.",),
+        notes=("Any message that did not reach the target will be lost.",),
         undo=_NO_UNDO,
     )
 
@@ -101,7 +103,7 @@ def _describe(broker: Broker, request: ReplayRequest) -> Preview:
         Destructive.DELETE_DEAD_LETTERS if deletes else Destructive.REPLAY,
         (broker,) if request.to_broker is None else (broker, request.to_broker),
         msgspec.to_builtins(request.spec),
-        f"{'Delete' if deletes else 'Replay'} messages of {request.queue}",
+        f"{'Delete' if deletes else 'Replay'} messages from {request.queue}",
         typed=request.queue if deletes else "",
         undo=_NO_UNDO if deletes else "",
         always=True,

@@ -19,10 +19,10 @@ from dashboard.acting.failures import explain
 
 Away = Literal["", "inbox", "nowhere"]
 MOST_A_SECOND = 1_000_000
-RATE_SENTENCE = "The rate is a number of letters a second, more than 0 and at most 1,000,000."
+RATE_SENTENCE = "The rate must be more than 0 and at most 1,000,000 messages per second."
 LONGEST_NAME = 255
 LONGEST_TEXT = 10_000  # of the text filter
-TOO_LONG = f"Names and keys in RabbitMQ have at most {LONGEST_NAME} bytes."
+TOO_LONG = f"RabbitMQ limits names and routing keys to {LONGEST_NAME} bytes."
 # Replies of AMQP.
 _NOT_FOUND = 404
 _NOT_ALLOWED = 530
@@ -70,28 +70,28 @@ class ReplayRequest:
 
     def _wrong_target(self) -> str:
         if (self.to_queue is not None) + (self.to_exchange is not None) + self.to_own_queue + bool(self.away) > 1:
-            return "Letters go to a queue or to an exchange, not to both."
+            return "Choose a target queue or a target exchange, not both."
         if self.inbox and self.away == "inbox":
-            return "These letters are in the inbox already."
+            return "These messages are already in the archive."
         if self.key is not None and self.to_exchange is None:
-            return "A routing key needs an exchange to send letters to."
+            return "A routing key requires a target exchange."
         if self.to_queue == "":
-            return "The name of the queue to send letters to is empty."
+            return "The target queue name is empty."
         names = (self.vhost, self.queue, self.to_queue, self.to_exchange, self.key, self.to_vhost)
         if any(name and len(name.encode()) > LONGEST_NAME for name in names):
             return TOO_LONG
         same_place = not self.inbox and self.to_broker is None and self.to_vhost in {None, self.vhost}
         if self.to_queue == self.queue and same_place:
-            return "Letters can't be replayed into the queue that they are in."
+            return "The target queue must be different from the queue being replayed."
         return ""
 
     def _wrong_number(self) -> str:
         if self.first is not None and self.first < 1:
-            return "The number of letters is at least 1."
+            return "The number of messages must be at least 1."
         if self.rate is not None and not 0 < self.rate <= MOST_A_SECOND:
             return RATE_SENTENCE
         if self.canary < 0 or (self.stop_after is not None and self.stop_after < 1):
-            return "The canary is 0 letters or more, and a replay stops after 1 failed letter or more."
+            return "The test batch size must be 0 or more, and the failure limit must be at least 1."
         return ""
 
     @property
@@ -144,7 +144,7 @@ def check_names(rights: Rights, broker: Broker, request: ReplayRequest) -> int |
     if request.inbox:
         ready: int | None = letters_of(broker, request.vhost, request.queue).count()
         if not ready:
-            raise UnusableNameError("queue", f"The inbox has no letters of {request.queue}.")
+            raise UnusableNameError("queue", f"The archive has no messages from {request.queue}.")
     else:
         with _connect(rights, broker, request.vhost, "vhost") as source:
             ready = _count(rights, source, broker, request.vhost, request.queue, "queue")
@@ -161,7 +161,7 @@ def check_names(rights: Rights, broker: Broker, request: ReplayRequest) -> int |
 
 def _connect(rights: Rights, broker: Broker, vhost: str, field: str) -> Connection:
     try:
-        return connect(amqp_address(broker, vhost), "Warren: names of a replay")
+        return connect(amqp_address(broker, vhost), "Warren: check replay target")
     except BrokerError as error:
         if error.status == _NOT_ALLOWED and "not found" in error.sentence:
             raise UnusableNameError(field, f"{broker.name} has no vhost {vhost}.") from error

@@ -50,7 +50,11 @@ def try_out(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
         _act_on_queue(actor, "letters.dry_run", broker, request, _to(broker, request)) as done,
     ):
         report = _dry_run(actor, broker, request, check_names(actor.rights, broker, request))
-        done.sentence = f"{report.examined} letters were read, and none was sent." if report.examined else report.why
+        done.sentence = (
+            f"Read {report.examined:,} message{'' if report.examined == 1 else 's'}. Nothing was sent."
+            if report.examined
+            else report.why
+        )
     return report
 
 
@@ -130,7 +134,8 @@ def preview_settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | No
     """Count what `settle` would delete without `again`. Raises RefusedError and ActRefusedError."""
     if job.broker is None or job.is_live:
         raise ActRefusedError(
-            "Messages in doubt can be settled once the replay has ended, while Warren has its broker."
+            "Messages in doubt can be resolved only after the replay has ended, and only while its broker is still "
+            "in Warren."
         )
     require_power(actor.rights, Power.REPLAY, job.broker, str(job.params["vhost"]))
     return preview_arrived(job, job.broker, lines)
@@ -200,8 +205,8 @@ def steer(actor: Actor, job: Job, verb: Verb) -> Job:
         while steered.asked and steered.is_live and time.monotonic() < end:
             time.sleep(0.1)
             steered.refresh_from_db()
-        stops = " It stops after the letters that are being sent." if steered.asked else ""
-        done.sentence = f"It is {steered.state}.{stops}"
+        stops = " It will stop after the messages in flight." if steered.asked else ""
+        done.sentence = f"The replay is {steered.state}.{stops}"
     return steered
 
 

@@ -68,11 +68,11 @@ class PublishForm(Form):
 
     original_message = Text(widget=forms.HiddenInput)  # from `pack_original`; empty for a new message
     queue = _short_text("Queue", list="queues")
-    exchange = _short_text("Exchange", "Blank: the default exchange, which uses queue names as keys.")
+    exchange = _short_text("Exchange", "Leave blank for the default exchange, which routes by queue name.")
     key = _short_text("Routing key")
     body = _TextArea("Body", rows=10)
-    content_type = _short_text("Content type", "Blank: none.", placeholder="application/json")
-    persistent = Checkbox("Persistent", "A durable queue keeps the message when the broker restarts.")
+    content_type = _short_text("Content type", placeholder="application/json")
+    persistent = Checkbox("Persistent", "Survives a broker restart in a durable queue.")
     headers = _TextArea("Headers", "A JSON object.", rows=4, example='{"x-attempt": 3}')
     message_id = _short_text("Message ID")
     correlation_id = _short_text("Correlation ID")
@@ -80,7 +80,7 @@ class PublishForm(Form):
     type = _short_text("Type")
     app_id = _short_text("App ID")
     content_encoding = _short_text("Content encoding")
-    timestamp = _short_text("Timestamp", "In seconds since 1970.")
+    timestamp = _short_text("Timestamp", "Unix time in seconds.")
     priority = _short_text("Priority", "0 to 255.")
     expiration = _short_text("Expiration", "In milliseconds.")
 
@@ -124,7 +124,7 @@ class PublishForm(Form):
     def clean(self) -> None:
         """Build the message."""
         if self.original is None:
-            self.add_error("body", "The original message is damaged. Go back to the message and click Edit again.")
+            self.add_error("body", "The original message data is invalid. Go back to the message and click Edit again.")
             return
         properties = decode(self.original.properties)
         shown = _show_properties(properties)
@@ -146,7 +146,7 @@ class PublishForm(Form):
             self.add_error("headers", str(error))
             return
         if len(self.message.properties) > _MOST_PROPERTIES:
-            self.add_error("headers", "Headers and properties have more than 128 KiB, which RabbitMQ refuses.")
+            self.add_error("headers", "The headers and properties exceed RabbitMQ's limit of 128 KiB.")
         # What RabbitMQ would refuse whatever its version: all else has been checked.
         elif refusal := check_properties(self.message, Rules(version="", username="")).refusal:
             self.add_error("headers", refusal)
@@ -154,12 +154,12 @@ class PublishForm(Form):
     def _check_fields(self, changed: Mapping[str, str]) -> dict[str, str]:
         names = {name: self.text(name) for name in (("exchange", "key") if self.to_exchange else ("queue",))}
         errors = {
-            name: f"This is longer than {_LONGEST} bytes."
+            name: f"Enter at most {_LONGEST} bytes."
             for name, value in {**names, **changed}.items()
             if len(value.encode()) > _LONGEST
         }
         if names.get("queue") == "":
-            errors["queue"] = "Enter the queue's name."
+            errors["queue"] = "Enter a queue name."
         if (priority := changed.get("priority")) and not (_is_whole(priority) and int(priority) < 256):
             errors["priority"] = "Enter a whole number from 0 to 255."
         for name, unit in (("expiration", "milliseconds"), ("timestamp", "seconds since 1970")):

@@ -22,7 +22,6 @@ from dashboard.acting.replay_request import (
 )
 from dashboard.forms.base import Form
 from dashboard.forms.fields import Checkbox, Name, Number, Text, WholeNumber
-from dashboard.queries.letters.nouns import Nouns
 
 _MOST_MESSAGES: Final = 10_000
 _TARGETS: Final = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})
@@ -44,30 +43,32 @@ class ReplayForm(Form):
     vhost = Name(widget=forms.HiddenInput)
     queue = Name(widget=forms.HiddenInput)
     inbox = Text(widget=forms.HiddenInput)  # not blank: the queue's archived messages
-    first = _count("Only the first", "The oldest first. Blank: all.")
+    first = _count("Maximum messages", "Oldest first. Leave blank for all.")
     reason = _name("Dead-letter reason", "rejected, expired, maxlen or delivery_limit", placeholder="rejected")
     routing_key = _name("Routing key")
-    source_queue = _name("Queue they died in", list="queues")
+    source_queue = _name("Source queue", list="queues")
     header = _name("Header")
-    header_value = Name("with the value", attrs={"maxlength": 1000})
+    header_value = Name("Header value", attrs={"maxlength": 1000})
     text = Name("Text in body or headers", max_length=LONGEST_TEXT)
     to_queue = _name("Queue", list="queues")
-    to_exchange = _name("Exchange", "Blank: the default exchange, which uses queue names as keys.")
-    key = _name("Routing key", "Blank: the letter's own key.")
+    to_exchange = _name("Exchange", "Leave blank for the default exchange, which routes by queue name.")
+    key = _name("Routing key", "Leave blank to keep each message's routing key.")
     to_broker = Text("Broker", widget=forms.Select)
-    to_vhost = _name("Vhost", "Blank: the same.", list="vhosts")
-    canary = _count("Test with this many letters first", "The rest are sent after you confirm. Blank: no test.")
-    rate = Number(hint="Blank: no limit.", error_messages={"invalid": RATE_SENTENCE})
-    stop_after = _count("Stop after this many failures", "Blank: never stop.")
-    often = Checkbox(hint="By default they are skipped, because they keep failing.")
+    to_vhost = _name("Vhost", "Leave blank for the same vhost.", list="vhosts")
+    canary = _count("Test batch (optional)", "Send this many messages first, then wait for confirmation.")
+    rate = Number(
+        "Rate limit", "Messages per second. Leave blank for no limit.", error_messages={"invalid": RATE_SENTENCE}
+    )
+    stop_after = _count("Stop after this many failures", "Leave blank to never stop.")
+    often = Checkbox(
+        "Include messages already replayed 3 times", "These messages are skipped by default, because they keep failing."
+    )
 
-    def set_labels(self, nouns: Nouns, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:
-        """Set the texts that depend on the queue, and the ID and name of each broker that can be a target."""
-        self["rate"].label = f"{nouns.many.capitalize()} a second, at most"
-        self["often"].label = f"Include {nouns.many} already replayed 3 times"
+    def set_targets(self, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:
+        """Set the source broker, and the ID and name of each broker that can be a target."""
         self.fields["to_vhost"].widget.attrs["placeholder"] = self["vhost"].value()
         others = [(key, name) for key, name in brokers if key != str(broker.pk)]
-        self.fields["to_broker"].widget = forms.Select(choices=[("", f"The same, {broker.name}"), *others])
+        self.fields["to_broker"].widget = forms.Select(choices=[("", f"{broker.name} (same broker)"), *others])
 
     @property
     def narrows(self) -> bool:
@@ -87,13 +88,13 @@ class ReplayForm(Form):
         """Check the fields that depend on each other, the rate, and the selection."""
         values = self.cleaned_data
         if self.data["to"] == "queue" and not values["to_queue"]:
-            self.add_error("to_queue", "Enter the queue's name.")
+            self.add_error("to_queue", "Enter a queue name.")
         if values["header_value"] and not values["header"]:
-            self.add_error("header", "Enter the header's name.")
+            self.add_error("header", "Enter a header name.")
         if values.get("rate") is not None and not 0 < values["rate"] <= MOST_A_SECOND:
             self.add_error("rate", RATE_SENTENCE)
         if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.data["digests"]):
-            self.add_error(None, "These letters can no longer be identified. Select them again.")
+            self.add_error(None, "These messages can no longer be identified. Select them again.")
 
     def as_request(self, to_broker: Broker | None) -> ReplayRequest:
         """Return the replay of a valid form."""
@@ -111,7 +112,7 @@ class ReplayForm(Form):
             to_broker=None if away else to_broker,
             first=values["first"],
             rate=values["rate"],
-            canary=values["canary"] or 0,
+            canary=0 if away else values["canary"] or 0,
             stop_after=values["stop_after"],
             select=ChosenLetters(
                 digests=self.data["digests"],

@@ -179,8 +179,10 @@ def _named_list(name: str) -> TopicView:
 
 
 def _replays(rights: Rights, params: Params, zone: dt.tzinfo, _now_ms: int) -> View:
-    """The list of replays: `show` and `page`."""
-    return replay_list(rights, zone, show_of(params.get("show")), page_of(params.get("page"))).view()
+    """The list of replays: `show`, `page`, and the scope: `broker` and `vhost`."""
+    show, page = show_of(params.get("show")), page_of(params.get("page"))
+    broker_id, vhost = _optional_broker_id(params), _text(params, "vhost")
+    return replay_list(rights, zone, show, page, broker_id=broker_id, vhost=vhost).view()
 
 
 def _replay(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:

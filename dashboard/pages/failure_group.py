@@ -30,7 +30,7 @@ def failure_group(request: HttpRequest, broker_id: int) -> HttpResponse:
     require_power(rights, Power.LOOK, broker, vhost)
     group = known_groups(broker, vhost, queue).get(request.GET.get("group", ""))
     if group is None:
-        raise Http404("There is no such failure group. Look at the queue again.")
+        raise Http404("This failure group does not exist. Peek at the queue again.")
     letters = f"{reverse('pages:letters', args=[broker.pk])}?{urlencode({'vhost': vhost, 'name': queue, 'look': 1})}"
     if request.method == "POST":
         note = request.POST.get("note", "").replace("\x00", "").strip()

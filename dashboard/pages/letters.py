@@ -1,10 +1,11 @@
-"""The page at /brokers/<id>/dead-letters/queue: the letters of one queue, read only when somebody asks for them."""
+"""Peeking at a queue: its Messages tab, and a dead-letter queue's page. Messages are read only on request."""
 
 from __future__ import annotations
 
 import datetime as dt
 import math
 from collections.abc import Mapping
+from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlencode
 
@@ -35,12 +36,12 @@ from dashboard.acting import operations
 from dashboard.acting.replay_request import ReplayRequest
 from dashboard.acting.replays import replay
 from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.confirmations.preview import describe_messages
 from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.publish import edit_letter
 from dashboard.pages.responses import download, go_to
 from dashboard.queries.letters.groups_and_letters import SHOWN, LettersPage, found_by_look, found_in_inbox
 from dashboard.queries.letters.letter import letter_json
-from dashboard.queries.letters.nouns import LETTERS, nouns_of
 from dashboard.queries.letters.page import MOST, USUAL, LookCallout, count_of, look_callout, start_of, wanted_of
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url, queues_url
@@ -54,53 +55,35 @@ _TAKE_AT_ONCE = 2_000
 @never_cache
 @require_http_methods(["GET", "POST"])
 def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Say how the queue that `vhost` and `name` tell can be read; after `do=look`, `take` or `purge`, do it.
+    """Explain how a queue can be read. On POST, `do` is `look`, `peek_if_safe`, `take` (archive) or `purge`.
 
-    404 where the person does not see the queue. What a look read is in the answer and is kept nowhere.
+    Peeked messages are only rendered, never stored.
     """
     rights = rights_for(request)
     queue, broker = _queue(rights, broker_id, request)
-    nouns = nouns_of(queue.detail)
     params = request.POST if request.method == "POST" else request.GET
-    # Reading a classic queue changes nothing, however many letters it has.
-    usual = MOST if queue.detail.type == "classic" else USUAL
-    count, text = wanted_of(params.get("count", ""), usual), params.get("text", "").replace("\x00", "")
-    actor, letters, problem = by_request(request), None, ""
+    do = request.POST.get("do")
+    count = wanted_of(params.get("count", ""), _default_count(queue, one_click=do == "peek_if_safe"))
+    text = params.get("text", "").replace("\x00", "")
+    missing = _missing(rights, Power.LOOK, broker, queue.vhost)
+    callout = partial(
+        look_callout, broker, queue.vhost, queue.name, count, missing, sees_all_vhosts=queue.facts.sees_all_vhosts
+    )
+    letters, problem = None, ""
     try:
-        if params.get("do") == "look" and request.method == "POST":
+        if do == "look" or (do == "peek_if_safe" and callout().is_safe):
             which = WantedLetters(text, skip=count_of(params.get("skip", "")), keep=SHOWN)
-            read = _read(actor, broker, queue, count, params.get("from", ""), which)
+            read = _read(by_request(request), broker, queue, count, params.get("from", ""), which)
             letters = found_by_look(read, dt.datetime.now(dt.UTC), which, _groups_before(broker, queue, read, which))
-        elif params.get("do") == "take" and request.method == "POST":
-            if text:
-                # Who typed it would take others with them.
-                raise ActRefusedError(f"This takes the first {nouns.many}, whatever they hold. Clear the text first.")
-            if count > _TAKE_AT_ONCE and rights.can(Power.REPLAY, broker.pk, queue.vhost):
-                # It goes on by itself, and its page says how far it is.
-                acting.refuse_while_replayed(broker, queue.vhost, queue.name)
-                archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
-                return go_to(request, reverse("pages:replay", args=[replay(actor, broker, archive).pk]))
-            taken = acting.take(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
-            messages.success(request, f"{nouns.counted(len(taken.ids))} taken into the inbox. {taken.fewer}".strip())
-            # The sidebar counts the inbox, so the whole page is drawn anew.
-            return go_to(request, _page_url(broker, queue))
-        elif params.get("do") == "purge" and request.method == "POST":
+        elif do == "take":
+            return _archive(request, broker, queue, count, text)
+        elif do == "purge":
             return _purge(request, broker, queue)
     except (ActRefusedError, JobError) as error:
         problem = str(error)
-    missing = _missing(rights, Power.LOOK, broker, queue.vhost)
     if letters is None and not missing:
         letters = _in_inbox(broker, queue)
-    plan = look_callout(
-        broker,
-        queue.vhost,
-        queue.name,
-        count,
-        missing,
-        sees_all_vhosts=queue.facts.sees_all_vhosts,
-        letters=nouns is LETTERS,
-    )
-    return _page(request, broker, queue, plan, letters, problem)
+    return _page(request, broker, queue, callout(), letters, problem)
 
 
 @never_cache
@@ -116,7 +99,7 @@ def reading(request: HttpRequest, broker_id: int) -> HttpResponse:
     if count < total:
         progress = f"{count:,} of {total:,} read"
     else:
-        progress = f"{count:,} read. Returning them to the queue…" if total else f"{count:,} read"
+        progress = f"{count:,} read. Requeuing…" if total else f"{count:,} read"
     return HttpResponse(progress, content_type="text/plain; charset=utf-8")
 
 
@@ -131,18 +114,40 @@ def whole_letter(request: HttpRequest, broker_id: int) -> HttpResponse:
         read = _read(by_request(request), broker, queue, count, request.POST.get("from", ""), which)
     except ActRefusedError as error:
         messages.warning(request, str(error))
-        return redirect(_page_url(broker, queue))
+        return redirect(_page_url(request, broker, queue))
     if not read.letters:
-        messages.warning(request, f"This {nouns_of(queue.detail).one} is no longer in the queue. Look again.")
-        return redirect(_page_url(broker, queue))
+        messages.warning(request, "This message is no longer in the queue. Peek again.")
+        return redirect(_page_url(request, broker, queue))
     if request.GET.get("do") == "edit":
         return edit_letter(request, broker, queue.vhost, read.letters[0].letter, queue.name)
-    return download(letter_json(read.letters[0].letter), "application/json", f"letter-{count}.json")
+    return download(letter_json(read.letters[0].letter), "application/json", f"message-{count}.json")
+
+
+def _default_count(queue: VisibleQueue, *, one_click: bool) -> int:
+    if one_click and not queue.detail.holds_letters:
+        # The user chose no count, so keep no more than one page from the queue's consumers.
+        return SHOWN
+    # Peeking at a classic queue is harmless at any depth.
+    return MOST if queue.detail.type == "classic" else USUAL
+
+
+def _archive(request: HttpRequest, broker: Broker, queue: VisibleQueue, count: int, text: str) -> HttpResponse:
+    """Archive the first messages of a queue; start a job if there are many. Raises ActRefusedError and JobError."""
+    if text:
+        raise ActRefusedError("Archiving takes the first messages, whatever they contain. Clear the text filter first.")
+    actor = by_request(request)
+    if count > _TAKE_AT_ONCE and actor.rights.can(Power.REPLAY, broker.pk, queue.vhost):
+        acting.refuse_while_replayed(broker, queue.vhost, queue.name)
+        archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
+        return go_to(request, reverse("pages:replay", args=[replay(actor, broker, archive).pk]))
+    taken = acting.take(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
+    messages.success(request, f"Archived {describe_messages(len(taken.ids))}. {taken.fewer}".strip())
+    return go_to(request, _page_url(request, broker, queue))
 
 
 def _purge(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
     """Ask for a confirmation, then purge the queue. Raises RefusedError and ActRefusedError."""
-    actor, consent, back = by_request(request), consent_of(request), _page_url(broker, queue)
+    actor, consent, back = by_request(request), consent_of(request), _page_url(request, broker, queue)
     purge, values = OPERATIONS["queue.purge"], {"vhost": queue.vhost, "name": queue.name}
     if not consent.token:
         return confirmation_page(request, operations.preview(actor, broker, purge, values), back)
@@ -204,10 +209,9 @@ def _page(
         # What was refused since the broker can't be asked is said by the plan.
         "problem": "" if plan.unasked and plan.title in problem else problem,
         "left": left_on_broker(broker, queue.vhost, queue.name),
-        "nouns": nouns_of(queue.detail),
         "dead": queue.detail.holds_letters,
         "queues_url": queues_url(broker.pk, vhost=queue.vhost),
-        "page_url": _page_url(broker, queue),
+        "page_url": _page_url(request, broker, queue),
         "group_url": _address("pages:failure_group", broker, queue),
         "reading_url": _address("pages:reading", broker, queue),
         "begins": _reads_at_once(request, queue, plan),
@@ -226,7 +230,7 @@ def _page(
 def _queue(rights: Rights, broker_id: int, request: HttpRequest) -> tuple[VisibleQueue, Broker]:
     queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), leases.now_ms())
     if queue is None:
-        raise Http404("There is no such queue, or none that you may see.")
+        raise Http404("This queue does not exist, or you don't have access to it.")
     return queue, broker_or_404(rights, broker_id)
 
 
@@ -248,11 +252,10 @@ def _depth(queue: VisibleQueue, plan: LookCallout, read: int | None) -> str:
 
     While letters are `read`, none of these is ready.
     """
-    nouns = nouns_of(queue.detail)
     if plan.ready is not None and read is None:
-        return nouns.counted(plan.ready)
+        return describe_messages(plan.ready)
     total = queue.figure("total")
-    return "depth unknown" if math.isnan(total) else f"{nouns.counted(int(total))} at the last poll"
+    return "depth unknown" if math.isnan(total) else f"{describe_messages(int(total))} at the last poll"
 
 
 def _missing(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:
@@ -260,8 +263,13 @@ def _missing(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:
     return "" if rights.can(power, broker.pk, vhost) else power_refusal(rights, power, broker, vhost)
 
 
-def _page_url(broker: Broker, queue: VisibleQueue) -> str:
-    return _address("pages:letters" if queue.detail.holds_letters else "pages:messages", broker, queue)
+def _is_queue_tab(request: HttpRequest, queue: VisibleQueue) -> bool:
+    """Return whether this is the queue's Messages tab. Dead-letter queues also have the page under Dead letters."""
+    return not queue.detail.holds_letters or request.path == reverse("pages:messages", args=[queue.facts.id])
+
+
+def _page_url(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> str:
+    return _address("pages:messages" if _is_queue_tab(request, queue) else "pages:letters", broker, queue)
 
 
 def _address(name: str, broker: Broker, queue: VisibleQueue) -> str:

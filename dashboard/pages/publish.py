@@ -34,7 +34,7 @@ from dashboard.queries.replays.replay_targets import queue_names
 from dashboard.queries.topology.page import headers_from
 
 # Where letters are that Warren keeps.
-_INBOX = "the inbox"
+_INBOX = "the archive"
 
 
 @never_cache
@@ -60,7 +60,7 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return _publish(request, broker, vhost)
     except RequestDataTooBig:
         most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
-        sentence = f"This page takes {most} at most. Publish larger messages with the command warren messages publish."
+        sentence = f"This form accepts at most {most}. To publish a larger message, run: warren messages publish"
         form = PublishForm(initial)
         form.errors.clear()  # they are about the URL's values, not about what was submitted
         form.add_error("body", sentence)
@@ -71,7 +71,7 @@ def edit_letter(request: HttpRequest, broker: Broker, vhost: str, letter: Letter
     """Show the form with a letter in it. What it sends is a copy: the letter stays at its `place`."""
     initial = initial_for_copy(letter)
     if initial is None:
-        raise Http404("The body of this letter is no text, so that it can't be edited here.")
+        raise Http404("This message can't be edited, because its body is not text.")
     return _page(request, broker, vhost, PublishForm(initial=initial), original=place)
 
 
@@ -160,7 +160,7 @@ def _place(request: HttpRequest, broker_id: int) -> tuple[Broker, str]:
     rights = rights_for(request)
     broker, vhost = broker_or_404(rights, broker_id), request.GET.get("vhost")
     if vhost is None:
-        raise Http404("This address names no vhost. Open the page from a queue.")
+        raise Http404("The URL has no vhost. Open this page from a queue or exchange.")
     check_vhost(rights, broker, vhost)
     return broker, vhost
 

@@ -1,4 +1,4 @@
-"""The pages under /replays, and /brokers/<id>/replay, where one is tried out and started."""
+"""The list of replays, a replay's page, and the form that dry-runs and starts a replay."""
 
 from __future__ import annotations
 
@@ -33,7 +33,6 @@ from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.replay import ReplayForm, rate_of, values_of
 from dashboard.ids import id_of
 from dashboard.pages.confirmation import confirmation_page, consent_of, prompt_for
-from dashboard.queries.letters.nouns import LETTERS, Nouns, nouns_of
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.addresses import queue_url
 from dashboard.queries.replays.dry_run import DryRunSummary, StartButton, summarize
@@ -45,19 +44,24 @@ from dashboard.queries.replays.replay_targets import places, queue_names
 from dashboard.queries.replays.visible_replays import visible_replay
 
 _SALT = "dry run summary"
-_SHOWS = ((Show.ALL, "All"), (Show.LIVE, "Under way"), (Show.FAILED, "Failed"))
+_SHOWS = ((Show.ALL, "All"), (Show.LIVE, "In progress"), (Show.FAILED, "Failed"))
 
 
 @never_cache
 @require_safe
-def replays(request: HttpRequest) -> HttpResponse:
-    """List the replays that the person sees; `show` and `page` as in the address."""
-    rights = rights_for(request)
-    params = request.GET
+def replays(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
+    """List the replays whose source is in the scope."""
+    rights, params = rights_for(request), request.GET
+    broker = None if broker_id is None else broker_or_404(rights, broker_id)
     page = replay_list(
-        rights, timezone.get_current_timezone(), show_of(params.get("show")), page_of(params.get("page"))
+        rights,
+        timezone.get_current_timezone(),
+        show_of(params.get("show")),
+        page_of(params.get("page")),
+        broker_id=broker_id,
+        vhost=params.get("vhost", ""),
     )
-    return render(request, "replays/list.html", {"list": page, "live": page.cells, "shows": _SHOWS})
+    return render(request, "replays/list.html", {"broker": broker, "list": page, "live": page.cells, "shows": _SHOWS})
 
 
 @never_cache
@@ -73,7 +77,7 @@ def replay(request: HttpRequest, replay_id: int) -> HttpResponse:
         number=page_of(request.GET.get("page")),
     )
     if page is None:
-        raise Http404("There is no such replay, or none that you may see.")
+        raise Http404("This replay does not exist, or you don't have access to it.")
     return render(request, "replays/replay.html", {"page": page, "live": page.cells})
 
 
@@ -83,7 +87,7 @@ def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
     replay = visible_replay(rights_for(request), replay_id)
     verb = next((verb for verb in acting.VERBS if verb == request.POST.get("do")), None)
     if replay is None or verb is None:
-        raise Http404("There is no such replay, or none that you may see.")
+        raise Http404("This replay does not exist, or you don't have access to it.")
     actor = by_request(request)
     try:
         if verb == "resume" and "rate" in request.POST:
@@ -95,7 +99,7 @@ def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
         messages.warning(request, str(error))
     else:
         if job.asked:
-            messages.info(request, "It stops after the letters that are being sent.")
+            messages.info(request, "Stopping after the messages in flight.")
     return redirect("pages:replay", replay_id)
 
 
@@ -107,14 +111,14 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
     """
     replay = visible_replay(rights_for(request), replay_id)
     if replay is None:
-        raise Http404("There is no such replay, or none that you may see.")
+        raise Http404("This replay does not exist, or you don't have access to it.")
     again = request.POST.get("do") == "again"
     try:
         lines = None if "all" in request.POST else [place_of(line) for line in request.POST.getlist("line")]
     except ValueError as error:
         raise Http404("This ledger entry does not exist.") from error
     if lines is not None and not lines:
-        messages.warning(request, "Select at least one letter.")
+        messages.warning(request, "Select at least one message.")
         return redirect("pages:replay", replay_id)
     actor, consent, back = by_request(request), consent_of(request), reverse("pages:replay", args=[replay_id])
     try:
@@ -141,7 +145,9 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     check_vhost(rights, broker, entered["vhost"])
     require_power(rights, Power.REPLAY, broker, entered["vhost"])
     if "ticked" in request.GET and not entered["digests"] and not entered["groups"]:
-        messages.warning(request, "Nothing was selected. Look at the queue again, then select what is to go.")
+        messages.warning(
+            request, "Nothing was selected. Peek at the queue again, then select messages or failure groups."
+        )
         return redirect(queue_url(broker.pk, entered["vhost"], entered["queue"]))
     entered, do = _other_target(request, entered)
     if do not in {"try", "start"}:
@@ -157,7 +163,7 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
                 job = acting.replay(actor, broker, spec, _previous_dry_run(request), consent_of(request))
                 return redirect("pages:replay", job.pk)
             except ConfirmationRequiredError as error:
-                reason = error.reason or "Check this dry run first."
+                reason = error.reason or "Review this dry run first."
         report = acting.try_out(actor, broker, spec)
     except UnusableNameError as error:
         form.add_problems({error.field: str(error)})
@@ -208,29 +214,29 @@ def _form(
     signed = signing.dumps(msgspec.to_builtins(dry_run), salt=_SALT, compress=True) if dry_run else ""
     rights, entered = rights_for(request), dict(form.initial)
     queue = find_queue(rights, broker.pk, entered["vhost"], entered["queue"], leases.now_ms())
-    nouns = LETTERS if queue is None else nouns_of(queue.detail)
-    if nouns is not LETTERS and dry_run is None and entered["to"] == "own_queue":
+    dead = queue is None or queue.detail.holds_letters
+    if not dead and dry_run is None and entered["to"] == "own_queue":
         # Messages that never died have no such queue.
         entered = entered | {"to": "queue"}
     targets = places(rights)
-    form.set_labels(nouns, broker, targets.brokers)
+    form.set_targets(broker, targets.brokers)
     begins = request.method == "GET" and queue is not None and _reads_at_once(entered, queue)
     context = {
         "broker": broker,
         "begins": begins,
         "reading_url": _reading_url(broker, form, queue) if begins and queue else "",
-        "dead": nouns is LETTERS,
+        "dead": dead,
+        "verb": {"nowhere": "Delete", "inbox": "Archive"}.get(entered["to"], "Replay" if dead else "Move"),
         "away": entered["to"] in {"inbox", "nowhere"},
         "may_purge": rights.can(Power.PURGE, broker.pk, entered["vhost"]),
-        "nouns": nouns,
         "entered": entered,
-        "groups": [title_of(key) or "1 group" for key in entered["groups"]],
-        "steps": first_steps(dry_run),
+        "groups": [title_of(key) or "Selected failure group" for key in entered["groups"]],
+        "steps": first_steps(dry_run, entered["to"]),
         "form": form,
         "places": targets,
         "queues": queue_names(broker.pk, entered["vhost"], entered["queue"]),
         "found": dry_run,
-        "plan": _plan(dry_run, spec, nouns) if dry_run and spec else None,
+        "plan": _plan(dry_run, spec, dead=dead) if dry_run and spec else None,
         "signed": signed,
         **more,
     }
@@ -255,13 +261,14 @@ def _reading_url(broker: Broker, form: ReplayForm, queue: VisibleQueue) -> str:
     return f"{reverse('pages:reading', args=[broker.pk])}?{urlencode(of)}"
 
 
-def _plan(dry_run: DryRunSummary, spec: ReplayRequest, nouns: Nouns) -> StartButton:
+def _plan(dry_run: DryRunSummary, spec: ReplayRequest, *, dead: bool) -> StartButton:
     ticked = None if spec.select.all else len(spec.select.digests)
-    return dry_run.plan(nouns, first=spec.first, canary=spec.canary, ticked=ticked, away=spec.away)
+    return dry_run.plan(dead=dead, first=spec.first, canary=spec.canary, ticked=ticked, away=spec.away)
 
 
 urlpatterns: list[URLPattern] = [
     path("replays", replays, name="replays"),
+    path("brokers/<id:broker_id>/replays", replays, name="broker_replays"),
     path("replays/<id:replay_id>", replay, name="replay"),
     path("replays/<id:replay_id>/steer", steer, name="replay_steer"),
     path("replays/<id:replay_id>/settle", settle, name="replay_settle"),

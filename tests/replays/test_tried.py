@@ -1,6 +1,7 @@
 """What the button that starts a replay says of a dry run."""
 
 from dashboard.queries.letters.nouns import LETTERS, MESSAGES
+
 from dashboard.queries.replays.dry_run import DryRunSummary
 from tests.support.cases import all_cases
 

@@ -35,10 +35,10 @@ _VARIABLE: Final = re.compile(r"\d|@\w|://|[\\/][^\\/]+[\\/]|^[\\/]\w")
 _REPEATED: Final = re.compile(r"…(?:[\s,;=]*…)+")
 _JSON_BEGINS: Final = frozenset(bytes((byte,)) for byte in b'{["-0123456789tfn \t\r\n')
 _DIED: Final = {
-    "rejected": "Rejected",
-    "expired": "Expired",
-    "maxlen": "Dropped since the queue was full",
-    "delivery_limit": "Delivered too often",
+    "rejected": "Rejected by a consumer",
+    "expired": "Expired (TTL)",
+    "maxlen": "Queue full (max length)",
+    "delivery_limit": "Delivery limit reached",
 }
 
 
@@ -171,11 +171,9 @@ def _group(
     short = re.split(r"[.\\+]", exception)[-1]
     title = ": ".join(part for part in (short, message) if part)
     died = _DIED.get(reason, "Published by a client")
-    if not title:
-        title = f"{died}; the headers don't say why"
-    detail = " · ".join(part for part in (source_queue, message_type, died.lower()) if part)
+    detail = " · ".join(part for part in (source_queue, message_type, died[0].lower() + died[1:]) if part)
     key = blake2b(fingerprint.encode(errors="replace"), digest_size=16).hexdigest()
-    return Group(key, title, detail, source_queue, reason, message_type, exception, evidence)
+    return Group(key, title or died, detail, source_queue, reason, message_type, exception, evidence)
 
 
 def _text(raw: bytes | None) -> str:

@@ -29,7 +29,7 @@ class Migration(migrations.Migration):
                 ('size', models.PositiveIntegerField()),
                 ('digest', models.BinaryField()),
                 ('group_key', models.CharField(blank=True, default='', max_length=64)),
-                ('place', models.CharField(choices=[('here', 'In the inbox'), ('leaving', 'Being sent'), ('replayed', 'Replayed'), ('put_back', 'Put back'), ('discarded', 'Discarded')], default='here', max_length=10)),
+                ('place', models.CharField(choices=[('here', 'Archived'), ('leaving', 'Being sent'), ('replayed', 'Replayed'), ('put_back', 'Put back'), ('discarded', 'Deleted')], default='here', max_length=10)),
                 ('note', models.TextField(blank=True, default='')),
                 ('broker', models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, related_name='inbox', to='registry.broker')),
                 ('job', models.ForeignKey(null=True, on_delete=django.db.models.deletion.SET_NULL, related_name='inbox', to='jobs.job')),

@@ -40,7 +40,7 @@ def recognise(job_id: int, token: str, target: Broker, vhost: str) -> int:
     except UnreachableError:
         raise
     except (BrokerError, LookRefusedError, QueueBusyError) as error:
-        logger.info("Letters of job %s stay in doubt: %s", job_id, error.sentence)
+        logger.info("Messages of job %s remain in doubt: %s", job_id, error.sentence)
     ledger.mark(job_id, arrived)
     return len(arrived)
 

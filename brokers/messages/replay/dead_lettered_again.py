@@ -70,14 +70,14 @@ def count(connection: Connection, source: QueueSource, token: str, kept: int, se
 def question(counts: Mapping[str, int]) -> str:
     """Say what became of the letters that a replay sent to try it, as far as that is known, and ask for a yes."""
     sent, died = counts["sent"], counts.get("came_back")
-    opening = "1 letter was sent to try it" if sent == 1 else f"{sent} letters were sent to try it"
+    opening = "Sent a test batch of 1 message" if sent == 1 else f"Sent a test batch of {sent} messages"
     if died is None:
-        return f"{opening}. Say whether the rest follows."
+        return f"{opening}. Confirm to replay the rest."
     if sent == 1:
-        back = "it died again" if died else "it has not died again so far"
+        back = "The message failed again" if died else "The message has not failed again so far"
     else:
-        back = f"{died} of them died again so far" if died else "none of them has died again so far"
-    return f"{opening}; {back}. Say whether the rest follows."
+        back = f"So far, {died} of them failed again" if died else "So far, none of them has failed again"
+    return f"{opening}. {back}. Confirm to replay the rest."
 
 
 def result(counts: Mapping[str, int]) -> str:
@@ -87,8 +87,8 @@ def result(counts: Mapping[str, int]) -> str:
         "unroutable": "not delivered",
         "held": "held back",
         "in_doubt": "in doubt",
-        "to_inbox": "in the inbox",
-        "sent_before": "had left before",
+        "to_inbox": "archived",
+        "sent_before": "handled earlier",
     }
     others = [f"{counts[name]:,} {word}" for name, word in words.items() if counts.get(name)]
     if counts.get("to_inbox") and not counts.get(done):

@@ -33,12 +33,12 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.connections import http_clients
 from brokers.registry.models import Broker
 
-# The note of a letter that this replay may have sent already: it is one more than there were at its start.
+# The note on a message that this replay may already have sent. Ledgers store it and match it by text: don't reword it.
 CAME_AGAIN: Final = "It may have been sent before: its queue gave it back after a connection or a broker had failed."
-_IN_INBOX: Final = "It is in the inbox already."
-_SENT_FROM_INBOX: Final = "It was sent from the inbox, or one like it."
-_MAY_BE_IN_INBOX: Final = "It may be in the inbox already."
-_WAS_IN_INBOX: Final = "It may be one that was taken into the inbox before."
+_IN_INBOX: Final = "This message is already in the archive."
+_SENT_FROM_INBOX: Final = "This message, or an identical one, was already sent from the archive."
+_MAY_BE_IN_INBOX: Final = "This message may already be in the archive."
+_WAS_IN_INBOX: Final = "This message may have been archived before."
 # Of letters there the inbox has no content, and no replay has sent it.
 _CONTENT_LOST: Final = (Place.PUT_BACK, Place.DISCARDED)
 
@@ -134,7 +134,7 @@ def open_doubts(broker: Broker, vhost: str, queue: str, job_id: int = 0) -> dict
     doubts: dict[bytes, deque[str]] = {}
     jobs = Job.objects.filter(kind=REPLAY, source=source_of(broker.pk, vhost, queue), counts__in_doubt__gt=0)
     for other in jobs.exclude(pk=job_id).order_by("pk").values_list("pk", flat=True):
-        why = f"Replay {other} may have sent it. Decide on that replay's page first."
+        why = f"Replay {other} may have sent this message. Resolve it on that replay's page first."
         for line in ledger.lines(other, {LetterOutcome.DOUBT}):
             doubts.setdefault(line.entry.digest, deque()).append(why)
     return doubts
@@ -185,7 +185,7 @@ def _taken(
 
 
 def _sent_by(job: Job) -> Verdict:
-    return Verdict(LetterOutcome.SENT_BEFORE, f"Replay {job.pk} sent it, or one like it.")
+    return Verdict(LetterOutcome.SENT_BEFORE, f"Replay {job.pk} already sent this message or an identical one.")
 
 
 def _has_id(letter: Delivery) -> bool:

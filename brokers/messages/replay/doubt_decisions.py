@@ -28,10 +28,10 @@ def decide(job: Job, lines: Iterable[tuple[int, int]] | None, by_whom: str, *, a
     doubt, the replay still runs, or `again` is asked of a job that deletes letters; and BusyError.
     """
     if job.is_live or job.broker is None:
-        raise ReplayError("Letters in doubt are settled once the replay has ended.")
+        raise ReplayError("Messages in doubt can be resolved after the replay has ended.")
     spec = spec_of(job.params)
     if again and not spec.target.publishes:
-        raise ReplayError("This job has no target to send letters to. Start a new replay for them.")
+        raise ReplayError("This job has no target. Start a new replay to send these messages.")
     places = None if lines is None else set(lines)
     doubts = [
         line
@@ -39,7 +39,7 @@ def decide(job: Job, lines: Iterable[tuple[int, int]] | None, by_whom: str, *, a
         if places is None or (line.page, line.place) in places
     ]
     if not doubts:
-        raise ReplayError("None of these letters is in doubt any more.")
+        raise ReplayError("None of these messages is still in doubt.")
     keys: defaultdict[str, list[str]] = defaultdict(list)
     for line in doubts if again else ():
         keys[line.entry.digest.hex()].append(line.entry.key.decode(errors="replace"))

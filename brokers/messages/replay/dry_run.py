@@ -36,7 +36,7 @@ from brokers.topology.reading import Topology, read_topology
 EXAMINED_AT_MOST = 5000
 # Where letters are chosen, so many are read to count them.
 SEARCHED_AT_MOST = 50_000
-_IN_INBOX = "It was moved to the inbox. Returning it to the queue would have destroyed it: it had reached its limit."
+_IN_INBOX = "Archived: the message had reached its delivery limit, so requeuing would have destroyed it."
 
 # So many queues with a limit are asked for.
 ASKED_AT_MOST = 20
@@ -112,7 +112,7 @@ def dry_run(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: s
         raise ReplayError(refusal)
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
     if plan.method is not Method.RETURN:
-        why = "Reading its letters would take them out of the queue, so none was read."
+        why = "No messages were read, because reading would remove them from the queue."
         lost = lost_if_rejected(spec.target.queue, read_topology(*where)) if spec.target.kind == "queue" else ""
         return DryRun(total, 0, why=why, lost_if_rejected=lost, full=_overfull_unread(spec, total, *where))
     if facts.queue_type == "classic" and not spec.select.all:
@@ -234,12 +234,12 @@ class _Forecast:
             return
         queues = tuple(sorted(router.route(exchange, key, sent)))
         if not queues and self._spec.target.kind == "own_queue" and not exchange:
-            self._stays[f"They died in {key}. This queue is gone."] += 1
+            self._stays[f"The source queue {key} no longer exists."] += 1
             self._gone.add(key)
             return
         if not queues:
             where = f"exchange {exchange}" if exchange else "the default exchange"
-            self._stays[f"No queue gets key {key or '(empty)'} from {where}."] += 1
+            self._stays[f"No queue is bound to {where} with the routing key {key or '(empty)'}."] += 1
             return
         self._ways[exchange, key, queues] += 1
         self._died_in.add(outgoing.died_in)
@@ -290,8 +290,10 @@ def lost_if_rejected(name: str, topology: Topology) -> str:
     if topology.router.possible(dead.exchange, exact(key), StepBudget()):
         return ""
     where = f"exchange {dead.exchange}" if dead.exchange else "the default exchange"
-    remedy = "Bind a queue to that exchange with this key first." if dead.exchange else f"Create a queue {key} first."
-    return f"No queue gets key {key or '(empty)'} from {where}, to which {name} sends its dead letters. {remedy}"
+    remedy = (
+        "Bind a queue to the exchange with this key first." if dead.exchange else f"Declare a queue named {key} first."
+    )
+    return f"{name} dead-letters to {where}, which has no binding for the routing key {key or '(empty)'}. {remedy}"
 
 
 def overfull(broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float) -> tuple[str, ...]:

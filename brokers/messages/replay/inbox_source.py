@@ -18,9 +18,9 @@ _PLACES = {
     LetterOutcome.DELETED: Place.DISCARDED,
     LetterOutcome.SENT_BEFORE: Place.REPLAYED,
 }
-# With one of these in its note a letter may be at its target already.
-_DOUBTS = (inbox_storage.MAY_BE_DOUBLE, MAY_BE_SENT, inbox_storage.RESTORED)
-IN_DOUBT = "A replay was cut off after it may have been sent."
+# A message with one of these in its note may already be at its target. Earlier releases stored the last wording.
+_DOUBTS = (inbox_storage.MAY_BE_DOUBLE, MAY_BE_SENT, inbox_storage.RESTORED, "Perhaps a double:")
+IN_DOUBT = "A replay was interrupted and may have sent this message."
 
 
 def return_what_was_not_confirmed(job_id: int) -> None:

@@ -46,17 +46,17 @@ class LetterOutcome(IntEnum):
 _WORDS = {
     LetterOutcome.INTENT: "being sent",
     LetterOutcome.SENT: "sent",
-    LetterOutcome.DOUBT: "in doubt: it may have been sent",
-    LetterOutcome.UNROUTABLE: "no queue took it",
-    LetterOutcome.REFUSED: "the broker refused it",
+    LetterOutcome.DOUBT: "in doubt (may have been sent)",
+    LetterOutcome.UNROUTABLE: "not routed to any queue",
+    LetterOutcome.REFUSED: "rejected by the broker",
     LetterOutcome.HELD: "held back",
     LetterOutcome.ARRIVED: "counted as arrived",
     LetterOutcome.SENT_AGAIN: "sent again",
     LetterOutcome.DELETED: "deleted",
     LetterOutcome.MISSING: "no longer in its queue",
     LetterOutcome.FOUND: "sent",
-    LetterOutcome.STORED: "in doubt, in the inbox",
-    LetterOutcome.SENT_BEFORE: "had left its queue before",
+    LetterOutcome.STORED: "in doubt, archived",
+    LetterOutcome.SENT_BEFORE: "handled earlier",
 }
 # Those that are still in the source, or in the inbox.
 STAYS = frozenset(

@@ -194,7 +194,7 @@ class Mover:
             return 0
         blocked = self.flight.connection.blocked
         if blocked:
-            self.running.save(progress={"waits_for": f"The target takes no messages now: {blocked}."})
+            self.running.save(progress={"waits_for": f"The target is blocking publishers: {blocked}."})
             return 0
         allowed = self._pace.allowed()
         if allowed < _BATCH and time.monotonic() - self._paged_at < _BATCH_S and self.source.prefers_batches:
@@ -272,9 +272,9 @@ class Mover:
         if why_held:
             return LetterOutcome.HELD, why_held
         if not self.flight.channel.fits(properties):
-            return LetterOutcome.HELD, "Its headers are too large for RabbitMQ once those of a replay are added."
+            return LetterOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
         if not self._exists(exchange):
-            return LetterOutcome.UNROUTABLE, "There is no such exchange."
+            return LetterOutcome.UNROUTABLE, "The exchange does not exist."
         return LetterOutcome.INTENT, ""
 
     # Writing and sending

@@ -97,9 +97,9 @@ class Preparer:
             properties = edited(letter.properties, drop=drop, drop_headers=DROPPED_HEADERS, set_headers=added)
             message_id = raw_text(letter.properties, "message_id") or b""
         except CodecError as error:
-            return Outgoing(b"", b"", letter.properties, b"", 0, None, f"Its headers can't be read: {error}")
+            return Outgoing(b"", b"", letter.properties, b"", 0, None, f"The headers can't be read: {error}")
         if replays >= self._hold_after and died and not why_held:
-            why_held = f"It was replayed {replays} times before and died again each time."
+            why_held = f"Already replayed {replays} times, and failed again each time."
         died_in = origin.queue if origin else ""
         return Outgoing(exchange, routing_key, properties, own[5:], replays, count, why_held, message_id, died_in)
 
@@ -117,7 +117,7 @@ class Preparer:
             return self._exchange, key, ""
         origin = _origin_in(raw)
         if origin is None:
-            return b"", b"", "Its headers don't tell where it came from. Name a queue or an exchange for it."
+            return b"", b"", "The headers don't record where the message came from. Choose a target queue or exchange."
         if target.kind == "own_queue" and origin.queue:
             return b"", origin.queue.encode(), ""
         return origin.exchange, origin.routing_key, ""

@@ -13,8 +13,8 @@ from brokers.messages.replay.outgoing import Outgoing
 from brokers.rabbitmq.amqp.channel import Delivery
 
 # Why a letter stays, for the inbox.
-NOT_CHOSEN = "It was not among those to be replayed."
-NOT_SENT = "A replay ended before it was sent."
+NOT_CHOSEN = "This message was not selected for the replay."
+NOT_SENT = "A replay ended before this message was sent."
 # A body from this size on goes alone: a broker closes the channel over one that is too large.
 LARGE = 1 << 20
 # A letter with one of these leaves its source.

@@ -55,13 +55,13 @@ class QueuePass(ReplayPass):
         """Say how many letters nobody can account for, and what is known of them; empty where there is none."""
         if self._missing <= 0:
             return ""
-        letters, were, are = f"{self._missing:,} letters are", "they were", "are"
+        letters, were, are = f"{self._missing:,} messages are", "they were", "are"
         if self._missing == 1:
-            letters, were, are = "1 letter is", "it was", "is"
-        sentence = f"{letters} missing: {were} in the queue at the start, and {are} no longer there"
+            letters, were, are = "1 message is", "it was", "is"
+        sentence = f"{letters} missing: {were} in the queue when the replay started, but {are} no longer there"
         if self._copies:
             # Nobody can tell a letter that came again from one that looks the same and was never sent.
-            sentence = f"Up to {sentence}, or {are} among those in doubt"
+            sentence = f"Up to {sentence}, or {are} among the messages in doubt"
         return " ".join(["", f"{sentence}.", *self._reasons])
 
     def run(self) -> bool:
@@ -89,8 +89,8 @@ class QueuePass(ReplayPass):
             ):
                 if self._has_read and not spec.select.all and source.spends_last_return:
                     raise ReplayError(
-                        f"Each pass returns the other letters of {spec.queue}, and RabbitMQ takes them back only once "
-                        "more. Start the replay again without a rate, so that it needs one pass."
+                        f"Each pass requeues the other messages in {spec.queue}, and they have only one redelivery "
+                        "left. Start the replay again without a rate limit, so that it needs only one pass."
                     )
                 self._has_read = True
                 return self._pass(source, reading, publishing)
@@ -144,7 +144,9 @@ class QueuePass(ReplayPass):
         mover = self._drive(source, (reading, publishing), departed, total, limits)
         self._stop_after(mover)
         if mover.too_long and not source.read_count:
-            raise QueueBusyError(f"{spec.queue} sends no letters: another consumer may have it for itself.")
+            raise QueueBusyError(
+                f"{spec.queue} is not delivering messages. It may have an exclusive or single active consumer."
+            )
         if not broke_lately and not mover.too_long:
             # What a broken connection had held was in the queue again, and was read.
             self._note_heard()
@@ -274,7 +276,7 @@ class QueuePass(ReplayPass):
             unknown = record.messages is None and self._broke_at > self._began_at
             if not unknown and (record.messages or 0) <= source.kept:
                 return False
-            self.running.save(progress={"waits_for": "The queue has letters that it does not send now."})
+            self.running.save(progress={"waits_for": "The queue has messages but is not delivering them."})
             self._rest(_ASKED_AGAIN_AFTER_S, reading)
         return False
 
@@ -287,13 +289,15 @@ class QueuePass(ReplayPass):
         taken = self.taken_to_inbox()
         restarted_ms = last_restart(broker)
         if taken:
-            self._reasons.append(f"Since then {taken:,} went to the inbox.")
+            self._reasons.append(f"{taken:,} {'was' if taken == 1 else 'were'} archived in the meantime.")
         if restarted_ms is not None and restarted_ms >= (job.started_ms or 0):
-            self._reasons.append("RabbitMQ was restarted since, and loses what it had not written to disk.")
+            self._reasons.append(
+                "RabbitMQ restarted in the meantime, which loses messages that were not yet written to disk."
+            )
         if source.info.facts.expires_ms is not None:
-            self._reasons.append("Messages of this queue expire.")
+            self._reasons.append("Messages in this queue have a TTL and may have expired.")
         if source.info.facts.consumers:
-            self._reasons.append("The queue has consumers, which may have taken them.")
+            self._reasons.append("The queue has consumers, which may have received the messages.")
         return True
 
 

@@ -261,7 +261,7 @@ def lock_source(
             raise UnreachableError(
                 ErrorKind.REFUSED_REQUEST,
                 f"{queue} is not running. RabbitMQ reports its state as {info.facts.state}.",
-                "Start the nodes that host it.",
+                "Start the nodes that host the queue.",
             )
         if () < release_of(info.facts.version) <= (4, 0):
             # Up to there no letter behind the first was returned more often.
@@ -280,7 +280,7 @@ def refusal_of(plan: WayToLook, queue_facts: QueueFacts, queue: str) -> str:
         wording = words(plan, queue_facts, queue)
         return f"{wording.title} {wording.detail}"
     if plan.method is Method.OFFSET:
-        return f"{queue} is a stream, which keeps its letters. Export them and publish the export instead."
+        return f"{queue} is a stream, so its messages can't be removed. Export them and publish the export instead."
     return ""
 
 

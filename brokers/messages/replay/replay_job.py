@@ -29,11 +29,11 @@ def start(broker: Broker, spec: Spec, by_whom: str, target_broker: Broker | None
 def target_words(target: Target, broker: Broker | None = None) -> str:
     """Say where letters go."""
     if not target.publishes:
-        return "deleted" if target.kind == "nowhere" else "the inbox"
+        return "deleted" if target.kind == "nowhere" else "archive"
     if target.kind == "origin":
         words = "origin"
     elif target.kind == "own_queue":
-        words = "the queue they died in"
+        words = "source queue"
     elif target.kind == "queue":
         words = target.queue
     else:

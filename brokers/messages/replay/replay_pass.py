@@ -31,7 +31,7 @@ from brokers.topology.reading import Topology
 
 logger = logging.getLogger(__name__)
 
-BROKER_REMOVED = "The broker was removed from Warren. The messages that were not sent are still in their queue."
+BROKER_REMOVED = "The broker was removed from Warren. Unsent messages are still in their queue."
 
 
 class ReplayPass:
@@ -141,8 +141,8 @@ class ReplayPass:
         """Raise ReplayError where as many letters failed as are allowed to."""
         if self.spec.stop_after is not None and mover.failed >= self.spec.stop_after:
             raise ReplayError(
-                f"It stopped after {mover.failed} letters that could not be delivered. "
-                f"What was not sent is still in the {'inbox' if self.spec.inbox else 'queue'}."
+                f"The replay stopped after {mover.failed} undeliverable messages. Unsent messages are still in the "
+                f"{'archive' if self.spec.inbox else 'queue'}."
             )
 
     def note(self, progress: dict[str, int]) -> None:
@@ -165,8 +165,8 @@ def refuse_alarm(broker: Broker) -> None:
         if short:
             raise UnreachableError(
                 ErrorKind.REFUSED_REQUEST,
-                f"{broker.name} takes no messages: {node.name} is short of {short}.",
-                "Free some, or wait for the consumers. The replay goes on by itself.",
+                f"{broker.name} is blocking publishers: {node.name} is low on {short}.",
+                "Free up resources on the node, or wait for consumers to catch up.",
             )
 
 
@@ -176,5 +176,5 @@ def _impersonates(broker: Broker) -> bool:
     try:
         return "impersonator" in management.whoami().tag_set
     except BrokerError as error:
-        logger.info("Whether Warren may keep user_id at %s is unknown: %s", broker.name, error)
+        logger.info("Could not check whether Warren can keep user_id on %s: %s", broker.name, error)
         return False

@@ -103,6 +103,6 @@ def describe_full(queue: TargetQueue) -> str:
     limits = ", ".join(f"{name} {most:,}" for name, most in queue.limits.items())
     copy = "dead-letter a copy" if queue.dead_letters else "still deliver it to the other queues"
     return (
-        f"Queue {queue.name} has no room ({limits}). RabbitMQ would reject each message over the limit and {copy}, "
-        "so the replay holds these messages back. Raise the limit or drain the queue first."
+        f"Queue {queue.name} is at its limit ({limits}). RabbitMQ would reject each message over the limit and "
+        f"{copy}, so the replay holds these messages back. Raise the limit or drain the queue first."
     )

@@ -105,8 +105,8 @@ def _doubts_gone(running: RunningJob, one_pass: InboxPass | QueuePass) -> str:
         return ""
     running.save(counts={"in_doubt_gone": gone})
     return (
-        f" At least {gone:,} of the letters in doubt {'is' if gone == 1 else 'are'} no longer in the queue, "
-        "and can't be sent again. Look at the target."
+        f" At least {gone:,} of the messages in doubt {'is' if gone == 1 else 'are'} no longer in the queue and can't "
+        "be sent again. Check the target."
     )
 
 
@@ -140,4 +140,4 @@ def _tell_left(running: RunningJob, one_pass: InboxPass | QueuePass) -> None:
         with connect(amqp_address(one_pass.source, spec.vhost), name) as reading:
             running.save(counts={"left": left_in(reading, spec.queue.encode(), 0)})
     except BrokerError as error:
-        logger.info("Job %s: how many letters are left is unknown: %s", running.job.pk, error.sentence)
+        logger.info("Job %s: could not count the remaining messages: %s", running.job.pk, error.sentence)

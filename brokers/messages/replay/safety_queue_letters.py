@@ -19,7 +19,7 @@ from brokers.messages.replay.ledger import LedgerLine, LetterOutcome
 from brokers.messages.replay.replay_job import source_of
 from brokers.messages.replay.spec import REPLAY
 
-MAY_BE_SENT = "Perhaps a double: a replay was cut off after it had sent this letter, or one like it."
+MAY_BE_SENT = "Possible duplicate: a replay was interrupted after sending this message or an identical one."
 # What a line of the ledger becomes once its letter is in the inbox; the first of these that fits is the letter.
 _BECOMES = {
     LetterOutcome.FOUND: LetterOutcome.ARRIVED,

@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 DOWN_AT_MOST_S = 75.0
 FULL_AT_MOST_S = 10.0
 _RECHECK_DOWN_S, _RECHECK_FULL_S = 2.0, 0.05
-AFTER_NACK = "RabbitMQ rejected an earlier message on this route, which may still have reached a queue."
+AFTER_NACK = "RabbitMQ rejected an earlier message on this route. The rejected message may still have reached a queue."
 
 
 def read_routes(broker: Broker, vhost: str) -> Routes:
@@ -31,7 +31,7 @@ def read_routes(broker: Broker, vhost: str) -> Routes:
     try:
         return Routes(read_topology(broker, vhost))
     except BrokerError as error:
-        logger.info("The routes of %s on %s are unknown: %s", vhost, broker.name, error.sentence)
+        logger.info("Could not read the routes of %s on %s: %s", vhost, broker.name, error.sentence)
         return Routes(Topology({}, {}, ()))
 
 

@@ -56,11 +56,11 @@ class LettersQuery(ListQuery):
 
     show: Show = choice(
         Show.LETTERS,
-        "`letters`: those with letters; `growing`; `old`: the oldest letter came over 7 days ago.",
-        Chip(Show.LETTERS, "With letters"),
-        Chip(Show.ALL, "All", "Queues that other queues dead-letter to, and those named as if any did"),
-        Chip(Show.GROWING, "Growing", "More letters than a minute ago"),
-        Chip(Show.OLD, "Older than 7 d", "The oldest letter came more than 7 days ago"),
+        "`letters`: queues that have messages; `growing`; `old`: the oldest message arrived over 7 days ago.",
+        Chip(Show.LETTERS, "With messages"),
+        Chip(Show.ALL, "All", "Queues that receive dead letters, or are named like a dead-letter queue"),
+        Chip(Show.GROWING, "Growing", "More messages than a minute ago"),
+        Chip(Show.OLD, "Older than 7 days", "The oldest message arrived more than 7 days ago"),
         word="filter",
         unset=Show.ALL,
     )
@@ -73,20 +73,20 @@ class LetterFault(BaseModel):
     code: Code
     sentence: str
     exchange: str | None
-    key: str | None = Field(description="A routing key, or a pattern of keys as in a topic binding.")
-    queues: list[str] | None = Field(description="The way on which letters come back, from the queue itself on.")
-    reasons: list[Reason] | None = Field(description="Messages that die for these reasons are lost.")
+    key: str | None = Field(description="A routing key, or a topic binding pattern.")
+    queues: list[str] | None = Field(description="The queues in the dead-letter loop, starting with this queue.")
+    reasons: list[Reason] | None = Field(description="Messages dead-lettered for these reasons are lost.")
     ttl_ms: int | None
     policy: str | None
     kept: bool = Field(description="The messages stay in the queue instead of being lost.")
-    unused_ms: int | None = Field(None, description="The queue deletes itself after so long without use.")
+    unused_ms: int | None = Field(None, description="The queue is deleted after being unused for this long.")
 
 
 class LostLetters(BaseModel):
     """Queues of one vhost whose dead letters get lost for the same reason."""
 
     vhost: str
-    name: str = Field(description="The first of the queues by name.")
+    name: str = Field(description="The first of the queues, sorted by name.")
     queues: int
     fault: LetterFault
 
@@ -124,7 +124,7 @@ def _oldest(line: QueueLine) -> Cell:
     if np.isnan(seconds):
         return Cell(text=formats.UNKNOWN, unknown=line.why("time_lag"))
     if not line.figure("total") > 0:
-        return Cell(text="no letters", zero=True)
+        return Cell(text="no messages", zero=True)
     sign = {AT_LEAST: "> ", ABOUT: "~ "}.get(int(source), "") if not np.isnan(source) else ""
     # Of an age the largest unit says enough.
     unit = next((size for size in (3600, 60) if seconds >= size), 1)
@@ -134,18 +134,18 @@ def _oldest(line: QueueLine) -> Cell:
 COLUMNS: tuple[QueueColumn, ...] = (
     QueueColumn(key="name", head="Queue", order=by_text("name"), value=lambda line: line.queue.name),
     QueueColumn(key="vhost", value=lambda line: line.queue.vhost),
-    QueueColumn(key="type", says="Null is unknown.", value=lambda line: line.detail.type, kind=str | None),
+    QueueColumn(key="type", says="Null if unknown.", value=lambda line: line.detail.type, kind=str | None),
     figure(
         "letters",
-        "Letters",
-        "Messages in the queue, those included that somebody has taken and not acknowledged",
+        "Messages",
+        "Ready and unacked messages in the queue",
         lambda line: count(line, "total"),
         measure="total",
     ),
     QueueColumn(
         key="day",
         head="24 h",
-        says="Letters over the last 24 hours",
+        says="Queue depth over the last 24 hours",
         css="m0",
         cell=lambda line: cell_of.spark(line.past, floor=50),
         field=lambda _: "day.dead.spark",
@@ -153,46 +153,46 @@ COLUMNS: tuple[QueueColumn, ...] = (
     figure("growth", "Per minute", "How fast the queue grew over the last minute", _growth, css="m0"),
     QueueColumn(
         key="sources",
-        head="From",
-        says="The queues whose letters come here, the first of them by name",
+        head="Sources",
+        says="Queues that dead-letter to this queue, sorted by name",
         css="m0",
         value=lambda line: line.detail.dead_letters_of,
         kind=list[str],
     ),
     QueueColumn(
         key="source_count",
-        says="How many queues these are in all.",
+        says="The total number of source queues.",
         value=lambda line: line.detail.dead_letter_sources,
         kind=int,
     ),
     QueueColumn(
         key="only_named",
-        says="Only its name says that it is a dead-letter queue.",
+        says="The queue was identified as a dead-letter queue only by its name.",
         value=lambda line: not line.detail.dead_letters_of,
         kind=bool,
     ),
     QueueColumn(
         key="reasons",
         head="Reasons",
-        says="Why messages of these queues can die, as the queues are defined",
+        says="Possible dead-letter reasons, based on the source queues' settings",
         css="p2",
         value=lambda line: line.detail.dead_letter_reasons,
         kind=list[Reason],
     ),
     QueueColumn(
         key="faults",
-        says="What is wrong, as the definitions tell it.",
+        says="Configuration problems found in the definitions.",
         value=lambda line: [
             _fault_fields(fault, words.of_dead_letter_queue(fault).full) for fault in line.detail.letter_faults
         ],
         kind=list[LetterFault],
     ),
-    figure("oldest", "Oldest", "How long ago the oldest letter came", _oldest, measure="time_lag", css="p2"),
-    QueueColumn(key="lag_source", says="Where the age of the oldest letter is known from.", measure="lag_source"),
+    figure("oldest", "Oldest", "Age of the oldest message", _oldest, measure="time_lag", css="p2"),
+    QueueColumn(key="lag_source", says="How the age of the oldest message was determined.", measure="lag_source"),
     QueueColumn(
         key="looking",
-        head="Looking",
-        says="What looking at the letters would do to them",
+        head="Peek",
+        says="How peeking would affect the messages",
         css="m0",
         cell=lambda line: looking(line.part, line.queue.name, line.detail),
     ),
@@ -250,7 +250,9 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
     name = "dead_letters"
     path = "dead-letters"
     thing, things = "dead-letter queue", "dead-letter queues"
-    says = "The dead-letter queues of a broker that you may see, found by routing, or by name. No message is read."
+    says = (
+        "The broker's dead-letter queues that you can access, identified by routing or by name. No messages are read."
+    )
     api_sort = "-letters"
     api_names = ("DeadLetterQueue", "LettersSort")
     template, rows_template, swap_template = "dead_letters/list.html", "dead_letters/list_rows.html", ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.messages.look_plan import DEFAULT_LIMIT, FeedingQueue, Method, QueueFacts, delivery_limit, plan
-from brokers.messages.look_words import words
+from brokers.messages.look_words import SAFE, words
 from brokers.registry.details import QueueDetail
 from dashboard import formats
 from dashboard.cells import Cell
@@ -16,7 +16,7 @@ _WANTED = 500
 def looking(part: BrokerPart, name: str, detail: QueueDetail) -> Cell:
     """Return the cell that tells it, by the queue's definition; its state is `critical` where letters could be lost."""
     if detail.type is None:
-        return Cell(text=formats.UNKNOWN, unknown="The type of the queue is unknown.")
+        return Cell(text=formats.UNKNOWN, unknown="The queue type is unknown.")
     # Of a cluster with several versions the worst is assumed.
     version = "" if " " in part.version else part.version
     arguments, policy = detail.arguments, detail.effective_policy
@@ -38,5 +38,5 @@ def looking(part: BrokerPart, name: str, detail: QueueDetail) -> Cell:
     elif look.method is Method.REFUSE or not version:
         icon = "unknown"
     else:
-        icon = "ok" if warning.label == "Safe" else "notice"
+        icon = "ok" if warning.label == SAFE else "notice"
     return Cell(text=warning.label, state=icon, exact=f"{warning.title} {warning.detail}")

@@ -113,5 +113,5 @@ def _set_by(fault: Fault, detail: QueueDetail) -> str:
     if fault.code is Code.CYCLE:
         return ""
     if "x-dead-letter-exchange" in detail.arguments:
-        return "set by the queue’s argument"
+        return "set by a queue argument"
     return f"set by the policy {formats.isolated(detail.policy)}" if detail.policy else ""

@@ -35,12 +35,12 @@ def _summary(rows: Rows, holding: int) -> str:
     letters, unknown = float(np.nansum(totals)), int(np.isnan(totals).sum())
     queues = number_of(len(rows), "dead-letter queue")
     if unknown == len(rows):
-        return f"How many letters are in {queues} is unknown."
-    untold = f" {formats.count(unknown)} of them {'does' if unknown == 1 else 'do'} not tell." if unknown else ""
+        return f"No message counts are available for {queues}."
+    untold = f" {number_of(unknown, 'queue')} {'is' if unknown == 1 else 'are'} not reporting." if unknown else ""
     if not letters:
-        return f"No letters in {queues}.{untold}"
+        return f"No messages in {queues}.{untold}"
     where = queues if holding == len(rows) else f"{formats.count(holding)} of {queues}"
-    return f"{number_of(letters, 'letter')} in {where}.{untold}"
+    return f"{number_of(letters, 'message')} in {where}.{untold}"
 
 
 def _grow(growing: int) -> str:

@@ -13,16 +13,16 @@ from dashboard.queries.wording import and_more, listed
 
 _REASONS = {
     Reason.REJECTED: ("rejected", "a consumer rejects them"),
-    Reason.EXPIRED: ("expired", "their time is up"),
+    Reason.EXPIRED: ("expired", "their TTL expires"),
     Reason.MAXLEN: ("queue full", "the queue is full"),
-    Reason.DELIVERY_LIMIT: ("delivery limit", "they are returned too often"),
+    Reason.DELIVERY_LIMIT: ("delivery limit", "they exceed the delivery limit"),
 }
 # Messages that are lost in a cycle, by the reason for which they died first.
 _LOST = {
     Reason.REJECTED: "are rejected twice",
     Reason.EXPIRED: "expire",
-    Reason.MAXLEN: "are pushed out of a full queue",
-    Reason.DELIVERY_LIMIT: "are returned too often",
+    Reason.MAXLEN: "are dropped from a full queue",
+    Reason.DELIVERY_LIMIT: "exceed the delivery limit",
 }
 _SOURCES_NAMED = 2
 _SHORT = 20
@@ -53,26 +53,26 @@ def sources(detail: QueueDetail) -> Wording:
     if names:
         first = ", ".join(names[:_SOURCES_NAMED])
         short = f"{first} +{formats.count(number - _SOURCES_NAMED)}" if number > _SOURCES_NAMED else first
-        return Wording(short, f"Dead letters of {and_more(names, number)}.")
+        return Wording(short, f"Receives dead letters from {and_more(names, number)}.")
     if detail.waits:
-        return Wording("only delayed", "Messages wait here for their time, and then go on by its dead-letter exchange.")
-    return Wording(
-        "only by name", "It is named like a dead-letter queue, but no queue that Warren knows dead-letters to it."
-    )
+        return Wording(
+            "delay queue", "Messages stay here until their TTL expires, then move on through the dead-letter exchange."
+        )
+    return Wording("name match only", "Named like a dead-letter queue, but no known queue dead-letters to it.")
 
 
 def of_dead_letter_queue(fault: Fault) -> Wording:
     """Say what is wrong with a dead-letter queue."""
     if fault.code is Code.EVAPORATES:
         time = _after(fault.ttl_ms)
-        why = "the queue has a time to live, and nowhere to send its own dead letters"
-        return Wording(f"Letters are lost after {time}", f"Letters are lost after {time} here: {why}.")
+        why = "the queue has a message TTL and nowhere to route its own dead letters"
+        return Wording(f"Messages are lost after {time}", f"Messages are lost after {time}: {why}.")
     if fault.code is Code.CAUGHT:
         name = fault.policy if len(fault.policy) <= _SHORT else f"{fault.policy[: _SHORT - 1]}…"
         return Wording(
             f"Policy {formats.isolated(name)} applies here too",
-            f"The policy {formats.isolated(fault.policy)} makes this the dead-letter queue of others and applies to "
-            "it as well, so its own dead letters come back to it. Exclude it by the policy’s pattern.",
+            f"The policy {formats.isolated(fault.policy)} routes dead letters to this queue, but also matches this "
+            "queue, so its own dead letters loop back. Exclude this queue from the policy’s pattern.",
         )
     return Wording("Loses its own dead letters", of_queue(fault, ""))
 
@@ -83,22 +83,26 @@ def of_queue(fault: Fault, set_by: str) -> str:
     by = f" ({set_by})" if set_by else ""
     lost = "stay in the queue" if fault.kept else "are lost"
     if fault.code is Code.NO_EXCHANGE:
-        return f"Dead letters {lost}: they go to {exchange}{by}, which does not exist."
+        return f"Dead letters {lost}: they are routed to {exchange}{by}, which does not exist."
     if fault.code is Code.NO_ROUTE:
-        which = "" if fault.key == ANY_KEY else f" with the key {formats.isolated(fault.key) or '“”'}"
+        which = "" if fault.key == ANY_KEY else f" with the routing key {formats.isolated(fault.key) or '“”'}"
         if not fault.exchange:
-            return f"Dead letters{which} {lost}: they go to the default exchange{by}, and no queue has that name."
-        return f"Dead letters{which} {lost}: they go to {exchange}{by}, which has no binding for them."
+            return (
+                f"Dead letters{which} {lost}: they are routed to the default exchange{by}, and no queue has that name."
+            )
+        return f"Dead letters{which} {lost}: they are routed to {exchange}{by}, which has no matching binding."
     if fault.code is Code.CYCLE:
         which = listed([_LOST[reason] for reason in fault.reasons], "or")
         through = [formats.isolated(name) for name in fault.queues[1:]] if fault.queues else ["delay queues"]
         way = f" through {listed(through, 'and')}" if through else ""
-        return f"Messages that {which} {lost}: the dead-letter route is a loop{way}, and RabbitMQ drops messages in it."
+        return (
+            f"Messages that {which} {lost}: the dead-letter route is a loop{way}, and RabbitMQ drops looping messages."
+        )
     if fault.code is Code.DELETED:
         waits, unused = _after(fault.ttl_ms), _after(fault.unused_ms)
         return (
-            f"Messages are lost: they wait here for {waits}, but the queue deletes itself with them after {unused} "
-            "without use. Publishing is no use of a queue. Set x-expires to more than its time to live."
+            f"Messages are lost: their TTL is {waits}, but the queue and its messages are deleted after {unused} "
+            "without use. Publishing does not count as use. Set x-expires higher than the message TTL."
         )
     return of_dead_letter_queue(fault).full
 

@@ -131,7 +131,7 @@ def found_in_inbox(letters: QuerySet[InboxLetter], at: dt.datetime, text: str = 
 
 def _from_inbox(number: int, row: InboxLetter) -> LetterView:
     times = "no delivery count" if row.delivery_count is None else f"delivery count {row.delivery_count}"
-    end = Event(moment(row.taken_ms // 1000), "ok", "ok", "Taken into the inbox by", row.taken_by or "Warren", times)
+    end = Event(moment(row.taken_ms // 1000), "ok", "ok", "Archived by", row.taken_by or "Warren", times)
     return letter_view(number, letter_of(row), bytes(row.digest).hex(), end, inbox_id=row.pk, note=row.note)
 
 
@@ -198,5 +198,5 @@ def _end(letter: FoundLetter, at: dt.datetime) -> Event:
     if letter.offset is not None:
         return Event(at, "ok", "ok", "Read by", "Warren", f"at offset {letter.offset:,} of the stream")
     if letter.inbox_id is not None:
-        return Event(at, "warning", "warning", "Taken into", "the inbox", f"at its delivery limit; {count}")
-    return Event(at, "ok", "ok", "Read and returned by", "Warren", count)
+        return Event(at, "warning", "warning", "Moved to", "the archive", f"reached its delivery limit; {count}")
+    return Event(at, "ok", "ok", "Read and requeued by", "Warren", count)

@@ -41,8 +41,8 @@ _TOKEN: Final = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(?<![\w"])(-?\d[\d.eE+-]
 _DIED: Final = {
     "rejected": "Rejected in",
     "expired": "Expired in",
-    "maxlen": "Dropped from the full queue",
-    "delivery_limit": "Delivered too often from",
+    "maxlen": "Dropped (max length) from",
+    "delivery_limit": "Reached the delivery limit in",
 }
 _FORMS: Final = {
     bodies.BodyForm.EMPTY: "no body",
@@ -117,7 +117,7 @@ def letter_view(
     try:
         properties = decode(letter.properties)
     except CodecError:
-        properties, note = Properties(), note or "Its properties can't be read."
+        properties, note = Properties(), note or "The message properties can't be read."
     failure = group(letter.properties, letter.body)
     origin = came_from(with_deaths(properties.headers))
     body = bodies.readable_body(
@@ -138,7 +138,7 @@ def letter_view(
         died=moment(last_death(letter.properties)),
         published=moment(properties.timestamp),
         facts=", ".join(_facts(properties, len(letter.body))),
-        form=_FORMS[body.form] + (f", unpacked from {body.unpacked_from}" if body.unpacked_from else ""),
+        form=_FORMS[body.form] + (f", decompressed from {body.unpacked_from}" if body.unpacked_from else ""),
         body=marked(body.text[:MOST_SHOWN]) if body.form is bodies.BodyForm.JSON else escape(body.text[:MOST_SHOWN]),
         cut=body.cut or len(body.text) > MOST_SHOWN,
         remark=body.remark,
@@ -177,15 +177,15 @@ def _way(properties: Properties) -> Iterator[Event]:
     headers = with_deaths(properties.headers)
     origin = came_from(headers)
     if origin is not None:
-        sure = "the original target, from the oldest death" if origin.queue and origin.reason else "as its headers say"
+        sure = "from the oldest x-death entry" if origin.queue and origin.reason else "from the message headers"
         where = _text(origin.exchange) or "the default exchange"
         published = moment(properties.timestamp)
         yield Event(published, "notice", "notice", "Published to", where, sure, _text(origin.routing_key))
     for death in deaths(headers):
-        times = f"{death.count:,} times, first at this time" if death.count > 1 else "once"
-        came = f"came there through {_text(death.exchange)}" if death.exchange else "came there directly"
-        expiry = f", time to live {death.expiration} ms" if death.expiration else ""
-        verb = _DIED.get(death.reason, f"Died ({death.reason}) in")
+        times = f"{death.count:,} times (first time shown)" if death.count > 1 else "once"
+        came = f"routed via {_text(death.exchange)}" if death.exchange else "published directly to the queue"
+        expiry = f", TTL {death.expiration} ms" if death.expiration else ""
+        verb = _DIED.get(death.reason, f"Dead-lettered ({death.reason}) from")
         yield Event(moment(death.time), "dead", "dead", verb, death.queue, f"{times}; {came}{expiry}")
 
 

@@ -1,29 +1,23 @@
-"""How the letters of a queue can be read, as its page says it before the button. Reads no letter."""
+"""The callout that explains how a peek would read a queue. Reads no messages."""
 
 from __future__ import annotations
 
 import datetime as dt
-import logging
 from dataclasses import dataclass, replace
 from typing import Final
 
-from brokers.messages.facts import QueueInfo, address_of
-from brokers.messages.look import count, prepare
+from brokers.messages.look import prepare, with_live_counts
 from brokers.messages.look_plan import Method, QueueFacts, WayToLook
 from brokers.messages.look_plan import plan as plan_of
-from brokers.messages.look_words import words
+from brokers.messages.look_words import is_harmless, words
 from brokers.messages.streams import Start
 from brokers.messages.unacked import HOW_TO_FREE, describe_held, held_by_consumers
-from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-
-logger = logging.getLogger(__name__)
 
 USUAL: Final = 500
 # More letters than this are not read at once by a page: the person waits for them.
 MOST: Final = 50_000
-_COUNT_WITHIN_S: Final = 3.0
 _STEPS: Final = (100, USUAL, 2_000, 10_000)
 
 
@@ -33,7 +27,7 @@ class LookCallout:
 
     `ready` is None where the broker didn't tell it. `counts`: choices of how many to read, with their words.
     `stream`: reading can begin at any offset or time. `unasked`: the broker can't be asked, and the title says why.
-    `held`: messages that its `consumers` hold, which can't be read.
+    `held`: messages that its `consumers` hold, which can't be read. `harmless`: a peek needs no warning.
     """
 
     tone: str
@@ -49,6 +43,7 @@ class LookCallout:
     unasked: bool = False
     held: int = 0
     consumers: int = 0
+    harmless: bool = False
 
     @property
     def held_note(self) -> str:
@@ -66,52 +61,38 @@ class LookCallout:
         return not self.look_off and self.ready != 0
 
     @property
+    def is_safe(self) -> bool:
+        """Whether a peek is possible and can start without showing this callout first."""
+        return self.can_look and self.harmless
+
+    @property
     def letters(self) -> int:
         """How many letters the buttons name."""
         return self.wanted if self.ready is None else min(self.wanted, self.ready)
 
 
 def look_callout(
-    broker: Broker, vhost: str, queue: str, number: int, missing: str, *, sees_all_vhosts: bool, letters: bool = True
+    broker: Broker, vhost: str, queue: str, number: int, missing: str, *, sees_all_vhosts: bool
 ) -> LookCallout:
-    """Ask the broker how letters can be read now. `missing`: why this person may not, empty where they may.
+    """Query the broker for how the queue can be read now. `missing`: why the user may not peek, or empty.
 
-    `sees_all_vhosts`: they see all of the broker, and so the sentences of its errors, which can name its address.
-    `letters`: the queue's messages are called so.
+    `sees_all_vhosts`: the user may see the broker's error messages, which can include its host.
     """
     try:
         info, plan = prepare(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
-        title, detail = (
-            (error.sentence, error.remedy) if sees_all_vhosts else (f"{broker.name} can't be asked now.", "")
-        )
+        title, detail = (error.sentence, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
         return LookCallout("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
-    facts = info.facts
     if plan.method in {Method.REFUSE, Method.OFFSET}:
-        return of_plan(facts, plan, queue, missing, letters=letters)
-    ready, consumers = _count(broker, vhost, queue, info)
-    if ready is None:
-        consumers = facts.consumers
-    else:
-        facts = replace(facts, ready=ready)
-        plan = plan_of(facts)
-    held = held_by_consumers(broker, vhost, queue, info.record, ready, consumers)
-    return replace(of_plan(facts, plan, queue, missing, letters=letters), held=held, consumers=consumers)
+        return of_plan(info.facts, plan, queue, missing)
+    facts = with_live_counts(broker, vhost, queue, info).facts
+    held = held_by_consumers(broker, vhost, queue, info.record, facts.ready, facts.consumers)
+    return replace(of_plan(facts, plan_of(facts), queue, missing), held=held, consumers=facts.consumers)
 
 
-def _count(broker: Broker, vhost: str, queue: str, info: QueueInfo) -> tuple[int | None, int]:
-    """Count ready messages and consumers now: the management API is some seconds late."""
-    try:
-        with connect(address_of(broker, vhost, info), "Warren: count letters", timeout=_COUNT_WITHIN_S) as connection:
-            return count(connection, queue)
-    except BrokerError as error:
-        logger.info("The letters of %s are not counted: %s", queue, error.sentence)
-        return None, 0
-
-
-def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *, letters: bool = True) -> LookCallout:
-    """Return a plan as the page says it. Pure."""
-    wording = words(plan, facts, queue, letters=letters)
+def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "") -> LookCallout:
+    """Return the callout for a plan. Pure."""
+    wording = words(plan, facts, queue)
     look_off = take_off = missing
     if not missing and facts.ready == 0:
         look_off = take_off = "No messages are ready."
@@ -128,6 +109,7 @@ def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "", *
         take_first=plan.method is Method.TAKE,
         counts=_counts(facts),
         stream=plan.method is Method.OFFSET,
+        harmless=is_harmless(plan),
     )
 
 
@@ -161,14 +143,14 @@ def _tone(plan: WayToLook) -> str:
 
 def _off(plan: WayToLook, facts: QueueFacts) -> tuple[str, str]:
     if plan.method is Method.REFUSE:
-        return ("The queue can't be read now.",) * 2
+        return ("The queue can't be read right now.",) * 2
     if plan.method is Method.OFFSET:
-        return "", "A stream keeps its messages, so none are taken."
+        return "", "Messages can't be removed from a stream, so they can't be archived."
     if plan.method is Method.TAKE and facts.highest_count is None:
-        return "Look and return is off: nothing here may have a return left.", ""
+        return "Peeking is disabled: these messages may have no redeliveries left.", ""
     if plan.method is Method.TAKE:
         limit = f" of {facts.delivery_limit}" if facts.delivery_limit and facts.delivery_limit > 0 else ""
-        return f"Look and return is off: {plan.returns_left or 0}{limit} returns are left.", ""
+        return f"Peeking is disabled: {plan.returns_left or 0}{limit} redeliveries are left.", ""
     return "", ""
 
 

@@ -17,9 +17,9 @@ from dashboard.accounts.rights import Rights
 from dashboard.queries.queue_page.visible_queue import find_queue
 
 _TITLES: Final = {
-    Fate.ROUTED: ("ok", "Confirmed, and in at least one queue."),
+    Fate.ROUTED: ("ok", "Published and routed."),
     Fate.UNROUTABLE: ("warning", "Not delivered."),
-    Fate.REFUSED: ("critical", "The broker refused the message."),
+    Fate.REFUSED: ("critical", "The broker rejected the message."),
     Fate.UNCONFIRMED: ("warning", "Not confirmed. The message may have arrived."),
 }
 
@@ -39,7 +39,7 @@ def receivers(rights: Rights, broker_id: int, vhost: str, queue: str, now_ms: in
     """Say who gets a message that is published to a queue, as far as Warren knows."""
     target = find_queue(rights, broker_id, vhost, queue, now_ms)
     if target is None or target.gone_ms is not None:
-        return "Warren knows no queue of this name here."
+        return "No queue with this name was found."
     return of_consumers(target.detail.type or "", math.nan if target.stale else target.figure("consumers"))
 
 
@@ -57,13 +57,13 @@ def queues_reached(broker: Broker, vhost: str, exchange: str, key: str, headers:
 def of_consumers(queue_type: str, count: float) -> str:
     """Say which of a queue's consumers get a message. `count` NaN: unknown. Pure."""
     if math.isnan(count):
-        return "Whether the queue has consumers is unknown now."
+        return "The queue's consumer count is unknown."
     if count == 0:
-        return "The queue has no consumer."
+        return "The queue has no consumers."
     if count == 1:
-        return "The queue's consumer will get it."
+        return "The queue's consumer will receive it."
     which = "The" if queue_type == "stream" else "One of the"
-    return f"{which} queue's {formats.count(count)} consumers will get it."
+    return f"{which} queue's {formats.count(count)} consumers will receive it."
 
 
 def outcome(published: PublishOutcome, to: str, now: dt.datetime) -> Outcome:

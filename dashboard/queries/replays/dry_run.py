@@ -12,7 +12,6 @@ import msgspec
 from brokers.messages.replay.dry_run import DryRun
 from brokers.messages.unacked import describe_held
 from dashboard import formats
-from dashboard.queries.letters.nouns import LETTERS, Nouns
 from dashboard.queries.wording import number_of
 
 # So many ways, keys and reasons are named; the rest is counted.
@@ -118,43 +117,37 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         )
 
     def plan(
-        self, nouns: Nouns, *, first: int | None, canary: int, ticked: int | None = None, away: str = ""
+        self, *, dead: bool, first: int | None, canary: int, ticked: int | None = None, away: str = ""
     ) -> StartButton:
-        """Say what starting it would do, as far as the dry run can tell.
+        """Describe what starting the job would do, as far as the dry run can tell.
 
-        `away`: letters go to the `inbox`, or `nowhere`: they are deleted.
-        `ticked`: how many single letters were chosen, 0 where they are chosen by what they hold, None for all.
+        `dead`: the source is a dead-letter queue. `away`: `inbox` archives the messages, `nowhere` deletes them.
+        `ticked`: how many messages were selected one by one; 0 if they are selected by a filter, None for all.
         """
         most = min(self.total, first or self.total, ticked or self.total)
-        # What was not read may hold more of those that were chosen.
+        # The unread part of the queue may contain more matches.
         exact = self.examined >= (most if ticked is None else self.total) or self.go + self.stay >= most
         most = self.go if exact else most
-        up_to = "" if exact else "up to "
+        amount = counted(most) if exact else f"up to {counted(most)}"
+        if not most:
+            return StartButton("", f"There are no messages to {verb_for(away)}.")
+        if away == "nowhere":
+            return StartButton(f"Delete {amount}", "You cannot undo this.")
         if away:
-            verb = "Delete" if away == "nowhere" else "Move to the inbox:"
-            sentence = (
-                "You cannot undo this."
-                if away == "nowhere"
-                else f"The {nouns.many} leave the queue. Replay, return or discard them in the inbox later."
-            )
-            return StartButton(f"{verb} {up_to}{nouns.counted(most)}" if most else "", sentence)
+            sentence = "The messages leave the queue. You can replay, put back or delete them from the archive later."
+            return StartButton(f"Archive {amount}", sentence)
         if canary and canary < most:
-            button = f"Send {nouns.counted(canary)}, then ask"
-            sentence = (
-                f"{nouns.counted(canary)} of {up_to}{formats.count(most)} go first. "
-                "The rest are sent after you confirm."
-            )
-        else:
-            button = f"{'Replay' if nouns is LETTERS else 'Move'} {up_to}{nouns.counted(most)}" if most else ""
-            sentence = f"Each {nouns.one} leaves its queue only once the broker has confirmed it."
-        return StartButton(button if most else "", sentence if most else f"None of these {nouns.many} can go.")
+            sentence = f"Sends {formats.count(canary)} of {amount} first. The rest are sent after you confirm."
+            return StartButton(f"Send test batch of {formats.count(canary)}", sentence)
+        sentence = "Each message leaves its queue only after the broker has confirmed it."
+        return StartButton(f"{'Replay' if dead else 'Move'} {amount}", sentence)
 
-    def says(self) -> str:
-        """Say it in a few words: `4,790 can go, 22 stay`."""
+    def says(self, target: str = "") -> str:
+        """Summarize the result: `4,790 to send, 22 skipped`."""
         if not self.examined:
-            return "no letters" if not self.total else "not read"
-        stay = f", {formats.count(self.stay)} can't" if self.stay else ""
-        return f"{formats.count(self.go)} can go{stay}"
+            return "no messages" if not self.total else "not read"
+        skipped = f", {formats.count(self.stay)} skipped" if self.stay else ""
+        return f"{formats.count(self.go)} to {verb_for(target)}{skipped}"
 
 
 def summarize(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> DryRunSummary:
@@ -189,9 +182,14 @@ def summarize(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> DryRu
     )
 
 
+def verb_for(target: str) -> str:
+    """Return what a job with this kind of target does with its messages."""
+    return {"nowhere": "delete", "inbox": "archive"}.get(target, "send")
+
+
 def counted(count: int) -> str:
-    """Say a number of letters."""
-    return number_of(count, "letter")
+    """Return `1 message` or `12,000 messages`."""
+    return number_of(count, "message")
 
 
 def stored_summary(progress: Mapping[str, Any]) -> DryRunSummary | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from brokers.jobs.models import JobState
@@ -16,7 +16,7 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, shape_of
 from dashboard.queries.queues.addresses import letters_url, queue_url
-from dashboard.queries.replays.dry_run import DryRunSummary
+from dashboard.queries.replays.dry_run import DryRunSummary, counted, verb_for
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, Letter, letters
 from dashboard.queries.replays.pace_chart import PaceChart, pace_chart
 from dashboard.queries.replays.progress import Progress, pace, paces, stretches
@@ -32,7 +32,7 @@ _WORKER_MS = 7000
 
 @dataclass(frozen=True, slots=True)
 class ReplayStep:
-    """One of the five steps. `css`: is-done, is-now or is-todo. `key` is that of its cell, where it has one."""
+    """A step in the progress bar. `css`: is-done, is-now or is-todo. `key` is that of its cell, where it has one."""
 
     name: str
     says: str
@@ -186,9 +186,7 @@ def replay_page(
     progress = Progress(job.state, outcomes, _expected(replay, dry_run), pace(sent, now_ms))
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = paces(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
-    steps = tuple(
-        replace(step, key=f"page.step.{number}") for number, step in enumerate(_steps(replay, progress, dry_run), 1)
-    )
+    steps = tuple(_steps(replay, progress, dry_run))
     listed = NOT_CONFIRMED if open_only else ()
     lines = letters(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
     return ReplayPage(
@@ -200,7 +198,7 @@ def replay_page(
         rows=tuple(_row(replay, letter, zone) for letter in lines),
         doubts=tuple(_row(replay, letter, zone) for letter in _doubts(replay, progress)),
         story=story(replay, now_ms),
-        tiles=tuple(tiles(progress, replay.count("came_back"), archives=replay.spec.target.kind == "inbox")),
+        tiles=tuple(tiles(progress, replay.count("came_back"), replay.spec.target.kind)),
         dry_run_at=formats.moment(dry_run.at_ms, zone) if dry_run else None,
         no_worker=_no_worker(replay, now_ms),
         open=open_only,
@@ -214,7 +212,7 @@ def replay_page(
 def _row(replay: Replay, letter: Letter, zone: dt.tzinfo) -> LedgerRow:
     word, icon, tone = OUTCOMES[letter.outcome]
     if letter.outcome is LetterOutcome.DELETED and replay.spec.target.kind == "inbox":
-        word = "In the inbox"
+        word = "Archived"
     return LedgerRow(letter, formats.moment(letter.written_ms, zone), word, icon, tone)
 
 
@@ -253,41 +251,51 @@ def _expected(replay: Replay, dry_run: DryRunSummary | None) -> int | None:
     return dry_run.go + dry_run.stay if dry_run is not None and dry_run.read_all else None
 
 
-def first_steps(dry_run: DryRunSummary | None) -> tuple[ReplayStep, ...]:
-    """Return the steps before there is a replay: `dry_run` is the dry run, None before it."""
+def first_steps(dry_run: DryRunSummary | None, target: str) -> tuple[ReplayStep, ...]:
+    """Return the steps that the form shows before a job starts. `target` is the kind of target."""
+    summary = dry_run.says(target) if dry_run else "preview the result"
+    steps = (
+        ReplayStep("Select", "messages and target", "is-done" if dry_run else "is-now"),
+        ReplayStep("Dry run", summary, "is-now" if dry_run else "is-todo"),
+    )
+    if target in {"inbox", "nowhere"}:
+        return (*steps, ReplayStep(verb_for(target).capitalize(), "after you confirm", "is-todo"))
     return (
-        ReplayStep("Choose", "letters and target", "is-done" if dry_run else "is-now"),
-        ReplayStep("Dry run", dry_run.says() if dry_run else "sends nothing", "is-now" if dry_run else "is-todo"),
-        ReplayStep("Canary", "a few, if you like", "is-todo"),
-        ReplayStep("Replay", "the others", "is-todo"),
-        ReplayStep("Resolve", "unconfirmed letters", "is-todo"),
+        *steps,
+        ReplayStep("Test batch", "optional", "is-todo"),
+        ReplayStep("Replay", "remaining messages", "is-todo"),
+        ReplayStep("Resolve", "messages in doubt", "is-todo"),
     )
 
 
 def _steps(replay: Replay, progress: Progress, dry_run: DryRunSummary | None) -> Iterable[ReplayStep]:
+    """Yield a job's steps. Deleting and archiving leave out the steps that don't apply to them."""
     job, spec = replay.job, replay.spec
-    live = job.is_live
-    count = "" if progress.expected is None else f"{formats.count(progress.expected)} "
-    chosen = f"{count}letters" if spec.select.all else f"{count}chosen letters"
-    yield ReplayStep("Choose", "first " + chosen if spec.first else chosen, "is-done")
-    yield ReplayStep("Dry run", dry_run.says() if dry_run else "skipped", "is-done" if dry_run else "is-todo")
-    trying = bool(spec.canary) and not job.confirmed
-    if not spec.canary:
-        yield ReplayStep("Canary", "skipped", "is-todo")
-    else:
-        says = f"{formats.count(spec.canary)} sent first"
-        if trying:
-            says = f"{formats.count(progress.confirmed)} of {formats.count(spec.canary)} confirmed"
-        yield ReplayStep("Canary", says, ("is-now" if live else "is-todo") if trying else "is-done")
-    ended = not live and not (trying and job.state == JobState.CANCELLED)
-    says = "ended" if ended else "not begun" if trying else f"{formats.count(progress.taken)} sent"
-    if progress.expected is not None and not trying:
+    live, sends = job.is_live, spec.target.publishes
+    selected = "all messages" if spec.select.all else "matching messages"
+    if progress.expected is not None:
+        selected = counted(progress.expected)
+    yield ReplayStep("Select", selected, "is-done", "page.step.1")
+    summary = dry_run.says(spec.target.kind) if dry_run else "skipped"
+    yield ReplayStep("Dry run", summary, "is-done" if dry_run else "is-todo", "page.step.2")
+    testing = bool(spec.canary) and not job.confirmed
+    if testing:
+        says = f"{formats.count(progress.confirmed)} of {formats.count(spec.canary)} confirmed"
+        yield ReplayStep("Test batch", says, "is-now" if live else "is-todo", "page.step.3")
+    elif spec.canary:
+        yield ReplayStep("Test batch", f"{formats.count(spec.canary)} sent", "is-done", "page.step.3")
+    elif sends:
+        yield ReplayStep("Test batch", "skipped", "is-todo", "page.step.3")
+    ended = not live and not (testing and job.state == JobState.CANCELLED)
+    says = "ended" if ended else "not started" if testing else f"{formats.count(progress.taken)} processed"
+    if progress.expected is not None and not testing:
         says = f"{formats.count(progress.taken)} of {formats.count(progress.expected)}"
-    went = "is-now" if live and not trying else "is-done" if job.state == JobState.DONE else "is-todo"
-    yield ReplayStep("Replay", says, went)
-    doubts = f"{formats.count(progress.in_doubt)} in doubt to decide" if progress.in_doubt else "nothing in doubt"
-    settling = not live and progress.in_doubt
-    yield ReplayStep("Resolve", doubts, "is-now" if settling else "is-todo" if live else "is-done")
+    css = "is-now" if live and not testing else "is-done" if job.state == JobState.DONE else "is-todo"
+    yield ReplayStep("Replay" if sends else verb_for(spec.target.kind).capitalize(), says, css, "page.step.4")
+    if sends or progress.in_doubt:
+        doubts = f"{formats.count(progress.in_doubt)} in doubt" if progress.in_doubt else "nothing in doubt"
+        css = "is-todo" if live else "is-now" if progress.in_doubt else "is-done"
+        yield ReplayStep("Resolve", doubts, css, "page.step.5")
 
 
 def _cells(replay: Replay, progress: Progress, steps: Iterable[ReplayStep]) -> Cells:
@@ -301,10 +309,10 @@ def _cells(replay: Replay, progress: Progress, steps: Iterable[ReplayStep]) -> C
     }
     cells = {f"page.{name}": Cell(text=formats.count(count), zero=not count) for name, count in counts.items()}
     if replay.count("sent") and "came_back" not in replay.job.counts:
-        cells["page.came_back"] = Cell(text="—", unknown="Counted when somebody looks at the queue.")
+        cells["page.came_back"] = Cell(text="—", unknown="Counted the next time someone peeks at the queue.")
     waiting = progress.waiting
     cells["page.waiting"] = (
-        Cell(text="—", unknown="Which letters were chosen shows as they are read.")
+        Cell(text="—", unknown="The number of matching messages is unknown until they are read.")
         if waiting is None
         else Cell(text=formats.count(waiting), zero=not waiting)
     )

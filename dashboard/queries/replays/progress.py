@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from brokers.jobs.models import JobState
+from brokers.jobs.models import LIVE, JobState
 from brokers.messages.replay.ledger import LetterOutcome
 from dashboard import formats
 from dashboard.queries.replays.dry_run import counted
@@ -104,7 +104,7 @@ class Progress:
     def says(self) -> str:
         """Say how many letters are done, and how long the rest takes."""
         if self.expected is None:
-            sentence = f"{counted(self.taken)} so far"
+            sentence = f"{counted(self.taken)} so far" if self.state in LIVE else counted(self.taken)
         else:
             sentence = f"{formats.count(self.taken)} of {counted(self.expected)}"
         if self.state != JobState.RUNNING or self.pace <= 0:

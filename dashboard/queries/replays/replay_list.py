@@ -49,6 +49,8 @@ class ReplayList:
     some: bool
     number: int
     cells: Cells
+    broker_id: int | None
+    vhost: str
 
     @property
     def newer(self) -> int:
@@ -58,7 +60,8 @@ class ReplayList:
     @property
     def subscription(self) -> dict[str, str | int]:
         """What the page subscribes to."""
-        return {"show": self.show.value, "page": self.number}
+        scope = {name: value for name, value in (("broker", self.broker_id), ("vhost", self.vhost)) if value}
+        return {"show": self.show.value, "page": self.number, **scope}
 
     @property
     def older(self) -> int | None:
@@ -71,15 +74,24 @@ class ReplayList:
         return View(cells=self.cells, shape=shape)
 
 
-def replay_list(rights: Rights, zone: dt.tzinfo, show: Show = Show.ALL, number: int = 1) -> ReplayList:
-    """Return the replays that a person sees, newest first."""
-    ids = ids_seen(rights, states=_STATES[show])
+def replay_list(
+    rights: Rights,
+    zone: dt.tzinfo,
+    show: Show = Show.ALL,
+    number: int = 1,
+    *,
+    broker_id: int | None = None,
+    vhost: str = "",
+) -> ReplayList:
+    """Return the replays in a scope that a user can see, newest first."""
+    ids = ids_seen(rights, states=_STATES[show], broker_id=broker_id, vhost=vhost)
     listed = replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
     rows = tuple(ReplayRow(replay, _needs(replay), formats.moment(replay.job.created_ms, zone)) for replay in listed)
     cells: Cells = {}
     for row in rows:
         cells |= _cells(row)
-    return ReplayList(show, rows, len(ids), bool(ids) or bool(ids_seen(rights)), number, cells)
+    some = bool(ids or ids_seen(rights, broker_id=broker_id, vhost=vhost))
+    return ReplayList(show, rows, len(ids), some, number, cells, broker_id, vhost)
 
 
 def _needs(replay: Replay) -> tuple[tuple[str, str], ...]:
@@ -87,7 +99,7 @@ def _needs(replay: Replay) -> tuple[tuple[str, str], ...]:
         ("in_doubt", "doubt", "in doubt"),
         ("unroutable", "critical", "not delivered"),
         ("held", "paused", "held back"),
-        ("came_back", "dead", "came back"),
+        ("came_back", "dead", "failed again"),
     )
     return tuple(
         (icon, f"{formats.count(replay.count(name))} {word}") for name, icon, word in words if replay.count(name)

@@ -23,8 +23,12 @@ class Places:
 def places(rights: Rights) -> Places:
     """Return the places that a person may replay letters to. Two queries."""
     able = {scope.broker_id for scope in rights.scopes if scope.has(Power.REPLAY)}
-    rows = Broker.objects.order_by("name").values_list("id", "name")
-    brokers = [(pk, name) for pk, name in rows if None in able or pk in able]
+    rows = Broker.objects.order_by("name").values_list("id", "name", "production")
+    brokers = [
+        (pk, f"{name} [Production]" if production else name)
+        for pk, name, production in rows
+        if None in able or pk in able
+    ]
     tests = {pk: rights.can_test(pk, Power.REPLAY) for pk, _ in brokers}
     vhosts = BrokerObject.objects.filter(kind=Kind.VHOST, gone_ms=None, broker_id__in=tests).order_by("name")
     names = dict.fromkeys(name for pk, name in vhosts.values_list("broker_id", "name").iterator() if tests[pk](name))

@@ -40,6 +40,11 @@ class Replay:
         return self.job.broker.name if self.job.broker else "a removed broker"
 
     @property
+    def noun(self) -> str:
+        """What the job is called on its page."""
+        return {"nowhere": "deletion", "inbox": "archive job"}.get(self.spec.target.kind, "replay")
+
+    @property
     def target_vhost(self) -> str:
         """The vhost that letters go to."""
         return self.spec.vhost if self.spec.target.vhost is None else self.spec.target.vhost
@@ -48,7 +53,7 @@ class Replay:
     def goes_to(self) -> str:
         """Say where the letters go: to which queues, where a dry run found few."""
         if self.hides_target:
-            return "a place that you may not see"
+            return "a target you can't access"
         if not self.spec.target.publishes:
             return target_words(self.spec.target)
         if 0 < len(self.reached) <= _QUEUES_NAMED and self.spec.target in {Target(), Target("own_queue")}:
@@ -83,7 +88,7 @@ class Replay:
     def _censored(self, sentence: str) -> str:
         if self.hides_target and sentence and self.job.state in {JobState.RUNNING, JobState.FAILED}:
             # What a broker says of a failure names its queues and nodes.
-            return "Why is said to people who may see the target."
+            return "Details are shown only to users who can access the target."
         if not self.hides_nodes:
             return sentence
         censored = _ADDRESS.sub("the broker", sentence)
@@ -95,8 +100,8 @@ class Replay:
         return value if isinstance(value, int) else 0
 
 
-def ids_seen(rights: Rights, *, states: Iterable[str] = (), broker_id: int | None = None) -> list[int]:
-    """Return the ids of the replays that a person sees, newest first."""
+def ids_seen(rights: Rights, *, states: Iterable[str] = (), broker_id: int | None = None, vhost: str = "") -> list[int]:
+    """Return the IDs of the replays that a user can see, newest first. `broker_id` and `vhost` filter by source."""
     jobs = Job.objects.filter(kind=REPLAY)
     if states:
         jobs = jobs.filter(state__in=list(states))
@@ -104,7 +109,7 @@ def ids_seen(rights: Rights, *, states: Iterable[str] = (), broker_id: int | Non
         jobs = jobs.filter(broker_id=broker_id)
     places = jobs.order_by("-id").values_list("id", "broker_id", "params__vhost")
     sees = cache(partial(_sees, rights))
-    return [job_id for job_id, its_broker, vhost in places if sees(its_broker, str(vhost))]
+    return [pk for pk, broker, source in places if vhost in {"", str(source)} and sees(broker, str(source))]
 
 
 def under_way(rights: Rights) -> str:

@@ -1,4 +1,4 @@
-"""What a replay's page says in sentences: its story, what stopping leaves, what its counts mean. Pure."""
+"""The text of a replay's page: its summary, what canceling leaves behind, and what its counts mean. Pure."""
 
 from __future__ import annotations
 
@@ -16,33 +16,33 @@ from dashboard.queries.replays.visible_replays import Replay
 STATES = {
     JobState.QUEUED: ("Queued", "queued", "idle"),
     JobState.RUNNING: ("Running", "running", "notice"),
-    JobState.WAITING: ("Waits for you", "stopped", "warning"),
+    JobState.WAITING: ("Needs confirmation", "stopped", "warning"),
     JobState.PAUSED: ("Paused", "paused", "idle"),
     JobState.DONE: ("Done", "ok", "ok"),
     JobState.FAILED: ("Failed", "critical", "critical"),
-    JobState.CANCELLED: ("Cancelled", "idle", "idle"),
+    JobState.CANCELLED: ("Canceled", "idle", "idle"),
 }
 # Words, icons and tones of what became of a letter.
 OUTCOMES = {
-    LetterOutcome.INTENT: ("Being sent", "running", "notice"),
+    LetterOutcome.INTENT: ("Sending", "running", "notice"),
     LetterOutcome.SENT: ("Confirmed", "ok", "ok"),
     LetterOutcome.DOUBT: ("In doubt", "doubt", "warning"),
-    LetterOutcome.UNROUTABLE: ("Returned", "critical", "critical"),
-    LetterOutcome.REFUSED: ("Refused", "critical", "critical"),
+    LetterOutcome.UNROUTABLE: ("Unroutable", "critical", "critical"),
+    LetterOutcome.REFUSED: ("Rejected", "critical", "critical"),
     LetterOutcome.HELD: ("Held back", "paused", "idle"),
-    LetterOutcome.ARRIVED: ("Counted as arrived", "ok", "ok"),
+    LetterOutcome.ARRIVED: ("Marked as delivered", "ok", "ok"),
     LetterOutcome.SENT_AGAIN: ("Sent again", "ok", "ok"),
     LetterOutcome.DELETED: ("Deleted", "idle", "idle"),
     LetterOutcome.MISSING: ("No longer in its queue", "idle", "idle"),
-    LetterOutcome.FOUND: ("Found at its target", "ok", "ok"),
-    LetterOutcome.STORED: ("In doubt, in the inbox", "doubt", "warning"),
-    LetterOutcome.SENT_BEFORE: ("Had left before", "ok", "idle"),
+    LetterOutcome.FOUND: ("Found at the target", "ok", "ok"),
+    LetterOutcome.STORED: ("In doubt, archived", "doubt", "warning"),
+    LetterOutcome.SENT_BEFORE: ("Handled earlier", "ok", "idle"),
 }
 _TO = {
-    "own_queue": "Each letter goes back to the queue in which it died",
-    "origin": "Each letter goes to the exchange and key that it was first published with",
-    "queue": "All letters go to one queue",
-    "exchange": "All letters go to one exchange",
+    "own_queue": "Messages are replayed to their source queue",
+    "origin": "Messages are replayed to their original exchange and routing key",
+    "queue": "Messages are sent to one queue",
+    "exchange": "Messages are sent to one exchange",
 }
 
 
@@ -61,7 +61,7 @@ def state_words(replay: Replay) -> tuple[str, str, str]:
     """Return a replay's state: word, icon and tone."""
     job = replay.job
     if job.state == JobState.RUNNING and job.asked:
-        return "Pausing" if job.asked == "pause" else "Cancelling", "running", "notice"
+        return "Pausing" if job.asked == "pause" else "Canceling", "running", "notice"
     return STATES[JobState(job.state)]
 
 
@@ -78,55 +78,58 @@ def story(replay: Replay, now_ms: int) -> str:
     kind = replay.spec.target.kind
     queue = formats.isolated(replay.spec.queue)
     if kind == "nowhere":
-        return f"{begun}. Its letters are deleted from {queue}."
+        return f"{begun}. Messages are deleted from {queue}."
     if kind == "inbox":
-        return f"{begun}. Its letters go from {queue} to the inbox, where Warren keeps them."
-    source = "the inbox" if replay.spec.inbox else "the dead-letter queue"
-    return f"{begun}. {_TO[kind]}. It is removed from {source} after the broker confirms it."
+        return f"{begun}. Messages are moved from {queue} to the archive."
+    source = "the archive" if replay.spec.inbox else "the queue"
+    return f"{begun}. {_TO[kind]}. Each message is removed from {source} after the broker confirms it."
 
 
 def remainder(replay: Replay, progress: Progress) -> str:
     """Say what cancelling it leaves, or what it left."""
-    place = "the inbox" if replay.spec.inbox else formats.isolated(replay.spec.queue)
+    place = "the archive" if replay.spec.inbox else formats.isolated(replay.spec.queue)
     stays = progress.in_doubt + progress.not_delivered + progress.held
     if replay.job.is_live:
         waiting = progress.waiting
-        left = "the letters that were not sent" if waiting is None else counted(waiting + stays)
-        return f"Cancelling leaves {left} in {place}. What is confirmed stays confirmed."
+        left = "the remaining messages" if waiting is None else counted(waiting + stays)
+        return f"Canceling leaves {left} in {place}. Messages already processed are not affected."
     left = replay.job.counts.get("left")
     if not isinstance(left, int):
         return ""
     archives = replay.spec.target.kind == "inbox"
     stored = replay.job.progress.get("at_limit", 0) if archives else replay.count("to_inbox")
-    more = f" {counted(stored)} went to the inbox: returning them would have destroyed them." if stored else ""
+    more = f" Archived {counted(stored)} that requeuing would have destroyed." if stored else ""
     held = describe_held(replay.count("held_by_consumers"))
     return f"{counted(left)} {'remains' if left == 1 else 'remain'} in {place}.{more} {held}".strip()
 
 
-def tiles(progress: Progress, came_back: int, *, archives: bool = False) -> list[Tile]:
-    """Return the counts in their order. `archives`: letters are not deleted, but kept in the inbox."""
+def tiles(progress: Progress, came_back: int, target: str) -> list[Tile]:
+    """Return the counts in display order. `target` is the kind of target."""
+    remaining = Tile("page.waiting", "Remaining", "queued", "idle", "not processed yet")
+    held = Tile("page.held", "Held back", "paused", "idle", "still in the source; see the ledger for the reason")
+    if target in {"inbox", "nowhere"}:
+        word = "Archived" if target == "inbox" else "Deleted"
+        removed = Tile("page.confirmed", word, "ok", "ok", "removed from the source")
+        in_doubt = _tile("page.in_doubt", "In doubt", "doubt", "warning", "needs your decision", progress.in_doubt)
+        return [removed, in_doubt, held, remaining]
     refused, returned = progress.outcomes[LetterOutcome.REFUSED], progress.outcomes[LetterOutcome.UNROUTABLE]
     arrived = progress.outcomes[LetterOutcome.ARRIVED]
-    why = "no queue for the key, or refused"
+    why = "unroutable or rejected"
     if refused and returned:
-        why = f"{formats.count(returned)} without a queue, {formats.count(refused)} refused"
+        why = f"{formats.count(returned)} unroutable, {formats.count(refused)} rejected"
     elif refused:
-        why = "refused by the broker"
+        why = "rejected by the broker"
     elif returned:
-        why = "no queue for the key"
-    why += ": still in the source"
-    doubt = f"; {formats.count(arrived)} counted as arrived" if arrived else ""
-    done = Tile("page.confirmed", "Confirmed", "ok", "ok", "published, confirmed, then removed from the source")
-    if progress.outcomes[LetterOutcome.DELETED]:
-        word = "In the inbox" if archives else "Deleted"
-        done = Tile("page.confirmed", word, "ok", "ok", "removed from the source")
+        why = "unroutable"
+    why += "; still in the source"
+    doubt = f"; {formats.count(arrived)} marked as delivered" if arrived else ""
     return [
-        done,
+        Tile("page.confirmed", "Confirmed", "ok", "ok", "published, confirmed, then removed from the source"),
         _tile("page.in_doubt", "In doubt", "doubt", "warning", f"sent, not confirmed{doubt}", progress.in_doubt),
         _tile("page.not_delivered", "Not delivered", "critical", "critical", why, refused + returned),
-        Tile("page.held", "Held back", "paused", "idle", "not sent; the ledger says why"),
-        _tile("page.came_back", "Came back", "dead", "notice", "died again after the replay", came_back),
-        Tile("page.waiting", "Waiting", "queued", "idle", "untouched in the source"),
+        held,
+        _tile("page.came_back", "Failed again", "dead", "notice", "dead-lettered again after the replay", came_back),
+        remaining,
     ]
 
 
