@@ -25,8 +25,7 @@ _REFUSALS: Final = {
     ),
     Refusal.EXCLUSIVE_CONSUMER: (
         "{queue} has an exclusive consumer.",
-        "The consumer would miss the messages that Warren holds and receive them out of order. Stop the consumer, "
-        "then peek again.",
+        "The consumer would miss the messages that Warren holds, and get them out of order. Stop it, then peek again.",
     ),
     Refusal.SINGLE_ACTIVE_CONSUMER: (
         "{queue} has a single active consumer.",
@@ -42,7 +41,9 @@ _REFUSALS: Final = {
     ),
 }
 _NOTES: Final = {
-    Note.UNTESTED_VERSION: "Warren has not been tested with {broker}, so it assumes the worst behavior of the closest tested versions.",
+    Note.UNTESTED_VERSION: (
+        "Warren has not been tested with {broker}, so it assumes the worst behavior of the closest tested versions."
+    ),
     Note.CONSUMERS: (
         "The queue has consumers. They can't receive the messages that Warren is holding, and may receive later ones "
         "first."
@@ -53,7 +54,9 @@ _NOTES: Final = {
     Note.FEWER: "This method reads at most {letters} messages.",
 }
 _WHY: Final = {
-    WhyTaken.OVER_LIMIT: "Messages can arrive with a delivery count above the limit. Once read, such messages can't be requeued.",
+    WhyTaken.OVER_LIMIT: (
+        "Messages can arrive with a delivery count above the limit. Once read, such messages can't be requeued."
+    ),
     WhyTaken.NO_RETURNS_LEFT: "Its messages have been requeued so often that one more requeue would destroy them.",
     WhyTaken.FIRST_RETURN: "Before RabbitMQ 4.0, a negative limit destroys a message the first time it is requeued.",
 }
@@ -144,7 +147,7 @@ def _one_of(left: int, is_exact: bool) -> str:
 
 
 def _broker(facts: QueueFacts) -> str:
-    return f"RabbitMQ {facts.version}" if facts.version else "this unknown broker version"
+    return f"RabbitMQ {facts.version}" if facts.version else "an unknown broker version"
 
 
 def _release(facts: QueueFacts) -> str:

@@ -70,7 +70,7 @@ class PublishForm(Form):
     queue = _short_text("Queue", list="queues")
     exchange = _short_text("Exchange", "Leave blank for the default exchange, which routes by queue name.")
     key = _short_text("Routing key")
-    body = _TextArea("Body", rows=10)
+    body = _TextArea("Body", rows=6)
     content_type = _short_text("Content type", placeholder="application/json")
     persistent = Checkbox("Persistent", "Survives a broker restart in a durable queue.")
     headers = _TextArea("Headers", "A JSON object.", rows=4, example='{"x-attempt": 3}')

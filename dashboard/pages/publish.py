@@ -1,4 +1,4 @@
-"""The page at /brokers/<id>/publish: one message, to a queue or to an exchange."""
+"""The dialog that publishes one message to a queue or an exchange."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from http import HTTPStatus
 from urllib.parse import urlencode
 
 from django.conf import settings
+from django.contrib import messages
 from django.core.exceptions import RequestDataTooBig
 from django.http import Http404, HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, render
+from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
@@ -27,13 +28,14 @@ from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting import messages as acting
 from dashboard.forms.publish import PublishForm, initial_for_copy
 from dashboard.ids import id_of
+from dashboard.in_place import page_behind
 from dashboard.queries.letters.groups_and_letters import letter_of
 from dashboard.queries.publish.page import Outcome, outcome, queues_reached, receivers
-from dashboard.queries.queues.addresses import queues_url
+from dashboard.queries.queues.addresses import queue_url, queues_url
 from dashboard.queries.replays.replay_targets import queue_names
 from dashboard.queries.topology.page import headers_from
 
-# Where letters are that Warren keeps.
+# The `original` of a copy of an archived message.
 _INBOX = "the archive"
 
 
@@ -61,6 +63,9 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     except RequestDataTooBig:
         most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
         sentence = f"This form accepts at most {most}. To publish a larger message, run: warren messages publish"
+        if page_behind(request):
+            status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+            return render(request, "letters/publish_too_large.html", {"error": sentence}, status=status)
         form = PublishForm(initial)
         form.errors.clear()  # they are about the URL's values, not about what was submitted
         form.add_error("body", sentence)
@@ -80,7 +85,11 @@ def _publish(request: HttpRequest, broker: Broker, vhost: str) -> HttpResponse:
     form = PublishForm(request.POST)
     if not form.is_valid() and rights_for(request).can(Power.REPLAY, broker.pk, vhost):
         return _page(request, broker, vhost, form)
-    return _page(request, broker, vhost, form, done=_sent(request, broker, vhost, form))
+    done = _sent(request, broker, vhost, form)
+    if done.tone == "ok" and (behind := page_behind(request)):
+        messages.success(request, done.title)
+        return redirect(behind)
+    return _page(request, broker, vhost, form, done=done)
 
 
 def _sent(request: HttpRequest, broker: Broker, vhost: str, form: PublishForm) -> Outcome:
@@ -118,10 +127,9 @@ def _page(
     context = {
         "broker": broker,
         "vhost": vhost,
-        "queues_url": queues_url(broker.pk, vhost=vhost),
         "page_url": page_url,
         "original": original,
-        "original_url": _original_url(broker, vhost, original),
+        "back_url": _back_url(request, broker, vhost, original),
         "action": f"{page_url}&{urlencode({'original': original})}" if original else request.get_full_path(),
         "missing": "" if may else power_refusal(rights, Power.REPLAY, broker, vhost),
         "form": form,
@@ -136,12 +144,17 @@ def _page(
     return render(request, "letters/publish.html", context, status=status)
 
 
-def _original_url(broker: Broker, vhost: str, original: str) -> str:
-    """Return the address of the letters among which the original is, empty without one."""
-    if original in {"", _INBOX}:
-        return reverse("pages:inbox") if original else ""
-    where = urlencode({"vhost": vhost, "name": original, "look": 1})
-    return f"{reverse('pages:letters', args=[broker.pk])}?{where}"
+def _back_url(request: HttpRequest, broker: Broker, vhost: str, original: str) -> str:
+    """Return the page that the form was opened from."""
+    if original == _INBOX:
+        return reverse("pages:broker_inbox", args=[broker.pk], query={"vhost": vhost})
+    if original:
+        return reverse("pages:letters", args=[broker.pk], query={"vhost": vhost, "name": original, "look": "1"})
+    if queue := request.GET.get("queue"):
+        return queue_url(broker.pk, vhost, queue)
+    if "exchange" in request.GET:
+        return reverse("pages:exchange", args=[broker.pk], query={"vhost": vhost, "name": request.GET["exchange"]})
+    return queues_url(broker.pk, vhost=vhost)
 
 
 def _reached(broker: Broker, vhost: str, form: PublishForm) -> tuple[str, ...] | None:

@@ -73,7 +73,7 @@ def count_archived(_scene: Scene) -> int:
 def dry_run_page(scene: Scene, **fields: str) -> Previewed:
     form = {"vhost": scene.vhost, "queue": QUEUE, "do": "try", **fields}
     page = Page(scene.client.post(f"/brokers/{scene.broker.pk}/replay", form))
-    button = re.search(r"(?:Delete|Replay) (\d+) letters", page.text)
+    button = re.search(r"(?:Delete|Replay) (\d+) messages", page.text)
     assert button, page.text
     return int(button[1]), press(page, button[0], QUEUE)
 
@@ -116,8 +116,8 @@ def mcp_tool(scene: Scene, tool: Callable[..., str], words: str) -> Previewed:
 
 
 def archive_page(scene: Scene) -> Previewed:
-    listed = Page.open(scene.client, f"/brokers/{scene.broker.pk}/inbox", vhost=scene.vhost, name=QUEUE)
-    page = listed.press(f"Discard {count_archived(scene)}…")
+    listed = Page.open(scene.client, f"/brokers/{scene.broker.pk}/archive", vhost=scene.vhost, name=QUEUE)
+    page = listed.press(f"Delete {count_archived(scene)}…")
     return number_after("Up to", page.text), press(page, "Delete archived messages", QUEUE)
 
 

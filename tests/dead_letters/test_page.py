@@ -53,8 +53,8 @@ def test_it_lists_the_queues_with_letters_and_says_how_they_stand(shop: Broker) 
     page = page_of(make_user("v", Role.VIEWER))
     assert names(page) == ["orders.dlq", "old.graves", "veiled.dead"]
     said = plain(page)
-    assert "112 letters in 3 of 4 dead-letter queues. 1 queue is growing: orders.dlq +12/min" in said
-    assert "With letters 3 All 4 Growing 1 Older than 7 d 1" in said
+    assert "112 messages in 3 of 4 dead-letter queues. 1 queue is growing: orders.dlq +12/min" in said
+    assert "With messages 3 All 4 Growing 1 Older than 7 days 1" in said
     assert "shop , quorum 100 +12 orders, parcels rejected +1 10 min" in said
     assert "no queue" in said
     assert "> 8 d" in said
@@ -89,7 +89,7 @@ def test_it_filters_and_sorts_by_address(shop: Broker, query: str, expected: lis
 def test_it_tells_where_letters_get_lost(shop: Broker) -> None:
     said = plain(page_of(make_user("v", Role.VIEWER)))
     assert (
-        "mail.one and 1 more shop Dead letters are lost: they go to the exchange mail.dead (set by the policy "
+        "mail.one and 1 more shop Dead letters are lost: they are routed to the exchange mail.dead (set by the policy "
         "mail), which does not exist." in said
     )
     assert "veiled.work" in said
@@ -103,7 +103,7 @@ def test_it_shows_nothing_of_a_vhost_that_the_person_does_not_see(shop: Broker) 
         page = page_of(limited, address)
         assert names(page) == ["orders.dlq", "old.graves", "empty.dlq"]
         assert "veiled" not in page
-        assert "107 letters in 2 of 3 dead-letter queues." in plain(page)
+        assert "107 messages in 2 of 3 dead-letter queues." in plain(page)
         # The sidebar counts no more than the page.
         assert re.search(r'nav__n--dead">107<', page)
     client = Client()
@@ -123,7 +123,9 @@ def test_figures_of_a_silent_broker_are_its_last_and_nothing_grows(shop: Broker)
 
 
 @pytest.mark.parametrize(
-    ("brokers", "said"), [(0, "You may not see any broker yet"), (1, "No figures yet")], ids=["no broker", "new broker"]
+    ("brokers", "said"),
+    [(0, "You may not see any broker yet"), (1, "Waiting for data")],
+    ids=["no broker", "new broker"],
 )
 def test_it_says_why_it_is_empty(brokers: int, said: str) -> None:
     for number in range(brokers):
@@ -172,11 +174,11 @@ def test_the_day_of_a_queue_is_read_once_and_then_what_came_since(
 @pytest.mark.parametrize(
     ("version", "detail", "word"),
     [
-        ("4.3.6", QueueDetail(type="classic"), "Safe"),
-        ("4.3.6", QueueDetail(type="quorum", dead_letter_reasons=("delivery_limit",)), "Could destroy"),
+        ("4.3.6", QueueDetail(type="classic"), "Safe to peek"),
+        ("4.3.6", QueueDetail(type="quorum", dead_letter_reasons=("delivery_limit",)), "Peek could destroy"),
         ("4.0.5", QueueDetail(type="quorum", dead_letter_reasons=("rejected",)), "20 looks left"),
-        ("3.10.8", QueueDetail(type="quorum", arguments={"x-delivery-limit": -1}), "Would destroy"),
-        ("4.3.6", QueueDetail(type="stream"), "Safe"),
+        ("3.10.8", QueueDetail(type="quorum", arguments={"x-delivery-limit": -1}), "Peek would destroy"),
+        ("4.3.6", QueueDetail(type="stream"), "Safe to peek"),
         ("4.3.6", QueueDetail(), "—"),
     ],
 )

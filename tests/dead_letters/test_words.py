@@ -9,9 +9,9 @@ from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
 from dashboard.lists.dead_letters import words
 
-TO_DLX = "they go to the exchange dlx (set by the policy p), which"
+TO_DLX = "they are routed to the exchange dlx (set by the policy p), which"
 LOOP = "the dead-letter route is a loop"
-DROPS = "and RabbitMQ drops messages in it."
+DROPS = "and RabbitMQ drops looping messages."
 
 
 @pytest.mark.parametrize(
@@ -24,12 +24,12 @@ DROPS = "and RabbitMQ drops messages in it."
         ),
         (
             Fault(Code.NO_ROUTE, exchange="dlx", key="paid"),
-            f"Dead letters with the key paid are lost: {TO_DLX} has no binding for them.",
+            f"Dead letters with the routing key paid are lost: {TO_DLX} has no matching binding.",
         ),
-        (Fault(Code.NO_ROUTE, exchange="dlx", key="#"), f"Dead letters are lost: {TO_DLX} has no binding for them."),
+        (Fault(Code.NO_ROUTE, exchange="dlx", key="#"), f"Dead letters are lost: {TO_DLX} has no matching binding."),
         (
             Fault(Code.CYCLE, queues=("orders", "orders.retry"), reasons=(Reason.EXPIRED, Reason.DELIVERY_LIMIT)),
-            f"Messages that expire or are returned too often are lost: {LOOP} through orders.retry, {DROPS}",
+            f"Messages that expire or exceed the delivery limit are lost: {LOOP} through orders.retry, {DROPS}",
         ),
         (
             Fault(Code.CYCLE, queues=("orders",), reasons=(Reason.EXPIRED,)),
@@ -38,8 +38,8 @@ DROPS = "and RabbitMQ drops messages in it."
         (
             Fault(Code.DELETED, ttl_ms=1_800_000, unused_ms=1_200_000),
             (
-                "Messages are lost: they wait here for 30 min, but the queue deletes itself with them after 20 min "
-                "without use. Publishing is no use of a queue. Set x-expires to more than its time to live."
+                "Messages are lost: their TTL is 30 min, but the queue and its messages are deleted after 20 min "
+                "without use. Publishing does not count as use. Set x-expires higher than the message TTL."
             ),
         ),
     ],
@@ -50,23 +50,24 @@ def test_it_says_why_letters_get_lost(fault: Fault, said: str) -> None:
 
 def test_it_says_that_no_queue_has_the_name_that_letters_are_sent_to() -> None:
     said = words.of_queue(Fault(Code.NO_ROUTE, key="gone"), "")
-    assert (
-        said == "Dead letters with the key gone are lost: they go to the default exchange, and no queue has that name."
+    assert said == (
+        "Dead letters with the routing key gone are lost: "
+        "they are routed to the default exchange, and no queue has that name."
     )
 
 
 def test_it_says_what_is_wrong_with_a_dead_letter_queue() -> None:
-    assert words.of_dead_letter_queue(Fault(Code.EVAPORATES, ttl_ms=604_800_000)).short == "Letters are lost after 7 d"
-    assert words.of_dead_letter_queue(Fault(Code.EVAPORATES, ttl_ms=0)).short == "Letters are lost after 0 ms"
+    assert words.of_dead_letter_queue(Fault(Code.EVAPORATES, ttl_ms=604_800_000)).short == "Messages are lost after 7 d"
+    assert words.of_dead_letter_queue(Fault(Code.EVAPORATES, ttl_ms=0)).short == "Messages are lost after 0 ms"
     assert words.of_dead_letter_queue(Fault(Code.CAUGHT, policy="all")).short == "Policy all applies here too"
     assert words.of_dead_letter_queue(Fault(Code.NO_EXCHANGE, exchange="x")).short == "Loses its own dead letters"
 
 
 def test_it_names_two_sources_and_counts_the_rest() -> None:
     detail = QueueDetail(dead_letters_of=("a", "b", "c"), dead_letter_sources=5)
-    assert words.sources(detail) == words.Wording("a, b +3", "Dead letters of a, b, c and 2 more.")
-    assert words.sources(QueueDetail(named_like_dlq=True)).short == "only by name"
-    assert words.sources(QueueDetail(named_like_dlq=True, waits=True)).short == "only delayed"
+    assert words.sources(detail) == words.Wording("a, b +3", "Receives dead letters from a, b, c and 2 more.")
+    assert words.sources(QueueDetail(named_like_dlq=True)).short == "name match only"
+    assert words.sources(QueueDetail(named_like_dlq=True, waits=True)).short == "delay queue"
 
 
 def test_it_says_why_messages_died() -> None:

@@ -97,7 +97,7 @@ def test_its_entry_is_closed_where_the_job_ended_before_it_was_handed_over() -> 
         job = services.create("test", title="Replay")
         services.cancel(job.pk)
         done.goes_on_in(job)
-    assert AuditEntry.objects.get().sentence == "It was cancelled."
+    assert AuditEntry.objects.get().sentence == "The job was canceled."
 
 
 def test_its_entry_stays_with_the_job_where_the_request_breaks_off() -> None:

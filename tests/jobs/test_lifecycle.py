@@ -118,7 +118,7 @@ def test_it_pauses_resumes_and_cancels_a_job_that_does_not_run(worker: Worker) -
     job.refresh_from_db()
     assert job.ended_ms is not None
     for act in (services.pause, services.resume, services.cancel):
-        with pytest.raises(EndedError, match=r"has ended: it is cancelled\."):
+        with pytest.raises(EndedError, match=r"has already ended \(cancelled\)\."):
             act(job.pk)
 
 
@@ -136,7 +136,7 @@ def test_it_cancels_a_running_job_between_two_steps(runs: Runs, worker: Worker) 
     # Who asked for its end can't get a pause instead.
     services.pause(job.pk)
     asked.set()
-    assert wait_for(job, JobState.CANCELLED).sentence == "It was cancelled."
+    assert wait_for(job, JobState.CANCELLED).sentence == "The job was canceled."
 
 
 def test_it_waits_for_a_yes_and_then_goes_on(runs: Runs, worker: Worker) -> None:
@@ -213,7 +213,7 @@ def test_it_ends_a_job_that_kills_its_workers(runs: Runs, worker: Worker) -> Non
     job = services.create("test", title="Replay")
     Job.objects.update(state=JobState.RUNNING, claim="dead", claimed_until_ms=1, interruptions=MOST_INTERRUPTIONS)
     worker.look()
-    assert "It was interrupted 6 times in a row" in wait_for(job, JobState.FAILED).sentence
+    assert "was interrupted 6 times in a row" in wait_for(job, JobState.FAILED).sentence
     assert ran == []
 
 
@@ -242,7 +242,7 @@ class BlockedError(Exception):
     ("error", "sentence"),
     [
         (BlockedError("detail"), "The exchange orders is gone."),
-        (ValueError("secret"), "It broke off: ValueError. The log of the worker has the details."),
+        (ValueError("secret"), "The job failed with ValueError. See the worker's log for details."),
     ],
 )
 def test_it_says_why_a_job_failed(
@@ -278,7 +278,7 @@ def test_it_goes_on_after_the_database_was_away(runs: Runs, worker: Worker) -> N
 def test_one_live_job_works_on_a_source(worker: Worker) -> None:
     first = services.create("test", title="Replay of orders.dlq", source="1//orders.dlq", by_whom="anna")
     services.create("test", title="Replay of mail.dlq", source="1//mail.dlq")
-    with pytest.raises(BusyError, match=r"Job \d+, started by anna, works on the same source"):
+    with pytest.raises(BusyError, match=r"Job \d+, started by anna, is using the same source"):
         services.create("test", title="Replay of orders.dlq", source="1//orders.dlq")
     services.pause(first.pk)
     with pytest.raises(BusyError) as refused:

@@ -76,7 +76,7 @@ def test_a_job_goes_on_in_another_process(workers: dict[int, subprocess.Popen[by
     job = Job.objects.get()
     assert {*job.progress["pids"]} == {*workers}
     assert job.counts["steps"] >= steps
-    assert AuditEntry.objects.get().sentence == "It was cancelled."
+    assert AuditEntry.objects.get().sentence == "The job was canceled."
 
     Job.objects.all().delete()
     services.create("count", title="Replay")

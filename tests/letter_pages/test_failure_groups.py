@@ -24,7 +24,7 @@ def test_a_group_has_its_growth_and_a_note_and_comes_last_once_it_is_silenced(
     assert first.index("ProviderTimeout") < first.index("CardRefused")
 
     which = next(unescape(one) for one in re.findall(r'href="([^"]*dead-letters/group[^"]*)"', first))
-    assert "6 letters when the queue was last read." in client.get(which).content.decode()
+    assert "6 messages at the last peek." in client.get(which).content.decode()
     answer = client.post(which, {"note": "Ask the provider <b>", "silenced": "1"})
     assert answer["Location"].endswith("&look=1")
     for number in range(3):

@@ -39,7 +39,8 @@ def empty(any_broker: TestBroker, vhost: str) -> Iterator[Shop]:
 def test_it_publishes_to_a_queue(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
     page = client.get(address(here, vhost, queue="dead")).content.decode()
-    assert f"Publishes 1 message to <bdi>dead</bdi> in <bdi>{vhost}</bdi> on <bdi>shop</bdi>." in page
+    assert "Publishes 1 message to <bdi>dead</bdi>." in page
+    assert f'/brokers/{here.pk}/queue?vhost={vhost}&amp;name=dead">Cancel<' in page
     given = {
         "to": "queue",
         "queue": "dead",
@@ -53,9 +54,8 @@ def test_it_publishes_to_a_queue(here: Broker, vhost: str, empty: Shop) -> None:
     answer = client.post(address(here, vhost), given)
     page = answer.content.decode()
     assert answer.status_code == 200
-    assert "Confirmed, and in at least one queue." in page
+    assert "Published and routed." in page
     assert "one\ntwo &lt;b&gt;</textarea>" in page
-    assert f'/brokers/{here.pk}/queue?vhost={vhost}&amp;name=dead"' in page
     [(method, properties, body)] = empty.take("dead")
     assert (method.exchange, method.routing_key, body) == ("", "dead", b"one\ntwo <b>")
     assert (properties.content_type, properties.delivery_mode) == ("text/plain", 2)
@@ -69,16 +69,16 @@ def test_it_publishes_to_an_exchange(here: Broker, vhost: str, empty: Shop) -> N
     page = client.get(address(here, vhost, exchange="orders")).content.decode()
     assert "Publishes 1 message to the exchange <bdi>orders</bdi>" in page
     given = {"to": "exchange", "exchange": "orders", "key": "order.created", "body": "{}"}
-    assert "Confirmed, and in at least one queue." in client.post(address(here, vhost), given).content.decode()
+    assert "Published and routed." in client.post(address(here, vhost), given).content.decode()
     [(method, properties, _)] = empty.take("work")
     assert (method.exchange, method.routing_key, properties.delivery_mode) == ("orders", "order.created", 1)
 
 
 def test_it_says_where_no_queue_takes_the_message(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
-    assert "Warren knows no queue of this name here." in client.get(address(here, vhost, queue="no")).content.decode()
+    assert "No queue with this name was found." in client.get(address(here, vhost, queue="no")).content.decode()
     page = client.post(address(here, vhost), {"to": "queue", "queue": "no"}).content.decode()
-    assert "Not delivered. No queue takes it." in page
+    assert "Not delivered. The message was not routed to any queue." in page
     answer = client.post(address(here, vhost), {"to": "exchange", "exchange": "no", "body": "kept"})
     assert answer.status_code == 422
     assert "Nothing was published. There is no exchange" in answer.content.decode()
@@ -89,19 +89,19 @@ def test_bad_input_is_named_beside_its_field_and_kept(here: Broker, vhost: str, 
     client = administrator()
     good = {"to": "queue", "queue": "dead", "body": "typed <i>"}
     for wrong, sentence in (
-        ({"queue": ""}, "Enter the queue&#x27;s name."),
-        ({"queue": "é" * 200}, "This is longer than 255 bytes."),
+        ({"queue": ""}, "Enter a queue name."),
+        ({"queue": "é" * 200}, "Enter at most 255 bytes."),
         ({"headers": "[1]"}, "Enter a JSON object, such as"),
         ({"headers": '{"a": 1, "a": 2}'}, "line 1, column 10: duplicate key"),
         ({"headers": '{"a": }'}, "Invalid JSON at line 1, column 7: expected a value"),
         ({"headers": '{"a":' * 100_000}, "nested too deeply"),
         ({"headers": '{"a": 1' + "0" * 5000 + "}"}, "number out of range"),
         ({"headers": '{"a": NaN}'}, "NaN is not a JSON number"),
-        ({"headers": '{"CC": "dead"}'}, "Its header CC is no array"),
-        ({"headers": '{"a": "' + "x" * 140_000 + '"}'}, "have more than 128 KiB"),
+        ({"headers": '{"CC": "dead"}'}, "The CC header must be an array"),
+        ({"headers": '{"a": "' + "x" * 140_000 + '"}'}, "limit of 128 KiB"),
         ({"priority": "256"}, "Enter a whole number from 0 to 255."),
         ({"timestamp": "today"}, "Enter a whole number of seconds since 1970."),
-        ({"original_message": "AAAA"}, "The original message is damaged."),
+        ({"original_message": "AAAA"}, "The original message data is invalid."),
         ({"expiration": "1 s"}, "Enter a whole number of milliseconds."),
     ):
         answer = client.post(address(here, vhost), good | wrong)
@@ -112,7 +112,7 @@ def test_bad_input_is_named_beside_its_field_and_kept(here: Broker, vhost: str, 
         assert "typed &lt;i&gt;</textarea>" in page
     large = client.post(address(here, vhost, queue="dead"), good | {"body": "x" * 3_000_000})
     assert large.status_code == 422
-    assert "This page takes 2.5 MiB at most." in large.content.decode()
+    assert "This form accepts at most 2.5 MiB." in large.content.decode()
     assert empty.count("dead") == 0
     assert not AuditEntry.objects.filter(action="letters.publish").exists()
 
@@ -142,7 +142,7 @@ def test_who_sees_one_vhost_is_not_told_the_brokers_own_sentence(here: Broker, v
     answer = client_of(person).post(address(here, vhost), {"to": "exchange", "exchange": "inner"})
     assert answer.status_code == 422
     page = answer.content.decode().split("<main")[1]
-    assert "The broker refused the message." in page
+    assert "The broker rejected the message." in page
     assert "127.0.0.1" not in page
     assert empty.broker.username not in page
 
@@ -150,7 +150,7 @@ def test_who_sees_one_vhost_is_not_told_the_brokers_own_sentence(here: Broker, v
 def test_the_default_exchange_sends_to_the_queue_named_by_the_key(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
     page = client.get(address(here, vhost, exchange="", key="dead")).content.decode()
-    assert f"Publishes 1 message to <bdi>dead</bdi> in <bdi>{vhost}</bdi>" in page
+    assert "Publishes 1 message to <bdi>dead</bdi>." in page
     client.post(address(here, vhost), {"to": "exchange", "exchange": "", "key": "dead"})
     assert empty.bodies("dead") == [b""]
 
@@ -158,11 +158,11 @@ def test_the_default_exchange_sends_to_the_queue_named_by_the_key(here: Broker, 
 @all_cases(
     ("kind", "count", "sentence"),
     [
-        ("classic", 0, "The queue has no consumer."),
-        ("classic", 1, "The queue's consumer will get it."),
-        ("quorum", 3, "One of the queue's 3 consumers will get it."),
-        ("stream", 3, "The queue's 3 consumers will get it."),
-        ("classic", math.nan, "Whether the queue has consumers is unknown now."),
+        ("classic", 0, "The queue has no consumers."),
+        ("classic", 1, "The queue's consumer will receive it."),
+        ("quorum", 3, "One of the queue's 3 consumers will receive it."),
+        ("stream", 3, "The queue's 3 consumers will receive it."),
+        ("classic", math.nan, "The queue's consumer count is unknown."),
     ],
 )
 def test_it_says_which_consumers_get_the_message(kind: str, count: float, sentence: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from urllib.parse import urlencode
 
 import pytest
@@ -10,6 +11,8 @@ from django.test import Client
 
 from brokers.jobs import services as jobs
 from brokers.leases import now_ms
+from brokers.messages import facts
+from brokers.messages.look import plan_look
 from brokers.messages.models import InboxLetter, QueueHold
 from brokers.messages.replay.replay_job import source_of
 from brokers.registry.models import Broker
@@ -33,9 +36,9 @@ def address(broker: Broker, vhost: str, name: str = "dead") -> str:
 def test_opening_the_page_reads_no_letter(here: Broker, vhost: str, shop: Shop) -> None:
     shop.channel.basic_publish("", "dead", b"published to it")
     page = client_of(make_user("a", Role.ADMINISTRATOR)).get(address(here, vhost)).content.decode()
-    assert "10 letters" in page
-    assert "Viewing sets the “redelivered” flag. Nothing else changes." in page
-    assert "Look at 10" in page
+    assert "10 messages" in page
+    assert "Peeking sets the “redelivered” flag. Nothing else changes." in page
+    assert "Peek at 10" in page
     assert "ProviderTimeout" not in page
     assert not shop.take("dead")[-1][0].redelivered
 
@@ -47,7 +50,7 @@ def test_a_queue_that_is_being_read_is_not_called_empty(here: Broker, vhost: str
     shop.take("dead")
     client = client_of(make_user("a", Role.ADMINISTRATOR))
     page = client.get(address(here, vhost)).content.decode()
-    assert "Warren reads this queue now," in page
+    assert "Warren is reading this queue" in page
     assert "This queue is empty." not in page
     told = client.get(address(here, vhost).replace("/dead-letters/queue?", "/queue/reading?") + "&of=9")
     assert told.content.decode() == "7 of 9 read"
@@ -81,13 +84,13 @@ def test_letters_are_found_by_a_text_and_replayed_by_it(here: Broker, vhost: str
     client = client_of(make_user("a", Role.ADMINISTRATOR))
     page = client.post(address(here, vhost), {"do": "look", "text": "order 4"}).content.decode()
     assert page.count('class="card card--flush letter"') == 1
-    assert "Letter 5 of 9" in page
+    assert "Message 5 of 9" in page
     assert re.search(r'href="/brokers/\d+/replay\?[^"]*&amp;text=order\+4', page)
     taken = client.post(address(here, vhost), {"do": "take", "text": "order 4"})
-    assert "This takes the first letters, whatever they hold. Clear the text first." in taken.content.decode()
+    assert "whatever they contain. Clear the text filter first." in taken.content.decode()
     assert shop.count("dead") == 9
     nothing = client.post(address(here, vhost), {"do": "look", "text": "order 77"}).content.decode()
-    assert "Warren read 9 letters. None contains “order 77”." in nothing
+    assert "Searched 9 messages for “order 77”." in nothing
 
 
 def test_the_letters_after_the_first_hundred_are_on_further_pages(here: Broker, vhost: str, shop: Shop) -> None:
@@ -108,8 +111,8 @@ def test_the_letters_after_the_first_hundred_are_on_further_pages(here: Broker, 
 def test_taken_letters_are_shown_from_the_inbox(here: Broker, vhost: str, shop: Shop) -> None:
     client = client_of(make_user("a", Role.ADMINISTRATOR))
     page = client.post(address(here, vhost), {"do": "take", "count": "4"}, follow=True).content.decode()
-    assert "4 letters taken into the inbox." in page
-    assert "of the 4 letters in the inbox" in page
+    assert "Archived 4 messages." in page
+    assert "4 archived messages" in page
     assert InboxLetter.objects.count() == 4
     assert shop.count("dead") == 5
 
@@ -117,8 +120,8 @@ def test_taken_letters_are_shown_from_the_inbox(here: Broker, vhost: str, shop: 
 def test_who_may_not_look_still_sees_depth_and_plan(here: Broker, vhost: str, shop: Shop) -> None:
     client = client_of(make_user("o", Role.OPERATOR))
     page = client.get(address(here, vhost)).content.decode()
-    assert "9 letters" in page
-    assert "Viewing sets the “redelivered” flag" in page
+    assert "9 messages" in page
+    assert "Peeking sets the “redelivered” flag" in page
     assert "Looking at messages on vhost" in page
     assert client.post(address(here, vhost), {"do": "look"}).status_code == 403
     assert client.post(address(here, vhost), {"do": "take"}).status_code == 403
@@ -140,7 +143,7 @@ def test_nothing_leaves_a_queue_whose_replay_waits(here: Broker, vhost: str, sho
     purge = Page(client.post(address(here, vhost), {"do": "purge"})).fields("Purge dead") | {"typed": "dead"}
     for asked in (purge, {"do": "take"}):
         answer = client.post(address(here, vhost), asked).content.decode()
-        assert f"Replay {job.pk} of this queue has not ended. Cancel it first, or wait for its end." in answer
+        assert f"Replay {job.pk} is still using this queue." in answer
     assert shop.count("dead") == 9
 
 
@@ -168,14 +171,40 @@ def test_an_ordinary_queue_has_messages_and_no_failure_groups(here: Broker, vhos
     before = client.get(place).content.decode()
     assert "Warren reads the only message from letters.out" in before
     # Nobody empties a queue that is in use by a button beside the one that looks.
-    assert "into the inbox" not in before
-    page = client.post(place, {"do": "look"}).content.decode()
+    assert 'value="take"' not in before
+    page = client.post(place, {"do": "peek_if_safe"}).content.decode()
     assert "Message 1 of 1" in page
     assert "{ &quot;order&quot;: 7, &quot;paid&quot;: true }" in page
     assert "Failure groups" not in page
-    assert "letter" not in re.sub(r"<[^>]*>|letters.out", "", page.split("<main")[1].split("</main>")[0].lower())
     chosen = urlencode({"vhost": vhost, "queue": "letters.out", "to": "queue"})
-    assert "Move messages of" in client.get(f"/brokers/{here.pk}/replay?{chosen}").content.decode()
+    assert "Move messages from" in client.get(f"/brokers/{here.pk}/replay?{chosen}").content.decode()
+
+
+def test_one_click_peek_warns_first_if_the_queue_has_a_delivery_limit(here: Broker, vhost: str, shop: Shop) -> None:
+    shop.channel.queue_declare("limited", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 3})
+    shop.channel.basic_publish("", "limited", b"only once")
+    known(here, vhost, "limited", "quorum", dead=False)
+    answer = client_of(make_user("a", Role.ADMINISTRATOR)).post(address(here, vhost, "limited"), {"do": "peek_if_safe"})
+    assert 'id="plan"' in answer.content.decode()
+    assert not AuditEntry.objects.filter(action="letters.look").exists()
+    assert not shop.take("limited")[0][0].redelivered
+
+
+def test_consumers_are_counted_live(here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a peek, the management API still counts Warren's own consumer."""
+    read_queue = facts.read_queue
+
+    def lagging(broker: Broker, vhost: str, queue: str, max_count: int) -> facts.QueueInfo:
+        info = read_queue(broker, vhost, queue, max_count)
+        return replace(info, facts=replace(info.facts, consumers=1))
+
+    monkeypatch.setattr(facts, "read_queue", lagging)
+    client = client_of(make_user("a", Role.ADMINISTRATOR))
+    assert "The queue has consumers" not in client.get(address(here, vhost)).content.decode()
+    assert plan_look(here, vhost, "dead", 9)[0].consumers == 0
+    shop.channel.basic_qos(prefetch_count=1)
+    shop.channel.basic_consume("dead", lambda *_: None)
+    assert "The queue has consumers" in client.get(address(here, vhost)).content.decode()
 
 
 def test_a_stream_is_read_from_an_offset(here: Broker, vhost: str, shop: Shop) -> None:

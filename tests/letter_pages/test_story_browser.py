@@ -49,10 +49,10 @@ def test_letters_of_twelve_kinds_are_dealt_with_in_twelve_clicks(
     page.goto(address)
 
     # What is there?
-    person.click(page.get_by_role("button", name=f"Look at {ALL:,}"))
+    person.click(page.get_by_role("button", name=f"Peek at {ALL:,}"))
     expect(groups).to_have_count(len(KINDS))
     expect(groups.first).to_contain_text(f"{OF_EACH:,}")
-    expect(depth).to_have_text(f"{ALL:,} letters")
+    expect(depth).to_have_text(f"{ALL:,} messages")
 
     # One letter only lacks a customer.
     person.click(page.get_by_role("button", name="Edit…").first)
@@ -63,23 +63,23 @@ def test_letters_of_twelve_kinds_are_dealt_with_in_twelve_clicks(
     # One group can go back to the queue in which it died, and to no other.
     away = groups.filter(has_text="ProviderTimeout").filter(has_text="payments")
     person.click(away.get_by_role("link", name="Replay…"))
-    expect(page.get_by_text(f"{OF_EACH:,} go to queue payments")).to_be_visible()
-    person.starts(f"Replay {OF_EACH:,} letters")
+    expect(page.get_by_text(f"{OF_EACH:,} will be sent to queue payments")).to_be_visible()
+    person.starts(f"Replay {OF_EACH:,} messages")
     assert pile.count("payments") == OF_EACH + 1
     assert pile.count("audit") == ALL
 
     # One is worth nothing.
-    person.click(page.get_by_role("link", name=f"Look at the {ALL - OF_EACH:,} left"))
+    person.click(page.get_by_role("link", name=f"Peek at {ALL - OF_EACH:,} remaining"))
     expect(groups).to_have_count(len(KINDS) - 1)
     person.click(groups.filter(has_text="UnsupportedCurrency").first.get_by_role("link", name="Delete…"))
     page.get_by_label(re.compile("^Type dead")).fill("dead")
-    person.starts(f"Delete {OF_EACH:,} letters")
+    person.starts(f"Delete {OF_EACH:,} messages")
 
     # The others can wait.
     left = ALL - 2 * OF_EACH
-    person.click(page.get_by_role("link", name=f"Look at the {left:,} left"))
+    person.click(page.get_by_role("link", name=f"Peek at {left:,} remaining"))
     expect(groups).to_have_count(len(KINDS) - 2)
-    person.click(page.get_by_role("button", name=f"Take {left:,} into the inbox"))
+    person.click(page.get_by_role("button", name=f"Archive {left:,}"))
     expect(depth).to_have_text("Done", timeout=JOB_MS)
     assert pile.count("dead") == 0
     assert person.clicks <= 12

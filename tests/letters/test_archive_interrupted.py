@@ -52,7 +52,7 @@ def test_an_interrupted_archive_counts_from_the_ledger(any_broker, vhost, shop, 
     then(job.pk)
     job.refresh_from_db()
     if job.is_live:
-        assert go_on(job).sentence == "30 in the inbox."
+        assert go_on(job).sentence == "30 archived."
     assert job.counts["to_inbox"] == InboxLetter.objects.count() == count
 
 

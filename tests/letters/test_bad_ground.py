@@ -185,7 +185,7 @@ def test_an_alarm_that_blocks_publishers_is_waited_for(local_cluster):
         until(job, some_were_sent)
         local_cluster.ctl("set_disk_free_limit", "100000GB")
         try:
-            stopped = until(job, lambda found: "takes no messages" in found.progress.get("waits_for", ""), 90)
+            stopped = until(job, lambda found: "is blocking publishers" in found.progress.get("waits_for", ""), 90)
             assert stopped.state == "running"
             # What was on its way is still confirmed.
             time.sleep(3)

@@ -39,7 +39,7 @@ def test_characters_that_change_the_display_are_visible() -> None:
 def test_a_body_that_should_be_json_and_is_not_says_so() -> None:
     assert (
         readable_body(b'{"a":', content_type=b"application/json").remark
-        == "The message says that its body is JSON, and it is not."
+        == "The content type is JSON, but the body is not valid JSON."
     )
 
 
@@ -67,7 +67,7 @@ def test_compressed_bodies_are_unpacked(encoding: bytes) -> None:
     assert found.remark == ""
     guessed = readable_body(packed)
     assert guessed.text == found.text
-    assert "no content_encoding" in guessed.remark
+    assert "content_encoding does not declare" in guessed.remark
 
 
 def test_raw_deflate_is_unpacked_too() -> None:
@@ -79,7 +79,7 @@ def test_a_body_that_is_not_compressed_as_it_says_is_shown_as_it_is() -> None:
     found = readable_body(b"hello", content_encoding=b"gzip")
     assert (found.text, found.unpacked_from) == ("hello", "")
     assert "compressed with gzip, and it is not" in found.remark
-    assert "can't unpack" in readable_body(b"\x0b\x02\x80hello\x03", content_encoding=b"br").remark
+    assert "can't decompress" in readable_body(b"\x0b\x02\x80hello\x03", content_encoding=b"br").remark
     assert readable_body(b"x^2 + y", content_encoding=b"utf-8").text == "x^2 + y"
 
 

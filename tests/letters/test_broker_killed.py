@@ -92,7 +92,7 @@ def test_letters_that_the_broker_had_not_written_are_said_to_be_missing(own_brok
     missing = ended.counts.get("missing", 0)
     # Of those in doubt nobody knows whether the broker had written them.
     assert missing <= gone <= missing + ended.counts["in_doubt"]
-    assert f"{missing:,} letters are missing" in ended.sentence or not missing
+    assert f"{missing:,} messages are missing" in ended.sentence or not missing
     assert not (waits and gone)
 
 

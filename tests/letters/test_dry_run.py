@@ -29,7 +29,9 @@ def lost(arguments: dict[str, Any], binding: str = "orders", kind: str = "classi
     [(DLX, "work"), (DLX | {"x-dead-letter-routing-key": "other"}, "other")],
 )
 def test_it_names_the_key_that_has_no_binding(arguments: dict[str, Any], key: str) -> None:
-    assert lost(arguments).startswith(f"No queue gets key {key} from exchange dlx")
+    assert lost(arguments).startswith(
+        f"work dead-letters to exchange dlx, which has no binding for the routing key {key}."
+    )
 
 
 def test_it_finds_a_dead_letter_exchange_that_a_policy_sets() -> None:
@@ -39,7 +41,7 @@ def test_it_finds_a_dead_letter_exchange_that_a_policy_sets() -> None:
 
 def test_it_names_the_queue_that_the_default_exchange_needs() -> None:
     assert lost({"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "gone"}).endswith(
-        "Create a queue gone first."
+        "Declare a queue named gone first."
     )
 
 

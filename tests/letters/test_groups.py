@@ -178,7 +178,7 @@ def test_the_type_property_is_the_message_type() -> None:
 
 def test_a_letter_without_a_cause_is_grouped_by_its_death() -> None:
     found = group_of(DIED, {"order": 1})
-    assert found.title == "Rejected; the headers don't say why"
+    assert found.title == "Rejected by a consumer"
     assert found.detail == "orders · rejected"
 
 

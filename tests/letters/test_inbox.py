@@ -296,7 +296,7 @@ def test_letters_stay_in_the_inbox_where_their_queue_is_gone(broker: TestBroker,
         connection.channel().delete(b"dlq", only_empty=True)
     assert inbox.put_back(here, vhost, "dlq", InboxLetter.objects.all()) == 0
     [letter] = inbox.letters_of(here, vhost, "dlq")
-    assert (bytes(letter.body), letter.note) == (b"1", "No queue takes it.")
+    assert (bytes(letter.body), letter.note) == (b"1", "The message was not routed to any queue.")
 
 
 def stored(*bodies: bytes) -> tuple[Broker, list[InboxLetter]]:
@@ -349,7 +349,7 @@ def test_it_puts_no_more_letters_back_once_another_process_has_the_queue(
     monkeypatch.setattr(inbox, "publish", overtaken)
     with pytest.raises(queue_lock.QueueBusyError) as error:
         inbox.put_back(here, "/", "dlq", InboxLetter.objects.all())
-    assert error.value.sentence.endswith("Before that, 1 letter was put back.")
+    assert error.value.sentence.endswith("1 message was put back before the error.")
     assert [bytes(one.body) for one in inbox.letters_of(here, "/", "dlq")] == [b"2", b"3"]
 
 

@@ -165,7 +165,7 @@ def test_letters_are_not_held_longer_than_is_said(any_broker: TestBroker, vhost:
     monkeypatch.setattr(look, "_READ_AT_MOST_S", 0.0)
     found = look.look(watched(any_broker), vhost, "dlq", 3000)
     assert 0 < found.count < 3000
-    assert found.fewer.startswith("Letters are held for at most 60 s")
+    assert found.fewer.startswith("The peek reached its time limit of 60 s")
 
 
 def test_two_people_look_one_after_the_other(any_broker: TestBroker, vhost: str, monkeypatch: Any) -> None:

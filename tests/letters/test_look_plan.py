@@ -204,10 +204,10 @@ def test_no_plan_returns_a_letter_that_it_knows_to_be_at_its_limit(one: QueueFac
 def test_words_say_why_letters_are_taken() -> None:
     one = quorum("4.3.6", highest_count=21)
     said = words(plan(one), one, "payments.dlq")
-    assert said.title == "Returning these letters would destroy them, so Warren takes them instead."
+    assert said.title == "Requeuing these messages would destroy them. Archive them to read them."
     assert "RabbitMQ 4.3.6 with a delivery limit of 20" in said.detail
-    assert "100 of 500 letters" in said.detail
-    assert said.label == "Would destroy"
+    assert "100 of 500 messages" in said.detail
+    assert said.label == "Peek would destroy"
 
 
 def test_a_guard_policy_repeats_the_policy_in_force() -> None:
@@ -222,5 +222,5 @@ def test_a_guard_policy_repeats_the_policy_in_force() -> None:
     }
     assert pattern_matches(body["pattern"], "a.dlq+")
     assert not pattern_matches(body["pattern"], "a.dlq++")
-    with pytest.raises(ValueError, match="no policy"):
+    with pytest.raises(ValueError, match="not a policy"):
         guard_policy(Guard.ONE_AT_A_TIME, "a", None)

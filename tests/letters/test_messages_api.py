@@ -102,7 +102,10 @@ def test_messages_that_do_not_arrive_are_told(shop: Shop, call: Call) -> None:
     sent = {"messages": [{"headers": {"try": 1}, "body": "a"}], "key": "order.x"}
     assert call("POST", "/exchanges/VHOST/orders/publish", sent)[1]["routed"] == 1
     status, told = call("POST", "/exchanges/VHOST/amq.default/publish", {**sent, "key": "nobody"})
-    assert (status, told["messages"]) == (200, [{"fate": "unroutable", "reason": "No queue takes it."}])
+    assert (status, told["messages"]) == (
+        200,
+        [{"fate": "unroutable", "reason": "The message was not routed to any queue."}],
+    )
     status, problem = call("POST", "/exchanges/VHOST/orders/publish", {"messages": [{}, {"text": "a"}]})
     assert (status, list(problem["errors"])) == (422, ["messages.1"])
     assert call("POST", "/exchanges/VHOST/gone/publish", sent)[0] == 404

@@ -62,7 +62,7 @@ def test_what_is_exported_can_be_published(vhost: str, shop: Shop, run: Run) -> 
     assert (status, json.loads(counts), said) == (0, NONE | {"routed": 3}, "")
     assert shop.bodies("work") == shop.bodies("dead") == bodies
     actions = AuditEntry.objects.order_by("id").values_list("action", "outcome", "sentence")
-    assert list(actions) == [("letters.export", "done", "3 letters read."), ("letters.publish", "done", "3 routed.")]
+    assert list(actions) == [("letters.export", "done", "Read 3 messages."), ("letters.publish", "done", "3 routed.")]
 
 
 def test_a_look_shows_the_first_letters_with_their_places(vhost: str, shop: Shop, run: Run) -> None:
@@ -80,8 +80,8 @@ def test_it_says_which_messages_did_not_arrive(vhost: str, shop: Shop, run: Run)
     lines = b'\n{"routing_key": "work"}\n\n{"routing_key": "nobody"}\n{"properties": {"expiration": "x"}}'
     status, counts, said = run("publish", "shop", vhost, "", stdin=lines)
     assert (status, json.loads(counts)) == (1, NONE | {"routed": 1, "unroutable": 1, "refused": 1})
-    assert "Line 4: No queue takes it." in said
-    assert "Line 5: Its expiration is 'x'" in said
+    assert "Line 4: The message was not routed to any queue." in said
+    assert "Line 5: The expiration must be a number of milliseconds, not 'x'" in said
 
 
 def test_nothing_is_published_where_a_line_is_wrong(vhost: str, shop: Shop, run: Run) -> None:
@@ -131,7 +131,7 @@ def test_lines_are_read_in_any_encoding_of_unicode(encoding: str, end: str) -> N
     ("data", "told"),
     [
         ('{}\n{"body": "ö"}'.encode("latin-1"), "Invalid text at line 2, column 11: byte 0xF6 is not UTF-8."),
-        (b'{}\n{\n  "body": 1\n}', "Line 2: This is a list, or a message that spans several lines."),
+        (b'{}\n{\n  "body": 1\n}', "Line 2: Found a list, or a message that spans several lines."),
         (b"{}\n\nbody", "Invalid JSON at line 3, column 1"),
         (b"[" * 100_000, "Invalid JSON at line 1, column 201: nested too deeply"),
     ],

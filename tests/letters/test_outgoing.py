@@ -112,7 +112,7 @@ def test_a_letter_that_was_put_back_still_has_its_origin():
 
 
 def test_a_letter_without_deaths_has_no_origin():
-    assert "where it came from" in preparer().prepare(letter(()), "0-1").held
+    assert "where the message came from" in preparer().prepare(letter(()), "0-1").held
 
 
 @all_cases(
@@ -131,7 +131,7 @@ def test_a_letter_that_a_client_library_put_aside_goes_where_it_came_from(header
 
 
 def test_a_letter_without_an_origin_is_held():
-    assert "where it came from" in preparer().prepare(letter(((b"tenant", Field("u", 7)),)), "0-1").held
+    assert "where the message came from" in preparer().prepare(letter(((b"tenant", Field("u", 7)),)), "0-1").held
 
 
 def test_letters_that_were_replayed_often_are_sent_where_that_is_asked_for() -> None:

@@ -120,7 +120,7 @@ def test_each_message_is_told_as_routed_unroutable_or_refused(
     routed, lost, refused = Fate.ROUTED, Fate.UNROUTABLE, Fate.REFUSED
     assert [one.fate for one in told] == [routed, lost, *[refused] * 5, routed, refused, lost]
     assert all(one.reason for one in told if one.fate is not routed)
-    assert f"takes {16 if broker.release >= (4, 0) else 128} MiB at most" in told[3].reason
+    assert f"at most {16 if broker.release >= (4, 0) else 128} MiB" in told[3].reason
     assert [one.by_broker for one in told] == [False] * 10
     assert channel.queue_declare("full", passive=True).method.message_count == 2
 

@@ -46,11 +46,11 @@ def test_it_names_the_limit_that_letters_exceed() -> None:
     limits = {"max-length": 100, "max-length-bytes": 5000}
     more = {"max-length": 40, "max-length-bytes": 2000}
     assert refusal("dlq", limits, {"max-length": 60, "max-length-bytes": 3000}, more) == ""
-    assert "at most 100 letters (max-length) and has 61 now" in refusal("dlq", limits, {"max-length": 61}, more)
+    assert "at most 100 messages (max-length) and has 61 now" in refusal("dlq", limits, {"max-length": 61}, more)
     said = refusal("dlq", limits, {"max-length": 60, "max-length-bytes": 3001}, more)
     assert "at most 5,000 bytes (max-length-bytes) and has 3,001 now" in said
     # What the queue has is unknown.
-    assert refusal("dlq", limits, {}, more).startswith("dlq holds at most 100 letters (max-length). ")
+    assert refusal("dlq", limits, {}, more).startswith("dlq holds at most 100 messages (max-length). ")
 
 
 @pytest.mark.django_db(transaction=True)

@@ -37,7 +37,7 @@ def test_all_chosen_letters_follow_the_canary(broker, vhost, shop):
     shop.die([b"%d" % number for number in range(8)])
     job = go_on(start(watched(broker), vhost, canary=5, select=ChosenLetters(routing_key="order.created")))
     assert (job.state, job.counts["sent"]) == ("waiting", 5)
-    assert job.sentence.startswith("5 letters were sent")
+    assert job.sentence.startswith("Sent a test batch of 5 messages")
     jobs.resume(job.pk)
     job = go_on(job)
     assert (job.state, counts(job)) == ("done", SENT | {"sent": 8})
@@ -107,7 +107,7 @@ def test_letters_that_another_replay_has_in_doubt_wait_for_a_person(broker, vhos
     job = replay(source, vhost)
     assert (job.counts["sent"], job.counts["held"]) == (1, 1)
     (held,) = ledger.lines(job.pk, {LetterOutcome.HELD})
-    assert held.entry.note == f"Replay {before.pk} may have sent it. Decide on that replay's page first."
+    assert held.entry.note == f"Replay {before.pk} may have sent this message. Resolve it on that replay's page first."
     go_on(doubt_decisions.decide(before, None, "somebody", again=True))
     (_, properties, _) = next(one for one in shop.take("work") if one[2] == b"a")
     assert properties.headers["x-warren-replay-key"] == first.entry.key.decode()

@@ -7,6 +7,7 @@ import pytest
 from brokers.jobs import services as jobs
 from brokers.messages import inbox
 from brokers.messages.models import InboxLetter
+from brokers.messages.replay.inbox_source import doubt_of
 from brokers.messages.replay.spec import ChosenLetters, Target
 from brokers.rabbitmq.amqp.errors import lost
 from brokers.rabbitmq.errors import BrokerError
@@ -56,7 +57,7 @@ def test_it_stops_after_so_many_failures(taken, vhost):
     nowhere = Target("exchange", exchange="orders", key="nobody")
     job = go_on(start(taken[0], vhost, inbox=True, stop_after=2, target=nowhere))
     assert (job.state, job.counts["unroutable"], job.counts["left"]) == ("failed", 2, 6)
-    assert "still in the inbox" in job.sentence
+    assert "still in the archive" in job.sentence
 
 
 def test_it_takes_what_the_search_finds(taken, vhost):
@@ -86,7 +87,12 @@ def test_chosen_letters_of_a_queue_are_archived(broker, vhost):
     shop, source = Shop(broker, vhost), watched(broker)
     shop.die([b"keep %d" % number if number % 2 else b"other" for number in range(6)])
     job = go_on(start(source, vhost, target=Target("inbox"), select=ChosenLetters(text="keep")))
-    assert (job.state, job.sentence, job.counts["left"]) == ("done", "3 in the inbox.", 3)
+    assert (job.state, job.sentence, job.counts["left"]) == ("done", "3 archived.", 3)
     assert [bytes(one.body) for one in inbox.letters_of(source, vhost, "dead")] == [b"keep 1", b"keep 3", b"keep 5"]
     assert shop.bodies("dead") == [b"other"] * 3
     shop.close()
+
+
+def test_duplicate_notes_stored_by_earlier_releases_still_count():
+    note = "Perhaps a double: a replay was cut off after it had sent this letter, or one like it."
+    assert doubt_of(note) == note

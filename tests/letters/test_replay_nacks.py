@@ -41,7 +41,7 @@ def test_messages_that_one_of_two_queues_would_reject_are_held_back(broker, vhos
     broker.api("PUT", f"policies/{vhost}/full", {"pattern": "^small$", "definition": definition})
     forecast = dry_run(source, Spec(vhost, "dead"))
     assert ([way.count for way in forecast.go], [stay.count for stay in forecast.stay]) == ([10], [40])
-    assert "small has no room (max-length 10)" in forecast.stay[0].reason
+    assert "small is at its limit (max-length 10)" in forecast.stay[0].reason
     assert [(copy.queue, copy.count) for copy in forecast.duplicates] == [("small", 10)]
     job = replay(source, vhost)
     assert (job.state, outcomes(job)) == ("done", (10, 40, 0, 0))

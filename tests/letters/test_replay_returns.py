@@ -17,11 +17,11 @@ from tests.support.letters import Rejecting, Shop, go_on, start, watched
 @all_cases(
     ("counts", "said"),
     [
-        ({"sent": 9}, "9 letters were sent to try it. Say"),
-        ({"sent": 9, "came_back": 0}, "to try it; none of them has died again so far. Say"),
-        ({"sent": 1, "came_back": 0}, "1 letter was sent to try it; it has not died again so far. Say"),
-        ({"sent": 1, "came_back": 1}, "1 letter was sent to try it; it died again. Say"),
-        ({"sent": 9, "came_back": 2}, "to try it; 2 of them died again so far. Say"),
+        ({"sent": 9}, "Sent a test batch of 9 messages. Confirm"),
+        ({"sent": 9, "came_back": 0}, "So far, none of them has failed again. Confirm"),
+        ({"sent": 1, "came_back": 0}, "1 message. The message has not failed again so far. Confirm"),
+        ({"sent": 1, "came_back": 1}, "1 message. The message failed again. Confirm"),
+        ({"sent": 9, "came_back": 2}, "So far, 2 of them failed again. Confirm"),
     ],
 )
 def test_it_says_what_is_known_of_those_that_were_sent_first(counts, said):
@@ -50,7 +50,7 @@ def test_a_later_look_corrects_what_a_waiting_replay_says():
     dead_lettered_again.note(Counter({"abc": 3, "": 5}), broker.pk, "/", "dead")
     job.refresh_from_db()
     assert job.counts["came_back"] == 3
-    assert "3 of them died again" in job.sentence
+    assert "3 of them failed again" in job.sentence
 
 
 @pytest.mark.django_db(transaction=True)

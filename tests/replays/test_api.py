@@ -81,7 +81,7 @@ def test_a_dry_run_says_where_letters_would_go(watched_broker, vhost, shop, admi
     assert (found["total"], found["examined"], found["stay"]) == (2, 2, [])
     assert found["go"] == [{"exchange": "orders", "routing_key": "order.created", "queues": ["work"], "count": 2}]
     assert "x-death" in found["left_off"]
-    assert AuditEntry.objects.get().sentence == "2 letters were read, and none was sent."
+    assert AuditEntry.objects.get().sentence == "Read 2 messages. Nothing was sent."
 
 
 def test_its_table_has_no_formulas(watched_broker, vhost, shop, worker, admin):

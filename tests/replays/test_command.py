@@ -80,7 +80,7 @@ def test_a_dry_run_sends_nothing(watched_broker, vhost, shop, run):
     assert (status, found["total"], found["go"], found["stay"]) == (0, 2, [way], [])
     status, found, said = run("shop", vhost, "dead", "--dry-run", "--to-exchange", "orders", "--key", "nobody")
     assert (status, found["go"]) == (1, [])
-    assert "2 would stay: No queue gets key nobody from exchange orders." in said
+    assert "2 would stay: No queue is bound to exchange orders with the routing key nobody." in said
     shop.wait("dead", 2)
     assert not Job.objects.exists()
 
@@ -99,8 +99,8 @@ def test_a_dry_run_warns_where_letters_that_are_rejected_again_would_be_lost(wat
     asked = ("shop", vhost, "dead", "--dry-run", "--to-queue", "retry")
     status, found, said = run(*asked)
     why = (
-        "No queue gets key retry from exchange dlx, to which retry sends its dead letters. "
-        "Bind a queue to that exchange with this key first."
+        "retry dead-letters to exchange dlx, which has no binding for the routing key retry. "
+        "Bind a queue to the exchange with this key first."
     )
     assert (status, found["go"][0]["queues"], found["lost_if_rejected"]) == (0, ["retry"], why)
     assert f"Letters that are rejected again will be lost: {why}" in said
@@ -118,7 +118,7 @@ def test_a_dry_run_warns_where_a_queue_would_drop_messages_to_take_the_letters(w
     shop.die([b"a", b"b", b"c"])
     status, found, said = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small")
     (sentence,) = found["full"]
-    assert sentence.startswith("small holds at most 2 letters (max-length)")
+    assert sentence.startswith("small holds at most 2 messages (max-length)")
     assert (status, sentence in said) == (1, True)
     status, found, _ = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small", "--first", "2")
     assert (status, found["full"]) == (0, [])
@@ -132,10 +132,13 @@ WRONG = [
     (("shop", "V", "dead", "--to-exchange", "ordars"), "shop has no exchange ordars in vhost V."),
     (("shop", "V", "dead", "--to-vhost", "nowhere"), "shop has no vhost nowhere."),
     (("shop", "V", "dead", "--to-broker", "shap"), "There is no broker named shap."),
-    (("shop", "V", "dead", "--to-broker", "shop", "--to-queue", "dead"), "into the queue that they are in"),
-    (("shop", "V", "dead", "--key", "k"), "A routing key needs an exchange"),
-    (("shop", "V", "dead", "--first", "0"), "The number of letters is at least 1."),
-    (("shop", "V", "dead", "--rate", "nan"), "The rate is a number"),
+    (
+        ("shop", "V", "dead", "--to-broker", "shop", "--to-queue", "dead"),
+        "must be different from the queue being replayed",
+    ),
+    (("shop", "V", "dead", "--key", "k"), "A routing key requires a target exchange"),
+    (("shop", "V", "dead", "--first", "0"), "The number of messages must be at least 1."),
+    (("shop", "V", "dead", "--rate", "nan"), "The rate must be"),
     (("shop", "V", "d" * 256), "limited to 255 bytes"),
 ]
 
@@ -152,7 +155,7 @@ def test_it_says_at_once_what_is_wrong(watched_broker, vhost, shop):
 
 def test_it_says_that_another_replay_has_the_queue(watched_broker, vhost, shop):
     start(watched_broker, vhost)
-    with pytest.raises(CommandError, match="works on the same source and is queued"):
+    with pytest.raises(CommandError, match="is using the same source and is queued"):
         call_command("replay", "shop", vhost, "dead")
 
 
@@ -163,7 +166,7 @@ def test_it_says_where_no_worker_runs(watched_broker, vhost, shop):
         call_command("replay", "shop", vhost, "dead")
     assert time.monotonic() - began < 40
     assert Job.objects.get().state == "cancelled"
-    assert AuditEntry.objects.get().sentence == "It was cancelled."
+    assert AuditEntry.objects.get().sentence == "The job was canceled."
     assert shop.count("dead") == 1
 
 

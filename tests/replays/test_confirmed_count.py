@@ -63,7 +63,7 @@ def test_restored_messages_are_in_doubt_until_a_user_decides(watched_broker, vho
     shop.die([b"restored", b"new"])
     first, _ = inbox.take(watched_broker, vhost, "dead", 2, "root").ids
     InboxLetter.objects.filter(pk=first).update(note=RESTORED)
-    page = Page.open(signed_in(admin), f"/brokers/{watched_broker.pk}/inbox", vhost=vhost, name="dead")
+    page = Page.open(signed_in(admin), f"/brokers/{watched_broker.pk}/archive", vhost=vhost, name="dead")
     assert "1 restored message may have been sent already." in page.text
     assert post(inbox=True, dry_run=True)[1]["stay"] == [{"reason": RESTORED, "count": 1}]
 

@@ -30,8 +30,9 @@ def test_a_deletion_never_sends_again() -> None:
     broker = make_broker()
     for target, offers in ((Target(), True), (Target("nowhere"), False)):
         page = client.get(f"/replays/{ended(broker, target).pk}").content.decode()
-        assert "1 letter is in doubt." in page
-        assert "Count as arrived…" in page
+        assert "1 message is in doubt." in page
+        assert ("Mark as delivered…" in page) == offers
+        assert ("Test batch" in page) == offers
         assert ("Send again" in page) == offers
     job = Job.objects.latest("pk")
     answer = client.post(f"/replays/{job.pk}/settle", {"do": "again", "all": "1"}, follow=True)
@@ -44,3 +45,17 @@ def test_a_letter_whose_deletion_is_in_doubt_was_not_sent_again() -> None:
     replay = ended(broker, Target())
     doubt_decisions.finish(ended(broker, Target("nowhere"), Settles(replay.pk, ((0, 0),))))
     assert ledger.counts(replay.pk) == {LetterOutcome.ARRIVED: 1}
+
+
+def test_the_list_follows_the_scope() -> None:
+    client = Client()
+    client.force_login(make_user("root", Role.ADMINISTRATOR))
+    broker, other = make_broker(), make_broker("other")
+    link = f'href="/replays/{ended(broker, Target()).pk}"'
+    for url, is_listed in (
+        ("/replays", True),
+        (f"/brokers/{broker.pk}/replays?vhost=/", True),
+        (f"/brokers/{broker.pk}/replays?vhost=shop", False),
+        (f"/brokers/{other.pk}/replays", False),
+    ):
+        assert (link in client.get(url).content.decode()) == is_listed, url

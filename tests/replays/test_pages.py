@@ -53,12 +53,12 @@ def test_it_is_tried_out_and_then_started(watched_broker, vhost, shop, admin):
     assert "Dry run" in words(admin.get(address, asked))
     assert not AuditEntry.objects.exists()
     tried = admin.post(address, asked | {"do": "try"})
-    assert "2 go to queue work" in words(tried)
-    assert "Replay 2 letters" in words(tried)
+    assert "2 will be sent to queue work" in words(tried)
+    assert "Replay 2 messages" in words(tried)
     # Another rate was not tried out: the page says what it would do once more.
     changed = admin.post(address, asked | confirming(tried) | {"canary": "1"})
     assert "The request has changed since the preview." in words(changed)
-    assert "Send 1 letter, then ask" in words(changed)
+    assert "Send test batch of 1" in words(changed)
     assert not Job.objects.exists()
     started = admin.post(address, asked | confirming(admin.post(address, asked | {"do": "try"})))
     job = Job.objects.get()
@@ -66,7 +66,7 @@ def test_it_is_tried_out_and_then_started(watched_broker, vhost, shop, admin):
     go_on(job)
     page = words(admin.get(started.url))
     assert "dead → work Done" in page
-    assert "2 can go" in page
+    assert "2 to send" in page
     assert "dead → work" in words(admin.get("/replays"))
 
 
@@ -80,7 +80,7 @@ def test_queues_that_would_get_duplicates_are_left_out_with_one_click(watched_br
     assert "audit gets 2 duplicates" in twice
     assert "Send only to work" in twice
     once = admin.post(address, asked | {"do": "own_queue"})
-    assert "2 go to queue work" in words(once)
+    assert "2 will be sent to queue work" in words(once)
     assert "duplicate" not in words(once)
     signed = confirming(once) | {"to": "own_queue"}
     go_on(Job.objects.get(pk=int(admin.post(address, asked | signed).url.rsplit("/", 1)[-1])))
@@ -91,11 +91,11 @@ def test_it_says_what_is_wrong_beside_the_field(watched_broker, vhost, shop, adm
     address = f"/brokers/{watched_broker.pk}/replay"
     asked = {"vhost": vhost, "queue": "dead", "do": "try", "to": "queue"}
     for change, sentence in (
-        ({"to_queue": ""}, "Enter the queue's name."),
+        ({"to_queue": ""}, "Enter a queue name."),
         ({"to_queue": "wirk"}, f"shop has no queue wirk in vhost {vhost}."),
         ({"to_queue": "work", "first": "many"}, "Enter a whole number of 1 or more."),
-        ({"to_queue": "work", "rate": "-1"}, "The rate is a number"),
-        ({"to_queue": "dead"}, "Letters can't be replayed into the queue that they are in."),
+        ({"to_queue": "work", "rate": "-1"}, "The rate must be"),
+        ({"to_queue": "dead"}, "The target queue must be different"),
         ({"to_queue": "work", "queue": "dad"}, f"shop has no queue dad in vhost {vhost}."),
         ({"to_queue": "work", "digest": "x"}, "Select them again."),
     ):
@@ -111,7 +111,7 @@ def test_who_may_not_replay_sees_it_and_can_do_nothing(watched_broker, vhost, sh
     asked = {"vhost": vhost, "queue": "dead"}
 
     viewer = client_of(make_user("viewer", (Role.VIEWER, watched_broker, vhost)))
-    assert "Waits for you" in words(viewer.get(page))
+    assert "Needs confirmation" in words(viewer.get(page))
     assert "Cancel…" not in words(viewer.get(page))
     assert viewer.post(steer, {"do": "cancel"}).status_code == 403
     assert viewer.get(new, asked).status_code == 403
@@ -153,7 +153,7 @@ def test_letters_in_doubt_are_sent_again_or_deleted(watched_broker, vhost, shop,
     LedgerPage.objects.filter(job=job).update(outcomes=b"\2\2")
     shop.channel.queue_bind("work", "orders", "order.*")
     page, settle = f"/replays/{job.pk}", f"/replays/{job.pk}/settle"
-    assert "2 letters are in doubt." in words(admin.get(page))
+    assert "2 messages are in doubt." in words(admin.get(page))
 
     def settled(**asked):
         made = admin.post(settle, asked).url
@@ -178,11 +178,11 @@ def test_letters_of_the_inbox_are_replayed(watched_broker, vhost, shop, admin, w
     assert shop.count("dead") == 0
     asked = {"vhost": vhost, "queue": "dead", "inbox": "1", "first": "1"}
     tried = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | {"do": "try"})
-    assert "Replay 1 letter" in words(tried)
+    assert "Replay 1 message" in words(tried)
     page = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | confirming(tried)).url
     wait_until(lambda: Job.objects.get().state == "done", 60, "it is done")
     assert shop.bodies("work") == [b"a"]
-    assert "removed from the inbox after the broker confirms it" in words(admin.get(page))
+    assert "removed from the archive after the broker confirms it" in words(admin.get(page))
 
 
 def test_live_frames_say_what_the_page_says(watched_broker, vhost, shop, admin):
@@ -216,11 +216,11 @@ def test_letters_of_a_renamed_queue_go_to_the_one_that_the_person_names(watched_
     address = f"/brokers/{watched_broker.pk}/replay"
     asked = {"vhost": vhost, "queue": "dead"}
     tried = words(admin.post(address, asked | {"do": "try"}))
-    assert "They died in work. This queue is gone." in tried
+    assert "The source queue work no longer exists." in tried
     assert "Was work renamed?" in tried
     # The form asks for the queue, and takes no letter that died elsewhere.
     form = admin.post(address, asked | {"gone": "work"}).content.decode()
     assert re.search(r'name="source_queue"[^>]*value="work"', form)
     assert re.search(r'value="queue" checked', form)
     asked |= {"to": "queue", "to_queue": "work.v2", "source_queue": "work"}
-    assert "2 go to queue work.v2" in words(admin.post(address, asked | {"do": "try"}))
+    assert "2 will be sent to queue work.v2" in words(admin.post(address, asked | {"do": "try"}))

@@ -129,26 +129,26 @@ def test_somebody_on_call_puts_dead_letters_back_to_work(
 
     # Its letters are looked at, and fall into groups of one cause each.
     row.get_by_role("link").first.click()
-    page.get_by_role("button", name=re.compile("^Look at")).click()
+    page.get_by_role("button", name=re.compile("^Peek at")).click()
     groups = page.locator(".tbl--groups tbody tr")
     expect(groups).to_have_count(3)
     away = groups.filter(has_text="ProviderUnavailable")
     expect(away).to_contain_text("10")
     expect(groups.filter(has_text="UnsupportedCurrency")).to_contain_text(NO_RATE)
-    expect(groups.filter(has_text="the headers don't say why")).to_have_count(1)
+    expect(groups.filter(has_text="Rejected by a consumer")).to_have_count(1)
 
     # The provider is back. A dry run says where the letters would go, and sends nothing.
     payer.start()
     page.get_by_role("link", name="Replay…").first.click()
-    page.get_by_label("Test with this many letters first").fill("2")
-    page.get_by_role("button", name="Dry run again").click()
+    page.get_by_label("Test batch (optional)").fill("2")
+    page.get_by_role("button", name="Repeat dry run").click()
     tried = page.locator("section", has=page.get_by_role("heading", name="Dry run"))
-    expect(tried).to_contain_text("12 go to queue work")
+    expect(tried).to_contain_text("12 will be sent to queue work")
     assert shop.count("dead") == 12
     assert payer.paid == []
 
     # Two letters go first. They are paid, so the others follow.
-    page.get_by_role("button", name="Send 2 letters, then ask").click()
+    page.get_by_role("button", name="Send test batch of 2").click()
     others = page.get_by_role("button", name="Replay the rest")
     expect(others).to_be_visible(timeout=JOB_MS)
     expect(tile(page, "Confirmed")).to_have_text("2")
@@ -157,12 +157,12 @@ def test_somebody_on_call_puts_dead_letters_back_to_work(
     others.click()
     expect(page.locator("h1 .badge")).to_have_text("Done", timeout=JOB_MS)
     expect(tile(page, "Confirmed")).to_have_text("12")
-    expect(tile(page, "Came back")).to_have_text("0")
+    expect(tile(page, "Failed again")).to_have_text("0")
 
     # The queue is empty.
     letters_url = f"{server.url}/brokers/1/dead-letters/queue?{urlencode({'vhost': vhost, 'name': 'dead'})}"
     page.goto(letters_url)
-    expect(page.locator("h1")).to_contain_text("0 letters")
+    expect(page.locator("h1")).to_contain_text("0 messages")
     wait_until(lambda: len(payer.paid) >= 11, 30, "the other orders are paid")
     assert payer.paid == [number for number in range(12) if number != 3]
 
@@ -170,15 +170,15 @@ def test_somebody_on_call_puts_dead_letters_back_to_work(
     payer.gives_up.set()
     shop.wait("dead", 1)
     page.goto(letters_url)
-    page.get_by_role("button", name=re.compile("^Look at")).click()
+    page.get_by_role("button", name=re.compile("^Peek at")).click()
     expect(groups).to_have_count(1)
     expect(groups).to_contain_text(NO_RATE)
 
     # Another try doesn't help, and its page says so.
     groups.get_by_role("link", name="Replay…").click()
-    page.get_by_role("button", name="Replay 1 letter").click()
+    page.get_by_role("button", name="Replay 1 message").click()
     expect(page.locator("h1 .badge")).to_have_text("Done", timeout=JOB_MS)
-    expect(tile(page, "Came back")).to_have_text("1")
+    expect(tile(page, "Failed again")).to_have_text("1")
     shop.wait("dead", 1)
 
     # The audit trail tells the story afterwards, the latest first.

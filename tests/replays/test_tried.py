@@ -1,7 +1,5 @@
 """What the button that starts a replay says of a dry run."""
 
-from dashboard.queries.letters.nouns import LETTERS, MESSAGES
-
 from dashboard.queries.replays.dry_run import DryRunSummary
 from tests.support.cases import all_cases
 
@@ -9,23 +7,25 @@ from tests.support.cases import all_cases
 @all_cases(
     ("tried", "asked", "button"),
     [
-        ((40, 40, 38, 2), {}, "Replay 38 letters"),
-        ((40_000, 5000, 5000, 0), {}, "Replay up to 40,000 letters"),
-        ((40_000, 5000, 3, 0), {"ticked": 3}, "Replay 3 letters"),
-        ((40_000, 5000, 2, 0), {"ticked": 3}, "Replay up to 3 letters"),
-        ((40_000, 5000, 3, 0), {"ticked": 0, "first": 10}, "Replay up to 10 letters"),
-        ((40_000, 5000, 0, 0), {"ticked": 0, "first": 10}, "Replay up to 10 letters"),
+        ((40, 40, 38, 2), {}, "Replay 38 messages"),
+        ((40_000, 5000, 5000, 0), {}, "Replay up to 40,000 messages"),
+        ((40_000, 5000, 3, 0), {"ticked": 3}, "Replay 3 messages"),
+        ((40_000, 5000, 2, 0), {"ticked": 3}, "Replay up to 3 messages"),
+        ((40_000, 5000, 3, 0), {"ticked": 0, "first": 10}, "Replay up to 10 messages"),
+        ((40_000, 5000, 0, 0), {"ticked": 0, "first": 10}, "Replay up to 10 messages"),
         ((40, 40, 0, 0), {"ticked": 0}, ""),
-        ((40, 0, 0, 0), {"first": 5}, "Replay up to 5 letters"),
+        ((40, 0, 0, 0), {"first": 5}, "Replay up to 5 messages"),
         ((0, 0, 0, 0), {}, ""),
-        ((40, 40, 40, 0), {"canary": 5}, "Send 5 letters, then ask"),
+        ((40, 40, 40, 0), {"away": "nowhere"}, "Delete 40 messages"),
+        ((40, 9, 9, 0), {"away": "inbox"}, "Archive up to 40 messages"),
+        ((40, 40, 40, 0), {"canary": 5}, "Send test batch of 5"),
     ],
 )
 def test_it_names_no_more_letters_than_can_go(tried, asked, button):
     total, examined, go, stay = tried
-    plan = DryRunSummary(0, total, examined, go, stay).plan(LETTERS, **{"first": None, "canary": 0, **asked})
+    plan = DryRunSummary(0, total, examined, go, stay).plan(dead=True, **{"first": None, "canary": 0, **asked})
     assert plan.button == button
 
 
 def test_messages_are_moved():
-    assert DryRunSummary(0, 1, 1, 1, 0).plan(MESSAGES, first=None, canary=0).button == "Move 1 message"
+    assert DryRunSummary(0, 1, 1, 1, 0).plan(dead=False, first=None, canary=0).button == "Move 1 message"

@@ -29,7 +29,7 @@ PAGES = (
     "/queues",
     "/connections",
     "/dead-letters",
-    "/inbox",
+    "/archive",
     "/replays",
     "/charts",
     "/alerts",

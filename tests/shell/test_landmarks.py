@@ -27,7 +27,7 @@ PAGES = (
     "/charts",
     "/charts?s=ready:queue:{id}:%2F:orders",
     "/dead-letters",
-    "/inbox",
+    "/archive",
     "/replays",
     "/settings/brokers",
     "/settings/brokers/add",

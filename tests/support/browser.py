@@ -129,8 +129,7 @@ def sign_in_page(page: Page, server: DashboardServer, username: str = ADMIN, pas
 
 def wait_for_dead_letter_queue(page: Page, letters_url: str) -> None:
     """Return once Warren has a dead-letter queue's definition. A poll knows its name sooner, and not its type."""
-    queue_url = letters_url.replace("/dead-letters/queue?", "/queue?")
     end = time.monotonic() + 120
-    while "Look at letters" not in page.request.get(queue_url).text():
-        assert time.monotonic() < end, f"Warren does not know {queue_url} as a dead-letter queue."
+    while "badge--dead" not in page.request.get(letters_url).text():
+        assert time.monotonic() < end, f"Warren does not know {letters_url} as a dead-letter queue."
         time.sleep(0.25)

@@ -145,7 +145,7 @@ class QueuePass(ReplayPass):
         self._stop_after(mover)
         if mover.too_long and not source.read_count:
             raise QueueBusyError(
-                f"{spec.queue} is not delivering messages. It may have an exclusive or single active consumer."
+                f"{spec.queue} is not delivering messages. Another consumer may have exclusive access."
             )
         if not broke_lately and not mover.too_long:
             # What a broken connection had held was in the queue again, and was read.
