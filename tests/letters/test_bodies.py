@@ -78,7 +78,7 @@ def test_raw_deflate_is_unpacked_too() -> None:
 def test_a_body_that_is_not_compressed_as_it_says_is_shown_as_it_is() -> None:
     found = readable_body(b"hello", content_encoding=b"gzip")
     assert (found.text, found.unpacked_from) == ("hello", "")
-    assert "compressed with gzip, and it is not" in found.remark
+    assert "not valid gzip data" in found.remark
     assert "can't decompress" in readable_body(b"\x0b\x02\x80hello\x03", content_encoding=b"br").remark
     assert readable_body(b"x^2 + y", content_encoding=b"utf-8").text == "x^2 + y"
 

@@ -179,7 +179,7 @@ def test_the_type_property_is_the_message_type() -> None:
 def test_a_letter_without_a_cause_is_grouped_by_its_death() -> None:
     found = group_of(DIED, {"order": 1})
     assert found.title == "Rejected by a consumer"
-    assert found.detail == "orders · rejected"
+    assert found.detail == "orders · rejected by a consumer"
 
 
 def test_a_body_that_is_no_json_though_it_should_be_is_a_cause() -> None:

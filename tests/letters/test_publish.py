@@ -158,7 +158,7 @@ def test_a_message_that_the_broker_alone_can_refuse_does_not_take_others_with_it
     assert [one.fate for one in told] == [Fate.UNROUTABLE, Fate.REFUSED, Fate.UNROUTABLE]
     # Depending on when the confirms come, it can be the only message in flight. Then the refusal is certain.
     assert many[50].fate in {Fate.UNCONFIRMED, Fate.REFUSED}
-    assert many[50].reason.startswith("It may have arrived: ") == (many[50].fate is Fate.UNCONFIRMED)
+    assert many[50].reason.startswith("The message may have arrived: ") == (many[50].fate is Fate.UNCONFIRMED)
 
 
 @pytest.mark.django_db(transaction=True)
