@@ -19,5 +19,6 @@ def test_replays_lose_and_double_nothing_when_something_is_killed(tmp_path: Path
     assert server is not None, "This test kills a RabbitMQ of its own: install Debian's rabbitmq-server."
     version = ".".join(installed_version(server).split(".")[:2])
     results: list[Result] = []
-    run_version(version, iter([2, 9, 11]), tmp_path / "run", tmp_path / "kept", results)
+    # Seed 2 kills the broker, seed 9 the job worker. tests/letters/test_broker_killed.py covers more broker kills.
+    run_version(version, iter([2, 9]), tmp_path / "run", tmp_path / "kept", results)
     assert all(result.right for result in results), "\n".join(map(line, results))

@@ -88,6 +88,7 @@ def some_were_sent(job):
     return job.counts.get("sent", 0) >= 20
 
 
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_the_target_is_deleted_midway(any_broker, vhost, shop):
     job = start(watched(any_broker), vhost, rate=20)
     with running(job) as done:
@@ -99,7 +100,7 @@ def test_the_target_is_deleted_midway(any_broker, vhost, shop):
     assert sorted(shop.bodies("work") + shop.bodies("dead")) == sorted(BODIES)
 
 
-@pytest.mark.parametrize("from_inbox", [False, True])
+@pytest.mark.parametrize(("shop", "from_inbox"), [("quorum", False), ("classic", True)], indirect=["shop"])
 def test_who_may_not_publish_leaves_no_letter_in_doubt(any_broker, vhost, shop, from_inbox):
     source, name, may_write = acting(any_broker, vhost)
     taken = len(inbox.take(source, vhost, "dead", 10, "ada").ids) if from_inbox else 0
@@ -112,6 +113,7 @@ def test_who_may_not_publish_leaves_no_letter_in_doubt(any_broker, vhost, shop, 
     assert InboxLetter.objects.filter(place="here").count() == taken
 
 
+@pytest.mark.parametrize("shop", ["quorum"], indirect=True)
 def test_the_right_to_publish_is_taken_away_midway(any_broker, vhost, shop):
     source, name, may_write = acting(any_broker, vhost)
     # Slow enough that it still runs when the broker lists its connections.

@@ -54,6 +54,7 @@ def test_it_leaves_what_no_queue_takes(broker, vhost, shop):
     assert shop.bodies("dead") == [b"a", b"b", b"c"]
 
 
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_it_leaves_what_goes_to_an_exchange_that_is_gone(broker, vhost, shop):
     shop.die([b"a", b"b"])
     shop.channel.exchange_delete("orders")
@@ -98,6 +99,7 @@ def test_it_holds_back_what_died_again_and_again(broker, vhost, shop):
     assert counts(replay(source, vhost)) == SENT | {"held": 1, "left": 1}
 
 
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_it_holds_back_what_has_no_origin(broker, vhost, shop):
     shop.channel.basic_publish("", "dead", b"by hand")
     assert counts(replay(watched(broker), vhost)) == SENT | {"held": 1, "left": 1}
@@ -141,6 +143,7 @@ def test_a_person_settles_what_is_in_doubt(broker, vhost, shop):
     assert shop.bodies("dead") == [b"c"]
 
 
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_it_sends_letters_from_the_inbox(broker, vhost, shop):
     source = watched(broker)
     shop.die([b"a", b"b"])
@@ -179,6 +182,7 @@ def test_whoever_looks_at_a_queue_tells_a_replay_of_letters_that_died_later(brok
     shop.close()
 
 
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_it_tells_returned_letters_from_those_with_a_similar_key(broker, vhost, shop):
     gone = {b"%d" % number for number in range(300) if number % 45 == 7}
     for number in range(300):

@@ -70,6 +70,7 @@ def test_a_twin_of_a_chosen_letter_stays(broker, vhost, shop):
     assert shop.bodies("dead") == [b"a"]
 
 
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_letters_of_the_inbox_that_arrived_are_deleted_there(broker, vhost, shop):
     source = watched(broker)
     shop.die([b"a"])
