@@ -1,6 +1,6 @@
-"""What people do with the messages of a queue: look, take, export, put back, publish.
+"""Actions on a queue's messages: peek, archive, export, put back, publish.
 
-Pages, API and command line share these functions. Each is one entry in the audit trail, and what RabbitMQ or the look
+Pages, API and command line share these functions. Each is one entry in the audit log, and what RabbitMQ or the look
 plan refuses, or a broker that fails, raises ActRefusedError with a sentence.
 """
 
@@ -44,7 +44,7 @@ from dashboard.confirmations.preview import describe_messages
 def plan(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
 ) -> tuple[QueueFacts, WayToLook]:
-    """Return how a queue can be looked at. No act: nothing is read. Takes the power to look."""
+    """Return how a queue can be peeked at. No act: nothing is read. Requires the peek permission."""
     require_power(actor.rights, Power.LOOK, broker, vhost)
     with failures.as_refusal(actor.rights, broker):
         return plan_look(broker, vhost, queue, max_count, raise_limit=raise_limit)
@@ -60,7 +60,7 @@ def look(
     *,
     raise_limit: bool = False,
 ) -> LookReport:
-    """Read the first letters of a queue and return them. Takes the power to look. Raises RefusedError."""
+    """Read the first letters of a queue and return them. Requires the peek permission. Raises RefusedError."""
     with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
         report = looking(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
         done.sentence = _read(report.count, report.taken)
@@ -70,9 +70,9 @@ def look(
 def scan(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, which: scanning.WantedLetters
 ) -> scanning.Scan:
-    """Read letters, return them, and group those wanted by the cause of their failure. Takes the power to look."""
+    """Peek at messages and group the wanted ones by cause. Requires the peek permission."""
     with _act(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
-        # On 4.3 the letters of a quorum queue can go back only behind a policy: the page says so beside the button.
+        # On 4.3 the messages of a quorum queue can go back only behind a policy: the page says so beside the button.
         report = scanning.scan(broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True)
         done.sentence = _read(report.looked.count, report.looked.taken)
     return report
@@ -81,7 +81,7 @@ def scan(
 def take(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
 ) -> inbox.TakenLetters:
-    """Take the first letters of a queue into the inbox. Takes the power to look."""
+    """Take the first letters of a queue into the archive. Requires the peek permission."""
     with _act(actor, "take", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
         refuse_while_replayed(broker, vhost, queue)
         taken = inbox.take(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
@@ -100,7 +100,7 @@ def export(
     offset: Start = None,
     take: bool = False,
 ) -> ExportReport:
-    """Read letters into a spool. With `take`, those that can't be returned go to the inbox. Takes the power to look."""
+    """Read messages into a spool. `take` archives those that can't be requeued. Requires the peek permission."""
     with _act(actor, "export", Power.LOOK, broker, vhost, queue, take=take or None) as done:
         if take:
             refuse_while_replayed(broker, vhost, queue)
@@ -110,7 +110,7 @@ def export(
 
 
 def put_back(actor: Actor, broker: Broker, vhost: str, queue: str, letters: QuerySet[InboxLetter]) -> int:
-    """Publish letters of the inbox to their queue again; return how many. Takes the power to replay."""
+    """Publish messages of the archive to their queue again; return how many. Requires the replay permission."""
     with _act(actor, "put_back", Power.REPLAY, broker, vhost, queue) as done:
         letters = inbox.letters_of(broker, vhost, queue) & letters
         chosen = letters.count()
@@ -125,7 +125,7 @@ def put_back(actor: Actor, broker: Broker, vhost: str, queue: str, letters: Quer
 
 
 def describe_group(actor: Actor, broker: Broker, group: FailureGroup, note: str, *, silenced: bool) -> None:
-    """Store a note on a failure group, and whether it is silenced. Takes the power to look."""
+    """Store a note on a failure group, and whether it is silenced. Requires the peek permission."""
     with _act(actor, "describe_group", Power.LOOK, broker, group.vhost, group.queue, group=group.title) as done:
         group.note, group.silenced = note, silenced
         group.save(update_fields=["note", "silenced"])
@@ -142,9 +142,9 @@ def publish(
     key: str | None = None,
     on_outcome: Callable[[PublishOutcome], None] | None = None,
 ) -> Counter[Fate]:
-    """Publish messages, and count what became of them; `on_outcome` hears it of each. Takes the power to replay.
+    """Publish messages, and count what became of them; `on_outcome` hears it of each. Requires the replay permission.
 
-    Where the broker fails in the middle, `on_outcome` has heard of every message that was sent. People who don't see
+    Where the broker fails in the middle, `on_outcome` has heard of every message that was sent. Users who don't see
     the whole broker don't get its own sentences.
     """
     sees_all_vhosts = actor.rights.sees_whole(broker.pk)
@@ -161,7 +161,7 @@ def publish(
                     if on_outcome is not None:
                         on_outcome(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))
             except BrokerError as error:
-                # For the audit trail.
+                # For the audit log.
                 error.sentence += _before(counts)
                 raise
             done.sentence = f"{_counted(counts) or 'Nothing'}."
@@ -176,7 +176,7 @@ def publish(
 def refuse_while_replayed(broker: Broker, vhost: str, queue: str) -> None:
     """Raise ActRefusedError while a replay of the queue has not ended.
 
-    It counts on the letters that were there at its start, and would send later ones in the place of those that left.
+    It counts on the messages that were there at its start, and would send later ones in the place of those that left.
     """
     job = Job.objects.filter(source=source_of(broker.pk, vhost, queue), state__in=LIVE).first()
     if job is not None:

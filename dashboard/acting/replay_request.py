@@ -1,4 +1,4 @@
-"""A replay as a person asks for it, and whether the brokers have what it names."""
+"""A replay as a user asks for it, and whether the brokers have what it names."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ class UnusableNameError(ActRefusedError):
 
 @dataclass(frozen=True, slots=True)
 class ReplayRequest:
-    """A replay as a person asks for it. `to_broker` and `to_vhost` None: those of the source.
+    """A replay as a user asks for it. `to_broker` and `to_vhost` None: those of the source.
 
-    `to_own_queue`: each letter goes to the queue in which it died, and to no other. `away`: letters are not sent, but
-    kept in the inbox, or deleted. Without any target each goes to the exchange that it was first published to.
+    `to_own_queue`: each message goes only to its source queue. `away`: messages are not sent, but
+    kept in the archive, or deleted. Without any target each goes to the exchange that it was first published to.
 
-    `inbox`: of the letters that Warren took out of the queue, in place of those that are in it. `often`: also of
-    letters that were replayed so often that they are held back otherwise.
+    `inbox`: of the messages that Warren took out of the queue, in place of those that are in it. `often`: also of
+    messages that were replayed so often that they are held back otherwise.
     """
 
     vhost: str
@@ -65,7 +65,7 @@ class ReplayRequest:
     often: bool = False
 
     def problem(self) -> str:
-        """Say what is wrong with it; empty where it can be started."""
+        """Say what is wrong with it; empty if it can be started."""
         return self._wrong_target() or self._wrong_number()
 
     def _wrong_target(self) -> str:
@@ -96,7 +96,7 @@ class ReplayRequest:
 
     @property
     def target(self) -> Target:
-        """Where the letters go."""
+        """Where the messages go."""
         if self.away:
             return Target(self.away)
         broker_id = self.to_broker.pk if self.to_broker else None
@@ -109,7 +109,7 @@ class ReplayRequest:
 
     @property
     def target_vhost(self) -> str:
-        """The vhost to which the letters go."""
+        """The vhost to which the messages go."""
         return self.vhost if self.to_vhost is None else self.to_vhost
 
     @property
@@ -129,7 +129,7 @@ class ReplayRequest:
         )
 
     def of(self, broker: Broker) -> ReplayRequest:
-        """Return the same for letters of this broker: what names their own place again names none."""
+        """Return the same for messages of this broker: what names their own place again names none."""
         to_broker = None if self.to_broker is not None and self.to_broker.pk == broker.pk else self.to_broker
         to_vhost = None if to_broker is None and self.to_vhost == self.vhost else self.to_vhost
         return replace(self, to_broker=to_broker, to_vhost=to_vhost)
@@ -138,7 +138,7 @@ class ReplayRequest:
 def check_names(rights: Rights, broker: Broker, request: ReplayRequest) -> int | None:
     """Ask the brokers for the vhosts, queues and exchange that a replay names. Raises NotThereError.
 
-    Returns how many letters are ready, None where the broker doesn't tell. They are asked by AMQP as the acting user,
+    Returns how many messages are ready, None if the broker doesn't tell. They are asked by AMQP as the acting user,
     as the replay itself does it.
     """
     if request.inbox:

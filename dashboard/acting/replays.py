@@ -84,9 +84,9 @@ def replay(
     forecast: DryRunSummary | None = None,
     consent: Consent = UNCHECKED,
 ) -> Job:
-    """Start a replay as a job; its entry in the audit trail is closed when it ends.
+    """Start a replay as a job; its entry in the audit log is closed when it ends.
 
-    Takes the power to replay on the vhost of the source and on that of the target. Raises RefusedError, ActRefusedError
+    Requires the replay permission on the source and target vhosts. Raises RefusedError, ActRefusedError
     with a sentence (NotThereError where a name is wrong), and BusyError where the queue is being replayed already.
     `forecast` is kept with it: what a dry run said before. The job stops at the count that `consent` covers; a deletion
     always needs one, and raises ConfirmationRequiredError otherwise.
@@ -144,7 +144,7 @@ def preview_settle(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | No
 def settle(
     actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, again: bool, consent: Consent = UNCHECKED
 ) -> Job:
-    """Decide on letters of a replay that are in doubt; None: on all of them. Returns the job that does it.
+    """Decide on messages of a replay that are in doubt; None: on all of them. Returns the job that does it.
 
     `again`: they are sent once more. Else they count as arrived, and are deleted from their queue. Raises RefusedError,
     ActRefusedError, and BusyError where the queue is being replayed.
@@ -164,7 +164,7 @@ def settle(
 
 
 def set_rate(actor: Actor, job: Job, rate: float | None) -> None:
-    """Let a replay that doesn't run now send so many letters a second from its next start on; None: no limit.
+    """Let a replay that doesn't run now send so many messages a second from its next start on; None: no limit.
 
     Raises RefusedError and ActRefusedError.
     """
@@ -196,7 +196,7 @@ def _checked(actor: Actor, broker: Broker, request: ReplayRequest) -> ReplayRequ
 def steer(actor: Actor, job: Job, verb: Verb) -> Job:
     """Pause, resume or cancel a replay. Raises RefusedError, and EndedError where it has ended.
 
-    Resuming sends letters, so it takes the power to replay at their target too. A replay that runs stops after its
+    Resuming sends messages, so it takes the power to replay at their target too. A replay that runs stops after its
     present step. That is waited for shortly, so that most callers see where it stands.
     """
     with _act_on_job(actor, f"letters.{verb}_replay", job, sends=verb == "resume") as done:
@@ -220,7 +220,7 @@ def _act_on_queue(
 def _act_on_job(
     actor: Actor, action: str, job: Job, intent: Mapping[str, object] | None = None, *, sends: bool
 ) -> AbstractContextManager[Act]:
-    """Return an audited act on a replay. One that `sends` letters takes the power to replay at their target too."""
+    """Return an audited act on a replay. One that `sends` messages takes the power to replay at their target too."""
     return act(
         actor,
         action,
@@ -235,7 +235,7 @@ def _act_on_job(
 
 
 def _target(job: Job) -> Place:
-    """Return where a replay sends letters; of a broker that was removed only administrators of all know."""
+    """Return where a replay sends messages; of a broker that was removed only administrators of all know."""
     target = spec_of(job.params).target
     broker = job.broker if target.broker_id is None else Broker.objects.filter(pk=target.broker_id).first()
     vhost = str(job.params["vhost"]) if target.vhost is None else target.vhost
@@ -243,7 +243,7 @@ def _target(job: Job) -> Place:
 
 
 def _to(broker: Broker, request: ReplayRequest) -> dict[str, object]:
-    """Return where letters are to go, as the audit trail has it."""
+    """Return where messages are to go, as the audit log has it."""
     return {
         "to": target_words(request.target, request.to_broker),
         "to_broker_id": (request.to_broker or broker).pk,

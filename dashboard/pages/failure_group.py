@@ -1,4 +1,4 @@
-"""The page at /brokers/<id>/dead-letters/group: what people say of a failure group, and whether it is silenced."""
+"""The page at /brokers/<id>/dead-letters/group: what users say of a failure group, and whether it is silenced."""
 
 from __future__ import annotations
 

@@ -26,36 +26,33 @@ from brokers.messages.groups.readings import note_reading
 from brokers.messages.models import FailureGroup
 from brokers.messages.queue_lock import left_on_broker, letters_read
 from brokers.messages.scan import Scan, WantedLetters, grouped
-from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, ActRefusedError, by_request
 from dashboard.accounts.guards import broker_or_404, power_refusal, require_power
 from dashboard.accounts.rights import Power, Rights, rights_for
 from dashboard.acting import messages as acting
-from dashboard.acting import operations
 from dashboard.acting.replay_request import ReplayRequest
 from dashboard.acting.replays import replay
-from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.confirmations.preview import describe_messages
-from dashboard.pages.confirmation import confirmation_page, consent_of
 from dashboard.pages.publish import edit_letter
+from dashboard.pages.queue_header import queue_header
 from dashboard.pages.responses import download, go_to
 from dashboard.queries.letters.groups_and_letters import SHOWN, LettersPage, found_by_look, found_in_inbox
 from dashboard.queries.letters.letter import letter_json
 from dashboard.queries.letters.page import MOST, USUAL, LookCallout, count_of, look_callout, start_of, wanted_of
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
-from dashboard.queries.queues.addresses import queue_url, queues_url
+from dashboard.queries.queues.addresses import queue_url
 
-# A person waits for the page no longer; what is not taken by then stays in the queue.
+# A user waits for the page no longer; what is not taken by then stays in the queue.
 _TAKE_AT_MOST_S = 45.0
-# More letters are taken by a job.
+# More messages are taken by a job.
 _TAKE_AT_ONCE = 2_000
 
 
 @never_cache
 @require_http_methods(["GET", "POST"])
 def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Explain how a queue can be read. On POST, `do` is `look`, `peek_if_safe`, `take` (archive) or `purge`.
+    """Explain how a queue can be read. On POST, `do` is `look`, `peek_if_safe` or `take` (archive).
 
     Peeked messages are only rendered, never stored.
     """
@@ -77,8 +74,6 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
             letters = found_by_look(read, dt.datetime.now(dt.UTC), which, _groups_before(broker, queue, read, which))
         elif do == "take":
             return _archive(request, broker, queue, count, text)
-        elif do == "purge":
-            return _purge(request, broker, queue)
     except (ActRefusedError, JobError) as error:
         problem = str(error)
     if letters is None and not missing:
@@ -89,7 +84,7 @@ def letters_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @never_cache
 @require_safe
 def reading(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Say how many letters of a queue were read by now, of as many as `of` tells; 204 while nobody reads it."""
+    """Say how many messages of a queue were read by now, of as many as `of` tells; 204 while nobody reads it."""
     rights = rights_for(request)
     queue, broker = _queue(rights, broker_id, request)
     require_power(rights, Power.LOOK, broker, queue.vhost)
@@ -105,7 +100,7 @@ def reading(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_POST
 def whole_letter(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Read a letter again and send all of it; `letter` is its number and its digest. With `do=edit`, as a form."""
+    """Read a message again and send all of it; `letter` is its number and its digest. With `do=edit`, as a form."""
     queue, broker = _queue(rights_for(request), broker_id, request)
     number, _, digest = request.POST.get("letter", "").partition("-")
     count = wanted_of(number)
@@ -145,21 +140,8 @@ def _archive(request: HttpRequest, broker: Broker, queue: VisibleQueue, count: i
     return go_to(request, _page_url(request, broker, queue))
 
 
-def _purge(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
-    """Ask for a confirmation, then purge the queue. Raises RefusedError and ActRefusedError."""
-    actor, consent, back = by_request(request), consent_of(request), _page_url(request, broker, queue)
-    purge, values = OPERATIONS["queue.purge"], {"vhost": queue.vhost, "name": queue.name}
-    if not consent.token:
-        return confirmation_page(request, operations.preview(actor, broker, purge, values), back)
-    try:
-        messages.success(request, operations.run(actor, broker, purge, values, consent).sentence)
-    except ConfirmationRequiredError as error:
-        return confirmation_page(request, error, back)
-    return redirect(back)
-
-
 def _read(actor: Actor, broker: Broker, queue: VisibleQueue, count: int, begin: str, which: WantedLetters) -> Scan:
-    """Look at letters; `begin` says where in a stream. Raises RefusedError and ActRefusedError."""
+    """Peek at messages; `begin` says where in a stream. Raises RefusedError and ActRefusedError."""
     if queue.detail.type != "stream":
         return acting.scan(actor, broker, queue.vhost, queue.name, count, which)
     try:
@@ -173,7 +155,7 @@ def _read(actor: Actor, broker: Broker, queue: VisibleQueue, count: int, begin: 
 def _groups_before(
     broker: Broker, queue: VisibleQueue, read: Scan, which: WantedLetters
 ) -> Mapping[str, FailureGroup] | None:
-    """Return what was known of the queue's groups before all of its letters were read; None after any other look."""
+    """Return what was known of the queue's groups before all of its messages were read; None after any other look."""
     ready = read.looked.facts.ready
     if not queue.detail.holds_letters or which.text or which.skip or ready is None or read.looked.count < ready:
         return None
@@ -210,7 +192,6 @@ def _page(
         "problem": "" if plan.unasked and plan.title in problem else problem,
         "left": left_on_broker(broker, queue.vhost, queue.name),
         "dead": queue.detail.holds_letters,
-        "queues_url": queues_url(broker.pk, vhost=queue.vhost),
         "page_url": _page_url(request, broker, queue),
         "group_url": _address("pages:failure_group", broker, queue),
         "reading_url": _address("pages:reading", broker, queue),
@@ -223,6 +204,8 @@ def _page(
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,
     }
+    if _is_queue_tab(request, queue):
+        context.update(queue_header(request, queue, "messages"))
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "letters/queue.html", context, status=status)
 
@@ -240,7 +223,7 @@ def _in_inbox(broker: Broker, queue: VisibleQueue) -> LettersPage | None:
 
 
 def _reads_at_once(request: HttpRequest, queue: VisibleQueue, plan: LookCallout) -> bool:
-    """Tell whether the page begins to read: a link asks for it by `look`, and reading changes nothing.
+    """Return whether the page begins to read: a link asks for it by `look`, and reading changes nothing.
 
     Anybody can write a link.
     """
@@ -250,7 +233,7 @@ def _reads_at_once(request: HttpRequest, queue: VisibleQueue, plan: LookCallout)
 def _depth(queue: VisibleQueue, plan: LookCallout, read: int | None) -> str:
     """Return the queue's depth as it is now, or else as it was last polled.
 
-    While letters are `read`, none of these is ready.
+    While messages are `read`, none of these is ready.
     """
     if plan.ready is not None and read is None:
         return describe_messages(plan.ready)
@@ -259,7 +242,7 @@ def _depth(queue: VisibleQueue, plan: LookCallout, read: int | None) -> str:
 
 
 def _missing(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:
-    """Say what the person lacks; empty where they have the power."""
+    """Say what the user lacks; empty if they have the power."""
     return "" if rights.can(power, broker.pk, vhost) else power_refusal(rights, power, broker, vhost)
 
 

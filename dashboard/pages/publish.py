@@ -43,10 +43,10 @@ _INBOX = "the archive"
 @csrf_exempt  # `_publish` checks the token: the check that comes before a view answers a large form with a bare 400
 @require_http_methods(["GET", "POST"])
 def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the form for the vhost that the address names; after a POST, publish the message.
+    """Show the form for the vhost that the URL names; after a POST, publish the message.
 
-    `queue`, or `exchange` and `key`, fill the form in, and so does `letter`, the number of one in the inbox. 404 where
-    the person does not see the vhost.
+    `queue`, or `exchange` and `key`, fill the form in, and so does `letter`, the number of one in the archive. 404 if
+    the user does not see the vhost.
     """
     broker, vhost = _place(request, broker_id)
     if request.method == "GET" and "letter" in request.GET:
@@ -73,7 +73,7 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def edit_letter(request: HttpRequest, broker: Broker, vhost: str, letter: Letter, place: str) -> HttpResponse:
-    """Show the form with a letter in it. What it sends is a copy: the letter stays at its `place`."""
+    """Show the form with a message in it. What it sends is a copy: the message stays at its `place`."""
     initial = initial_for_copy(letter)
     if initial is None:
         raise Http404("This message can't be edited, because its body is not text.")
@@ -117,7 +117,7 @@ def _page(
 ) -> HttpResponse:
     """Draw the page. `unread`: what was sent could not be read, and differs from `form`.
 
-    `original`: where the letter is of which this is a copy.
+    `original`: where the message is of which this is a copy.
     """
     rights = rights_for(request)
     may = rights.can(Power.REPLAY, broker.pk, vhost)
@@ -158,7 +158,7 @@ def _back_url(request: HttpRequest, broker: Broker, vhost: str, original: str) -
 
 
 def _reached(broker: Broker, vhost: str, form: PublishForm) -> tuple[str, ...] | None:
-    """Return the queues to which an exchange would send the message, None where that isn't known."""
+    """Return the queues to which an exchange would send the message, None if that isn't known."""
     exchange, key = form.route
     if not exchange:
         return None

@@ -105,9 +105,9 @@ def steer(request: HttpRequest, replay_id: int) -> HttpResponse:
 
 @require_POST
 def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
-    """Decide on letters in doubt: `do=again` sends them once more, `do=arrived` deletes them from their queue.
+    """Decide on messages in doubt: `do=again` sends them once more, `do=arrived` deletes them from their queue.
 
-    Those that are ticked (`line`), or with `all` every one. Deleting needs a confirmation.
+    Those that are selected (`line`), or with `all` every one. Deleting needs a confirmation.
     """
     replay = visible_replay(rights_for(request), replay_id)
     if replay is None:
@@ -135,7 +135,7 @@ def settle(request: HttpRequest, replay_id: int) -> HttpResponse:
 @never_cache
 @require_http_methods(["GET", "POST"])
 def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Choose letters and target, try it out (`do=try`), and start it (`do=start`).
+    """Choose messages and target, try it out (`do=try`), and start it (`do=start`).
 
     A start covers what the last dry run showed, and no more. Changed fields get a new dry run first.
     """
@@ -178,17 +178,17 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
 def _other_target(request: HttpRequest, entered: dict[str, Any]) -> tuple[dict[str, Any], str]:
     """Return what is to be done, and the fields for it: the dry run proposes other targets."""
     if "gone" in request.POST:
-        # What died in a queue that is no longer there goes to another one, which the person names now.
+        # What failed in a queue that is no longer there goes to another one, which the user names now.
         return entered | {"to": "queue", "to_queue": "", "source_queue": request.POST["gone"]}, ""
     do = request.POST.get("do", "")
     if do == "own_queue":
-        # Other queues would get letters twice: try it again without them.
+        # Other queues would get messages twice: try it again without them.
         return entered | {"to": "own_queue"}, "try"
     return entered, do
 
 
 def _target(rights: Rights, entered: dict[str, Any]) -> Broker | None:
-    """Return the broker that letters go to, None where it is their own."""
+    """Return the broker that messages go to, None if it is their own."""
     if not entered["to_broker"].strip():
         return None
     return broker_or_404(rights, id_of(entered["to_broker"].strip()))
@@ -216,7 +216,7 @@ def _form(
     queue = find_queue(rights, broker.pk, entered["vhost"], entered["queue"], leases.now_ms())
     dead = queue is None or queue.detail.holds_letters
     if not dead and dry_run is None and entered["to"] == "own_queue":
-        # Messages that never died have no such queue.
+        # Messages that never failed have no such queue.
         entered = entered | {"to": "queue"}
     targets = places(rights)
     form.set_targets(broker, targets.brokers)
@@ -246,13 +246,13 @@ def _form(
 
 
 def _reads_at_once(entered: dict[str, Any], queue: VisibleQueue) -> bool:
-    """Tell whether the form begins with a dry run: where it has a target, and reading changes nothing."""
+    """Return whether the form begins with a dry run: where it has a target, and reading changes nothing."""
     named = entered["to"] != "exchange" and (entered["to"] != "queue" or bool(entered["to_queue"]))
     return named and (bool(entered["inbox"]) or queue.detail.type == "classic")
 
 
 def _reading_url(broker: Broker, form: ReplayForm, queue: VisibleQueue) -> str:
-    """Return the address that tells how far the dry run is."""
+    """Return the URL that tells how far the dry run is."""
     entered = form.initial
     of: dict[str, str | int] = {"vhost": entered["vhost"], "name": entered["queue"]}
     total = queue.figure("total")

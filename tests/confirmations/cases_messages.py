@@ -140,14 +140,6 @@ def removal_api(scene: Scene) -> Previewed:
     return shown, partial(scene.api.call, "DELETE", f"{path}&expected_messages={shown}")
 
 
-def purge_page(scene: Scene) -> Previewed:
-    scene.fixture("read")(scene.broker)
-    scene.fixture("tick")(scene.broker)
-    messages = Page.open(scene.client, f"/brokers/{scene.broker.pk}/queue/messages", vhost=scene.vhost, name=QUEUE)
-    page = messages.press("Purge…")
-    return number_after("Up to", page.text), press(page, f"Purge {QUEUE}", QUEUE)
-
-
 def purge_api(scene: Scene) -> Previewed:
     path = f"/brokers/{scene.broker.pk}/queues/{scene.vhost}/{QUEUE}/messages?confirm={QUEUE}"
     shown = preview_of(scene, "DELETE", f"{path}&dry_run=true")["messages"]
@@ -163,7 +155,6 @@ def preview_of(scene: Scene, method: str, path: str, body: Any = None) -> dict[s
 dead_letters_case = partial(Case, prepare=declare_work, add=dead_letter, slow=True)
 archive_case = partial(Case, add=archive, count=count_archived)
 CASES = [
-    Case("purge on the messages page", Destructive.OPERATION, purge_page, slow=True),
     Case("purge in the messages API", Destructive.OPERATION, purge_api),
     Case("purge MCP", Destructive.OPERATION, partial(mcp_tool, tool=purge_queue, words="Up to")),
     dead_letters_case("delete all dead letters", Destructive.DELETE_DEAD_LETTERS, partial(dry_run_page, to="nowhere")),

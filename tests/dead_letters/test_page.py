@@ -56,7 +56,7 @@ def test_it_lists_the_queues_with_letters_and_says_how_they_stand(shop: Broker) 
     assert "112 messages in 3 of 4 dead-letter queues. 1 queue is growing: orders.dlq +12/min" in said
     assert "With messages 3 All 4 Growing 1 Older than 7 days 1" in said
     assert "shop , quorum 100 +12 orders, parcels rejected +1 10 min" in said
-    assert "no queue" in said
+    assert "name match only" in said
     assert "> 8 d" in said
 
 
@@ -77,6 +77,7 @@ def test_a_row_offers_a_replay_only_in_vhosts_where_the_person_may(shop: Broker)
         ("show=old", ["old.graves"]),
         ("sort=-oldest", ["old.graves", "orders.dlq", "veiled.dead"]),
         ("sort=letters", ["veiled.dead", "old.graves", "orders.dlq"]),
+        ("vhost=secret", ["veiled.dead"]),
         ("show=old&page=9", ["old.graves"]),
     ],
 )
@@ -93,6 +94,12 @@ def test_it_tells_where_letters_get_lost(shop: Broker) -> None:
         "mail), which does not exist." in said
     )
     assert "veiled.work" in said
+
+
+def test_the_summary_and_lost_messages_follow_the_vhost(shop: Broker) -> None:
+    said = plain(page_of(make_user("v", Role.VIEWER), "/dead-letters?vhost=shop"))
+    assert "107 messages in 2 of 3 dead-letter queues." in said
+    assert "veiled" not in said
 
 
 def test_it_shows_nothing_of_a_vhost_that_the_person_does_not_see(shop: Broker) -> None:

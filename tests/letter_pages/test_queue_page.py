@@ -128,21 +128,14 @@ def test_who_may_not_look_still_sees_depth_and_plan(here: Broker, vhost: str, sh
     assert shop.count("dead") == 9
 
 
-def test_it_purges_only_with_the_name_typed(here: Broker, vhost: str, shop: Shop) -> None:
-    client = client_of(make_user("a", Role.ADMINISTRATOR))
-    mistyped = Page(client.get(address(here, vhost))).press("Purge…").press("Purge dead", typed="work")
-    assert (mistyped.status, shop.count("dead")) == (422, 9)
-    page = client.post(address(here, vhost), mistyped.fields("Purge dead") | {"typed": "dead"}, follow=True)
-    assert "This deleted 9 messages." in page.content.decode()
-    assert "This queue is empty" in page.content.decode()
-
-
 def test_nothing_leaves_a_queue_whose_replay_waits(here: Broker, vhost: str, shop: Shop) -> None:
     job = jobs.create("replay", title="dead", source=source_of(here.pk, vhost, "dead"), broker=here)
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    purge = Page(client.post(address(here, vhost), {"do": "purge"})).fields("Purge dead") | {"typed": "dead"}
-    for asked in (purge, {"do": "take"}):
-        answer = client.post(address(here, vhost), asked).content.decode()
+    purge = Page.open(client, f"/brokers/{here.pk}/operations/queue.purge", vhost=vhost, name="dead")
+    for answer in (
+        purge.press("Purge dead", typed="dead").text,
+        client.post(address(here, vhost), {"do": "take"}).content.decode(),
+    ):
         assert f"Replay {job.pk} is still using this queue." in answer
     assert shop.count("dead") == 9
 

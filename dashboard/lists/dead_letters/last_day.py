@@ -1,4 +1,4 @@
-"""A day of letters in dead-letter queues, for their sparklines.
+"""A day of messages in dead-letter queues, for their sparklines.
 
 To read a day of 50 queues among 10,000 takes ten times as long as the rest of the page. So a page is drawn from the
 cache, and its live frames read the rest: a queue's day once, and then what came since.
@@ -19,13 +19,13 @@ from dashboard.queries.queues.arrays import Floats
 STEP_MS = 900_000
 POINTS = 86_400_000 // STEP_MS + 1
 
-# By slot: the last step that was read, and letters in each step up to it.
+# By slot: the last step that was read, and messages in each step up to it.
 _cache: ByBroker[dict[int, tuple[int, Floats]]] = ByBroker(lambda _: {})
 _MOST_CACHED = 16_384
 
 
 def letters_of_day(broker_id: int, slots: Sequence[int], at_ms: int, now: Floats, *, read: bool) -> Floats:
-    """Return a row a queue: letters every quarter of an hour up to `at_ms`, NaN for *unknown*; `now` are the last.
+    """Return a row a queue: messages every quarter of an hour up to `at_ms`, NaN for *unknown*; `now` are the last.
 
     Without `read`, only the cache is used.
     """

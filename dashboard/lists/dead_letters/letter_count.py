@@ -12,7 +12,7 @@ _HOLDS_MS = 600_000
 
 
 def cached_letter_count(rights: Rights, broker_ids: Iterable[int], now_ms: int) -> float | None:
-    """Return the letters that the person may see, as this process last counted them; None where it did not lately."""
+    """Return the messages that the user may see, as this process last counted them; None if it did not lately."""
     letters = None
     for broker_id in broker_ids:
         at_ms, groups = analysed_last(broker_id)

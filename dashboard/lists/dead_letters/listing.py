@@ -27,7 +27,7 @@ from dashboard.lists.dead_letters.look_safety import looking
 from dashboard.lists.dead_letters.lost_letters import SHOWN, LosingQueues, lost
 from dashboard.lists.dead_letters.words import Wording
 from dashboard.lists.listing import Listing, Row
-from dashboard.lists.query import Chip, ListQuery, choice
+from dashboard.lists.query import Chip, ListQuery, choice, text
 from dashboard.lists.queue_line import QueueColumn, QueueLine, by_text, count, figure, lines_of, with_past
 from dashboard.lists.selection import Selection, in_order
 from dashboard.queries.figures import cell_of
@@ -54,6 +54,7 @@ class Show(StrEnum):
 class LettersQuery(ListQuery):
     """What is asked of the list of dead-letter queues."""
 
+    vhost: str = text("Exact vhost name.", "All vhosts")
     show: Show = choice(
         Show.LETTERS,
         "`letters`: queues that have messages; `growing`; `old`: the oldest message arrived over 7 days ago.",
@@ -110,7 +111,7 @@ def _lost_fields(group: LosingQueues) -> dict[str, Any]:
 
 
 def _growth(line: QueueLine) -> Cell:
-    """By how many letters a minute it grows: letters are whole, so are these."""
+    """By how many messages a minute it grows: messages are whole, so are these."""
     a_minute = line.figure("growth")
     if np.isnan(a_minute):
         return Cell(text=formats.UNKNOWN, unknown=line.why("growth"))
@@ -119,7 +120,7 @@ def _growth(line: QueueLine) -> Cell:
 
 
 def _oldest(line: QueueLine) -> Cell:
-    """How long ago the oldest letter came, and where that is known from."""
+    """How long ago the oldest message came, and where that is known from."""
     seconds, source = line.figure("time_lag"), line.figure("lag_source")
     if np.isnan(seconds):
         return Cell(text=formats.UNKNOWN, unknown=line.why("time_lag"))
@@ -213,7 +214,7 @@ class LetterRow(Row):
 
     @property
     def replay_url(self) -> str:
-        """The form that replays its letters; empty where no letter can be taken out."""
+        """The form that replays its messages; empty if no message can be taken out."""
         if self.detail.type == "stream" or self.detail.exclusive:
             return ""
         return replay_url(self.broker_id, self.vhost, self.name)
@@ -225,7 +226,7 @@ class LetterRow(Row):
 
     @property
     def sources(self) -> Wording:
-        """Whose letters come here."""
+        """Whose messages come here."""
         return words.sources(self.detail)
 
     @property
@@ -266,13 +267,14 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         return {"lost": [_lost_fields(group) for group in lost(rows_of(rights, all_facts).parts)]}
 
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
-        """Return the dead-letter queues of some brokers that the person sees, by topology or by name."""
+        """Return the dead-letter queues of some brokers that the user sees, by topology or by name."""
         parts = rows_of(rights, all_facts).parts
         dead = (part.visible[(part.traits.dead | part.traits.named)[part.visible]] for part in parts)
         return Rows(replace(part, visible=visible) for part, visible in zip(parts, dead, strict=True))
 
     def select(self, rows: Rows, query: LettersQuery) -> Selection:
-        flags = _flags(rows)
+        in_scope = _in_vhost(rows, query.vhost)
+        flags = {show: flag & in_scope for show, flag in _flags(rows).items()}
         kept = np.flatnonzero(flags[query.show])
         order = self.order_by(query.sort_key) or by_text("name")
         ties = (rows.part[kept], rows.text("vhost").codes[kept], rows.text("name").codes[kept])
@@ -283,7 +285,7 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         return lines_of(rows, chosen)
 
     def with_past(self, rows: Rows, lines: Sequence[QueueLine], *, live: bool) -> Sequence[QueueLine]:
-        """Add a day of letters of each."""
+        """Add a day of messages of each."""
 
         def days(part: BrokerPart, slots: NDArray[np.uint32], places: Indices) -> Floats:
             at_ms = part.snapshot.at_ms if part.snapshot else 0
@@ -309,13 +311,13 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         )
 
     def sentences(self, rows: Rows, selection: Selection, query: LettersQuery, broker: BrokerFacts | None) -> Cells:
-        """Say how many letters there are, and which queues grow."""
-        return sentences.cells(rows, selection.counts)
+        """Say how many messages there are, and which queues grow."""
+        return sentences.cells(rows, _in_vhost(rows, query.vhost), selection.counts)
 
     def beside(
         self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
     ) -> tuple[Mapping[str, Any], Cells]:
-        """Return the queues whose dead letters get lost, and the vhosts in which the person may replay."""
+        """Return the queues whose dead letters get lost, and the vhosts in which the user may replay."""
         parts = self.rows(rights, all_facts).parts
         places = {(part.broker_id, part.table.objects[row].vhost) for part in parts for row in part.visible.tolist()}
         groups = lost(rows_of(rights, all_facts).parts)
@@ -324,6 +326,11 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
             "more_lost": max(0, len(groups) - SHOWN),
             "may_replay": sorted(place for place in places if rights.can(Power.REPLAY, *place)),
         }, {}
+
+
+def _in_vhost(rows: Rows, vhost: str) -> Flags:
+    """Return which rows are in a vhost; all of them if `vhost` is empty."""
+    return rows.text("vhost").where(lambda name: vhost in {"", name})
 
 
 def _flags(rows: Rows) -> dict[Show, Flags]:

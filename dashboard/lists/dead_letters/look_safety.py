@@ -1,4 +1,4 @@
-"""What looking at the letters of a queue would do, as the list says it."""
+"""What looking at the messages of a queue would do, as the list says it."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from dashboard import formats
 from dashboard.cells import Cell
 from dashboard.queries.queues.arrays import BrokerPart
 
-# A look at a queue of this list is planned for so many letters.
+# A peek at a queue of this list is planned for so many messages.
 _WANTED = 500
 
 
 def looking(part: BrokerPart, name: str, detail: QueueDetail) -> Cell:
-    """Return the cell that tells it, by the queue's definition; its state is `critical` where letters could be lost."""
+    """Return the Peek cell, based on the queue's definition. It is `critical` if messages could be lost."""
     if detail.type is None:
         return Cell(text=formats.UNKNOWN, unknown="The queue type is unknown.")
     # Of a cluster with several versions the worst is assumed.

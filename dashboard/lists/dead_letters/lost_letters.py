@@ -1,4 +1,4 @@
-"""Queues whose dead letters never arrive, or get lost on the way: found from definitions, whatever has died yet."""
+"""Queues whose dead letters never arrive, or get lost on the way: found from definitions, whatever has failed yet."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class LosingQueues:
 
 
 def lost(parts: Iterable[BrokerPart]) -> tuple[LosingQueues, ...]:
-    """Return every group that the person sees some of, the largest first."""
+    """Return every group that the user sees some of, the largest first."""
     groups = []
     for part in parts:
         for group in _groups(part):
@@ -109,7 +109,7 @@ def _group_faults(traits: Traits) -> tuple[_Group, ...]:
 
 
 def _set_by(fault: Fault, detail: QueueDetail) -> str:
-    """Say where a queue's dead-letter exchange is set, so that a person knows what to change."""
+    """Say where a queue's dead-letter exchange is set, so that a user knows what to change."""
     if fault.code is Code.CYCLE:
         return ""
     if "x-dead-letter-exchange" in detail.arguments:

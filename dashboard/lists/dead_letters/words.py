@@ -1,4 +1,4 @@
-"""Sentences about dead letters: why messages died, where they come from, what is wrong. Pure."""
+"""Sentences about dead letters: why messages failed, where they come from, what is wrong. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _REASONS = {
     Reason.MAXLEN: ("queue full", "the queue is full"),
     Reason.DELIVERY_LIMIT: ("delivery limit", "they exceed the delivery limit"),
 }
-# Messages that are lost in a cycle, by the reason for which they died first.
+# Messages that are lost in a cycle, by the reason for which they failed first.
 _LOST = {
     Reason.REJECTED: "are rejected twice",
     Reason.EXPIRED: "expire",
@@ -39,7 +39,7 @@ class Wording:
 
 
 def reasons(possible: Sequence[Reason]) -> Wording:
-    """Say why letters of a queue can have died."""
+    """Say why messages of a queue can have failed."""
     if not possible:
         return Wording("", "")
     more = f" +{len(possible) - 1}" if len(possible) > 1 else ""
@@ -48,7 +48,7 @@ def reasons(possible: Sequence[Reason]) -> Wording:
 
 
 def sources(detail: QueueDetail) -> Wording:
-    """Say whose letters a queue gets."""
+    """Say whose messages a queue gets."""
     names, number = detail.dead_letters_of, detail.dead_letter_sources
     if names:
         first = ", ".join(names[:_SOURCES_NAMED])

@@ -1,1 +1,1 @@
-"""Letters as pages show them: those of a queue (`page`) and those in the inbox (`inbox`)."""
+"""Messages as pages show them: those of a queue (`page`) and those in the archive (`inbox`)."""

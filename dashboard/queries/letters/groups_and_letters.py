@@ -1,4 +1,4 @@
-"""What a look found, or what the inbox has of a queue: failure groups and the first letters, ready to be drawn."""
+"""What a peek found, or what the archive has of a queue: failure groups and the first letters, ready to be drawn."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from dashboard.charts.sparkline import sparkline
 from dashboard.queries.letters.letter import Event, LetterView, letter_view, moment
 from dashboard.queries.letters.own_text import own_texts
 
-# Letters that one page shows with all that they hold.
+# Messages that one page shows with all that they hold.
 SHOWN: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
 class FailureGroupRow:
-    """A failure group as a row. `share` of all letters in percent, `sample`: the number of a letter on this page.
+    """A failure group as a row. `share` of all messages in percent, `sample`: the number of a message on this page.
 
-    `more`: how many letters it has more than when the queue was read before, at `since`. `note`: what people say of it.
+    `more`: how many messages it has more than when the queue was read before, at `since`. `note`: what users say of it.
     """
 
     key: str
@@ -49,10 +49,10 @@ class FailureGroupRow:
 
 @dataclass(frozen=True, slots=True)
 class LettersPage:
-    """Groups and letters. `count` is of all that were wanted; `grouped`: how many of them have a group.
+    """Groups and messages. `count` is of all that were wanted; `grouped`: how many of them have a group.
 
-    `read`: how many were read to find them. With a `text`, wanted are those that hold it. `skipped`: letters of earlier
-    pages. `of_inbox`: they are in the inbox, not in the queue. `remembered`: the groups can have notes.
+    `read`: how many were read to find them. With a `text`, only matches are wanted. `skipped`: messages of earlier
+    pages. `of_inbox`: they are in the archive, not in the queue. `remembered`: the groups can have notes.
     """
 
     count: int
@@ -71,29 +71,29 @@ class LettersPage:
 
     @property
     def place(self) -> str:
-        """What the address of a replay needs beside the queue, so that it is of the letters in the inbox."""
+        """What the URL of a replay needs beside the queue, so that it is of the messages in the archive."""
         return "&inbox=1" if self.of_inbox else ""
 
     @property
     def shown(self) -> tuple[tuple[LetterView, int | None], ...]:
-        """The letters of this page, each with the number of the next."""
+        """The messages of this page, each with the number of the next."""
         return tuple(zip(self.letters, (*(letter.number for letter in self.letters[1:]), None), strict=False))
 
     @property
     def last(self) -> int:
-        """How many letters this page and those before it have shown."""
+        """How many messages this page and those before it have shown."""
         return self.skipped + len(self.letters)
 
     @property
     def earlier(self) -> int:
-        """How many letters are before the page that comes before this one."""
+        """How many messages are before the page that comes before this one."""
         return max(0, self.skipped - SHOWN)
 
 
 def found_by_look(
     scan: Scan, at: dt.datetime, which: WantedLetters, before: Mapping[str, FailureGroup] | None = None
 ) -> LettersPage:
-    """Return what a look found in a queue. `before`: what was known of its groups."""
+    """Return what a peek found in a queue. `before`: what was known of its groups."""
     letters = _with_own_texts(
         [
             letter_view(entry.position, entry.letter, entry.digest, _end(entry, at), inbox_id=entry.inbox_id)
@@ -119,7 +119,7 @@ def found_by_look(
 
 
 def found_in_inbox(letters: QuerySet[InboxLetter], at: dt.datetime, text: str = "") -> LettersPage:
-    """Return the groups of all these letters of the inbox, which were searched for a text, and the first letters."""
+    """Return the groups of all these messages of the archive, which were searched for a text, and the first letters."""
     tally, count = _inbox_groups(letters)
     rows = inbox_storage.batch(letters, SHOWN)
     drawn = _with_own_texts(
@@ -136,7 +136,7 @@ def _from_inbox(number: int, row: InboxLetter) -> LetterView:
 
 
 def _inbox_groups(letters: QuerySet[InboxLetter]) -> tuple[GroupTally, int]:
-    """Count letters by their failure groups. Bodies are read for one letter of each group alone."""
+    """Count messages by their failure groups. Bodies are read for one message of each group alone."""
     tally, count = GroupTally(), 0
 
     def load(pk: int) -> Group:
@@ -150,14 +150,14 @@ def _inbox_groups(letters: QuerySet[InboxLetter]) -> tuple[GroupTally, int]:
 
 
 def _with_own_texts(letters: Sequence[LetterView], bodies: Sequence[bytes]) -> tuple[LetterView, ...]:
-    """Let each letter begin with what tells it from the others."""
+    """Let each message begin with what tells it from the others."""
     return tuple(
         replace(letter, start=text or letter.start) for letter, text in zip(letters, own_texts(bodies), strict=True)
     )
 
 
 def letter_of(row: InboxLetter) -> Letter:
-    """Return a letter of the inbox as it came."""
+    """Return a message of the archive as it came."""
     return Letter(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
 
 
@@ -182,7 +182,7 @@ def _groups(groups: Sequence[LetterGroup], count: int, letters: Sequence[LetterV
 
 
 def _with_past(groups: Sequence[FailureGroupRow], before: Mapping[str, FailureGroup]) -> tuple[FailureGroupRow, ...]:
-    """Add how groups grew, and what people say of them; those that are silenced come last."""
+    """Add how groups grew, and what users say of them; those that are silenced come last."""
     since = moment(max((failure.read_ms for failure in before.values()), default=0) // 1000)
     rows = []
     for row in groups:

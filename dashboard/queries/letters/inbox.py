@@ -58,7 +58,7 @@ def inbox_queues(rights: Rights, broker_id: int | None = None, only_vhost: str =
 
 
 def inbox_count(rights: Rights) -> int:
-    """Count the letters of the inbox that a person knows of. One query."""
+    """Count the messages of the archive that a user knows of. One query."""
     counted = InboxLetter.objects.filter(place=Place.HERE).values_list("broker_id", "vhost").annotate(Count("id"))
     return sum(count for pk, vhost, count in counted.order_by() if rights.sees_vhost(pk, vhost))
 

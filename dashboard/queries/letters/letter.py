@@ -1,6 +1,6 @@
-"""One letter as a page shows it: its body, headers and properties, and the way that it took. Pure.
+"""One message as a page shows it: its body, headers and properties, and the way that it took. Pure.
 
-All of it is other people's text. It stays text: what is marked up here is escaped first.
+All of it is other users's text. It stays text: what is marked up here is escaped first.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dashboard import formats
 MOST_SHOWN: Final = 16_384
 _MOST_HEADER: Final = 2000
 _MOST_START: Final = 160
-# Letters up to this size can be downloaded from the page as it is; larger ones are asked for again. Bytes.
+# Messages up to this size can be downloaded from the page as it is; larger ones are asked for again. Bytes.
 _IN_PAGE: Final = 65_536
 # Forms take 2.5 MiB.
 _EDITABLE: Final = 1 << 20
@@ -55,7 +55,7 @@ _FORMS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One step of a letter's way. `at` is None where no header tells the time."""
+    """One step of a message's way. `at` is None if no header tells the time."""
 
     at: dt.datetime | None
     icon: str
@@ -77,12 +77,12 @@ class Header:
 
 @dataclass(frozen=True, slots=True)
 class LetterView:
-    """A letter to draw. `number` counts from 1 on this page, `digest` chooses it in a replay.
+    """A message to draw. `number` counts from 1 on this page, `digest` chooses it in a replay.
 
     `why` is the title without its details, `routing_key` the one that it was first published with, `start` the start of
     its body in one line.
 
-    `download` is the whole letter as a `data:` address, empty for a large one. `taken`: it is in the inbox. `editable`:
+    `download` is the whole message as a `data:` URL, empty for a large one. `editable`:
     its body is text that can be changed.
     """
 
@@ -113,7 +113,7 @@ class LetterView:
 def letter_view(
     number: int, letter: Letter, digest: str, end: Event, *, inbox_id: int | None = None, note: str = ""
 ) -> LetterView:
-    """Return a letter ready to be drawn. `end` is the last step of its way: how it came to this page."""
+    """Return a message ready to be drawn. `end` is the last step of its way: how it came to this page."""
     try:
         properties = decode(letter.properties)
     except CodecError:
@@ -155,7 +155,7 @@ def letter_view(
 
 
 def moment(time_s: int | None) -> dt.datetime | None:
-    """Return Unix seconds as a moment, None where they are none: headers can hold any number."""
+    """Return Unix seconds as a moment, None if they are none: headers can hold any number."""
     return dt.datetime.fromtimestamp(time_s, dt.UTC) if time_s and 0 < time_s < _LATEST else None
 
 
@@ -212,7 +212,7 @@ def _properties(properties: Properties) -> Iterator[tuple[str, str]]:
 
 
 def _value(value: Any) -> str:
-    """Return a header's value as text; members of tables and arrays without their types, to be read by people."""
+    """Return a header's value as text; members of tables and arrays without their types, to be read by users."""
     text = value if isinstance(value, str) else msgspec.json.encode(_plain(value)).decode()
     return text if len(text) <= _MOST_HEADER else f"{text[:_MOST_HEADER]}…"
 
@@ -236,7 +236,7 @@ def _download(letter: Letter) -> str:
 
 
 def letter_json(letter: Letter) -> bytes:
-    """Return the whole letter as a line of JSON, as `manage.py messages publish` reads it."""
+    """Return the whole message as a line of JSON, as `manage.py messages publish` reads it."""
     try:
         return msgspec.json.encode(to_json(letter)) + b"\n"
     except CodecError:

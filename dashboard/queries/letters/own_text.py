@@ -1,4 +1,4 @@
-"""What tells one letter of a list from the others: the fields of its body that differ. Pure."""
+"""What tells one message of a list from the others: the fields of its body that differ. Pure."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def own_texts(bodies: Sequence[bytes]) -> list[str]:
         for name, value in fields.items():
             values.setdefault(name, set()).add(value)
     telling = [name for name, distinct in values.items() if len(distinct) > 1]
-    # What differs in every letter names it best: an order's number before its currency.
+    # What differs in every message names it best: an order's number before its currency.
     telling.sort(key=lambda name: -len(values[name]))
     return [_line(fields, telling) for fields in read]
 

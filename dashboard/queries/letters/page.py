@@ -16,16 +16,16 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
 USUAL: Final = 500
-# More letters than this are not read at once by a page: the person waits for them.
+# More messages than this are not read at once by a page: the user waits for them.
 MOST: Final = 50_000
 _STEPS: Final = (100, USUAL, 2_000, 10_000)
 
 
 @dataclass(frozen=True, slots=True)
 class LookCallout:
-    """The callout above a queue's letters. `look_off` and `take_off`: why a button is disabled, empty where it works.
+    """The callout above a queue's messages. `look_off` and `take_off`: why a button is disabled, empty if it works.
 
-    `ready` is None where the broker didn't tell it. `counts`: choices of how many to read, with their words.
+    `ready` is None if the broker didn't tell it. `counts`: choices of how many to read, with their words.
     `stream`: reading can begin at any offset or time. `unasked`: the broker can't be asked, and the title says why.
     `held`: messages that its `consumers` hold, which can't be read. `harmless`: a peek needs no warning.
     """
@@ -57,7 +57,7 @@ class LookCallout:
 
     @property
     def can_look(self) -> bool:
-        """There are letters to look at, and nothing stands in the way."""
+        """There are messages to peek at, and nothing stands in the way."""
         return not self.look_off and self.ready != 0
 
     @property
@@ -67,7 +67,7 @@ class LookCallout:
 
     @property
     def letters(self) -> int:
-        """How many letters the buttons name."""
+        """How many messages the buttons name."""
         return self.wanted if self.ready is None else min(self.wanted, self.ready)
 
 
@@ -114,12 +114,12 @@ def of_plan(facts: QueueFacts, plan: WayToLook, queue: str, missing: str = "") -
 
 
 def wanted_of(text: str, usual: int = USUAL) -> int:
-    """Read how many letters are wanted; the usual number for what is none."""
+    """Read how many messages are wanted; the usual number for what is none."""
     return min(MOST, max(1, count_of(text, usual)))
 
 
 def count_of(text: str, otherwise: int = 0) -> int:
-    """Read a number of letters."""
+    """Read a number of messages."""
     digits = text.strip()
     return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 12 else otherwise
 

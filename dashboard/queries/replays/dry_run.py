@@ -20,7 +20,7 @@ _HEADERS_NAMED = 3
 
 
 class Way(msgspec.Struct, frozen=True):
-    """Letters that go through one exchange to the same queues. `more_keys`: keys that are not named."""
+    """Messages that go through one exchange to the same queues. `more_keys`: keys that are not named."""
 
     exchange: str
     keys: tuple[str, ...]
@@ -30,19 +30,19 @@ class Way(msgspec.Struct, frozen=True):
 
     @property
     def direct(self) -> str:
-        """The queue to which letters are sent without any other exchange, else empty."""
+        """The queue to which messages are sent without any other exchange, else empty."""
         return self.queues[0] if not self.exchange and len(self.queues) == 1 else ""
 
 
 class Stay(msgspec.Struct, frozen=True):
-    """Letters that would stay, and why."""
+    """Messages that would stay, and why."""
 
     reason: str
     count: int
 
 
 class Duplicates(msgspec.Struct, frozen=True):
-    """Letters that a queue would get a second time."""
+    """Messages that a queue would get a second time."""
 
     queue: str
     count: int
@@ -50,16 +50,16 @@ class Duplicates(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class StartButton:
-    """What the button that starts a replay says, empty where nothing can go, and the sentence before it."""
+    """What the button that starts a replay says, empty if nothing can go, and the sentence before it."""
 
     button: str
     sentence: str
 
 
 class DryRunSummary(msgspec.Struct, frozen=True):
-    """A dry run at `at_ms`. `go` and `stay` count letters among the `examined`; `others` go ways that are not named.
+    """A dry run at `at_ms`. `go` and `stay` count messages among the `examined`; `others` go ways that are not named.
 
-    `died_in`: the queues in which the letters died, as far as they are named; `gone`: those that are no longer there.
+    `died_in`: the first few source queues; `gone`: source queues that no longer exist.
     """
 
     at_ms: int
@@ -86,7 +86,7 @@ class DryRunSummary(msgspec.Struct, frozen=True):
 
     @property
     def read_all(self) -> bool:
-        """Tell whether every letter in the queue was read."""
+        """Return whether every message in the queue was read."""
         return 0 < self.examined >= self.total or self.total == 0
 
     @property
@@ -99,11 +99,11 @@ class DryRunSummary(msgspec.Struct, frozen=True):
 
     @property
     def queues(self) -> tuple[str, ...]:
-        """The queues that letters reach, as far as they are named."""
+        """The queues that messages reach, as far as they are named."""
         return tuple(dict.fromkeys(queue for way in self.ways for queue in way.queues))
 
     def without_places(self) -> DryRunSummary:
-        """Return it for somebody who may not see where the letters go: the counts alone."""
+        """Return it for somebody who may not see where the messages go: the counts alone."""
         stays = tuple(Stay("", stay.count) for stay in self.stays)
         return DryRunSummary(
             self.at_ms,
@@ -151,7 +151,7 @@ class DryRunSummary(msgspec.Struct, frozen=True):
 
 
 def summarize(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> DryRunSummary:
-    """Sum up a dry run. `first`: no others than so many letters at the head of the queue are wanted."""
+    """Sum up a dry run. `first`: no others than so many messages at the head of the queue are wanted."""
     together: defaultdict[tuple[str, tuple[str, ...]], dict[str, int]] = defaultdict(dict)
     for way in dry_run.go:
         together[way.exchange, way.queues][way.routing_key] = way.count
@@ -193,6 +193,6 @@ def counted(count: int) -> str:
 
 
 def stored_summary(progress: Mapping[str, Any]) -> DryRunSummary | None:
-    """Read the dry run that was kept with a job, None where there was none."""
+    """Read the dry run that was kept with a job, None if there was none."""
     stored = progress.get("dry_run")
     return None if stored is None else msgspec.convert(stored, DryRunSummary)

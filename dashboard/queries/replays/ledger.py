@@ -30,7 +30,7 @@ NAMES = {
     LetterOutcome.SENT_BEFORE: "sent_before",
 }
 BY_NAME = {name: outcome for outcome, name in NAMES.items()}
-# What was not confirmed, and what a person decided on.
+# What was not confirmed, and what a user decided on.
 NOT_CONFIRMED = tuple(
     outcome for outcome in NAMES if outcome not in {LetterOutcome.SENT, LetterOutcome.DELETED, LetterOutcome.FOUND}
 )
@@ -79,8 +79,8 @@ def letters(
 ) -> Iterator[Letter]:
     """Return lines from number `start` on, `count` of them or all; `outcomes` narrows them.
 
-    People who may not see the replay's target get them without names.
-    The outcomes (one byte a letter) are read first, to find the pages that must be opened.
+    Users who may not see the replay's target get them without names.
+    The outcomes (one byte a message) are read first, to find the pages that must be opened.
     """
     job_id = replay.job.pk
     chosen = bytes(outcomes)

@@ -1,4 +1,4 @@
-"""The chart of a replay's pace: letters a second over its whole run, as SVG. Pure."""
+"""The chart of a replay's pace: messages a second over its whole run, as SVG. Pure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class PaceChart:
 def pace_chart(
     values: Sequence[float], start_ms: int, end_ms: int, limit: float | None, zone: dt.tzinfo
 ) -> PaceChart | None:
-    """Draw letters a second, oldest first and evenly spaced; None where there is too little to draw."""
+    """Draw messages a second, oldest first and evenly spaced; None if there is too little to draw."""
     if len(values) < 2:
         return None
     top = _round_up(max(*values, limit or 0.0, 1.0))

@@ -24,7 +24,7 @@ from dashboard.queries.replays.visible_replays import Replay, may_send, may_stee
 from dashboard.queries.replays.words import OUTCOMES, Tile, remainder, state_words, story, tiles
 
 PAGE_SIZE = 25
-# Up to so many letters in doubt can be ticked one by one.
+# Up to so many messages in doubt can be selected one by one.
 _DECIDED_SINGLY = 20
 # Workers look for jobs twice a second while one is queued.
 _WORKER_MS = 7000
@@ -52,7 +52,7 @@ class LedgerRow:
 
     @property
     def tries(self) -> str:
-        """The number of the replay that this was for the letter."""
+        """The number of the replay that this was for the message."""
         return formats.count(self.letter.replays + 1)
 
     @property
@@ -65,8 +65,8 @@ class LedgerRow:
 class ReplayPage:
     """All that the page shows. `rows` are lines of the ledger, newest first: all, or with `open` the unconfirmed.
 
-    `doubts` are letters to decide on one by one, none where they are many. `no_worker`: it is queued, and no worker has
-    looked since. `may_steer`: the person may pause and cancel it; `may_send`: resume it, and send letters again.
+    `doubts` are messages to decide on individually, if there are few. `no_worker`: it is queued, and no worker has
+    looked since. `may_steer`: the user may pause and cancel it; `may_send`: resume it, and send messages again.
     """
 
     replay: Replay
@@ -103,30 +103,30 @@ class ReplayPage:
 
     @property
     def not_confirmed(self) -> int:
-        """Lines of letters that were not confirmed."""
+        """Lines of messages that were not confirmed."""
         return sum(self.progress.outcomes[outcome] for outcome in NOT_CONFIRMED)
 
     @property
     def source_url(self) -> str:
-        """The address of the letters that stayed behind, empty where their broker was removed."""
+        """The address of the messages that stayed behind, empty if their broker was removed."""
         replay = self.replay
         return letters_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
 
     @property
     def left(self) -> int:
-        """How many letters stayed in the queue when this replay ended, 0 where that isn't known."""
+        """How many messages stayed in the queue when this replay ended, 0 where that isn't known."""
         job = self.replay.job
         return 0 if job.is_live or self.replay.spec.inbox else self.replay.count("left")
 
     @property
     def target_url(self) -> str:
-        """The address of the queue that this replay fills, empty where there are several."""
+        """The address of the queue that this replay fills, empty if there are several."""
         place = self._target
         return "" if place is None else queue_url(*place)
 
     @property
     def reached_url(self) -> str:
-        """The address of the letters in the queue that this replay fills, empty where there are several."""
+        """The address of the messages in the queue that this replay fills, empty if there are several."""
         return "" if self._target is None else letters_url(*self._target)
 
     @property
@@ -175,7 +175,7 @@ class ReplayPage:
 def replay_page(
     rights: Rights, replay_id: int, zone: dt.tzinfo, now_ms: int, *, open_only: bool = False, number: int = 1
 ) -> ReplayPage | None:
-    """Return a replay's page, None where the person does not see it."""
+    """Return a replay's page, None if the user does not see it."""
     replay = visible_replay(rights, replay_id)
     if replay is None:
         return None
@@ -230,7 +230,7 @@ def _no_worker(replay: Replay, now_ms: int) -> bool:
 
 
 def _read(job_id: int) -> tuple[Counter[LetterOutcome], list[tuple[int, int, int]]]:
-    """Count a ledger's letters by outcome; return its pages with letters that arrived, as `stretches` wants them."""
+    """Count a ledger's messages by outcome; return its pages with messages that arrived, as `stretches` wants them."""
     outcomes: Counter[int] = Counter()
     arrived = []
     pages = LedgerPage.objects.filter(job_id=job_id).order_by("number")
@@ -244,7 +244,7 @@ def _read(job_id: int) -> tuple[Counter[LetterOutcome], list[tuple[int, int, int
 
 
 def _expected(replay: Replay, dry_run: DryRunSummary | None) -> int | None:
-    """Return how many letters a replay will take: of chosen ones only a dry run that read them all knows."""
+    """Return how many messages a replay will take: of chosen ones only a dry run that read them all knows."""
     if replay.spec.select.all:
         total = replay.job.counts.get("total", replay.job.progress.get("total"))
         return total if isinstance(total, int) else None

@@ -1,4 +1,4 @@
-"""What the lists of replays and letters are asked for, in addresses and subscriptions: untrusted. Pure."""
+"""What the lists of replays and messages are asked for, in addresses and subscriptions: untrusted. Pure."""
 
 from __future__ import annotations
 

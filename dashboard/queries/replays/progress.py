@@ -1,4 +1,4 @@
-"""How far a replay is: its letters by what became of them, how many are still to come, and how fast they go. Pure."""
+"""How far a replay is: its messages by what became of them, how many are still to come, and how fast they go. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ STEPS = 60
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
-    """Letters that were confirmed together, and the time that they took. Unix milliseconds."""
+    """Messages that were confirmed together, and the time that they took. Unix milliseconds."""
 
     begin_ms: float
     end_ms: float
@@ -31,7 +31,7 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """A replay's letters. `expected` is how many it will take, None where only reading them tells."""
+    """A replay's messages. `expected` is how many it will take, None if only reading them tells."""
 
     state: str
     outcomes: Counter[LetterOutcome]
@@ -40,33 +40,33 @@ class Progress:
 
     @property
     def confirmed(self) -> int:
-        """Letters that arrived, or were deleted as asked."""
+        """Messages that arrived, or were deleted as asked."""
         done = LetterOutcome.SENT, LetterOutcome.SENT_AGAIN, LetterOutcome.FOUND, LetterOutcome.DELETED
         return sum(self.outcomes[outcome] for outcome in done)
 
     @property
     def in_doubt(self) -> int:
-        """Letters that a person has to decide on."""
+        """Messages that a user has to decide on."""
         return self.outcomes[LetterOutcome.DOUBT]
 
     @property
     def not_delivered(self) -> int:
-        """Letters that no queue took, or that the broker refused."""
+        """Messages that no queue took, or that the broker refused."""
         return self.outcomes[LetterOutcome.UNROUTABLE] + self.outcomes[LetterOutcome.REFUSED]
 
     @property
     def held(self) -> int:
-        """Letters that were not sent."""
+        """Messages that were not sent."""
         return self.outcomes[LetterOutcome.HELD]
 
     @property
     def taken(self) -> int:
-        """Letters that have an outcome."""
+        """Messages that have an outcome."""
         return self.outcomes.total() - self.outcomes[LetterOutcome.INTENT]
 
     @property
     def waiting(self) -> int | None:
-        """Letters that have none yet, None where nobody knows how many there are.
+        """Messages that have none yet, None if nobody knows how many there are.
 
         What a replay that is done has not met was taken out of the queue by others, or has expired.
         """
@@ -102,7 +102,7 @@ class Progress:
         return segments
 
     def says(self) -> str:
-        """Say how many letters are done, and how long the rest takes."""
+        """Say how many messages are done, and how long the rest takes."""
         if self.expected is None:
             sentence = f"{counted(self.taken)} so far" if self.state in LIVE else counted(self.taken)
         else:
@@ -116,10 +116,10 @@ class Progress:
 
 
 def stretches(pages: Sequence[tuple[int, int, int]], limit: float | None) -> list[Stretch]:
-    """Return when the letters of each page were sent, oldest first.
+    """Return when the messages of each page were sent, oldest first.
 
-    `pages` has when each was written and settled, and how many of its letters arrived. A page took the time since the
-    one before it. With a limit, in letters a second, the time in which so many may be sent: a replay that had to wait
+    `pages` has when each was written and settled, and how many of its messages arrived. A page took the time since the
+    one before it. With a limit, in messages a second, the time in which so many may be sent: a replay that had to wait
     for its broker sends what it may in one go.
     """
     newest_first: list[Stretch] = []
@@ -137,7 +137,7 @@ def stretches(pages: Sequence[tuple[int, int, int]], limit: float | None) -> lis
 
 
 def pace(sent: Sequence[Stretch], now_ms: int) -> float:
-    """Return how many letters a second were confirmed lately: since the last break, if there was one."""
+    """Return how many messages a second were confirmed lately: since the last break, if there was one."""
     if not sent:
         return 0.0
     end_ms = begin_ms = sent[-1].end_ms
@@ -151,7 +151,7 @@ def pace(sent: Sequence[Stretch], now_ms: int) -> float:
 
 
 def paces(sent: Sequence[Stretch], start_ms: int, end_ms: int, *, ended: bool) -> list[float]:
-    """Return letters a second over a span, in steps of one length, a second at least.
+    """Return messages a second over a span, in steps of one length, a second at least.
 
     The last step of a replay that runs is left out until it is over.
     """

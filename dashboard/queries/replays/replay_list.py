@@ -21,7 +21,7 @@ _STATES: dict[Show, tuple[str, ...]] = {Show.ALL: (), Show.LIVE: LIVE, Show.FAIL
 
 @dataclass(frozen=True, slots=True)
 class ReplayRow:
-    """One replay of the list. `needs` names counts that want a person's eye."""
+    """One replay of the list. `needs` names counts that want a user's eye."""
 
     replay: Replay
     needs: tuple[tuple[str, str], ...]
@@ -29,7 +29,7 @@ class ReplayRow:
 
     @property
     def sent(self) -> str:
-        """How many letters arrived, of how many."""
+        """How many messages arrived, of how many."""
         total, sent = self.replay.job.counts.get("total"), formats.count(self.replay.count("sent"))
         return f"{sent} of {formats.count(total)}" if isinstance(total, int) and self.replay.spec.select.all else sent
 
@@ -41,7 +41,7 @@ class ReplayRow:
 
 @dataclass(frozen=True, slots=True)
 class ReplayList:
-    """All that the page shows. `some`: there is a replay that the person sees, listed or not."""
+    """All that the page shows. `some`: there is a replay that the user sees, listed or not."""
 
     show: Show
     rows: tuple[ReplayRow, ...]

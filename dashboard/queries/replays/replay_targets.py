@@ -1,4 +1,4 @@
-"""Where a person may send letters to: brokers, and the vhosts and queues that are known of them."""
+"""Where a user may send messages to: brokers, and the vhosts and queues that are known of them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Places:
 
 
 def places(rights: Rights) -> Places:
-    """Return the places that a person may replay letters to. Two queries."""
+    """Return the places that a user may replay messages to. Two queries."""
     able = {scope.broker_id for scope in rights.scopes if scope.has(Power.REPLAY)}
     rows = Broker.objects.order_by("name").values_list("id", "name", "production")
     brokers = [

@@ -1,4 +1,4 @@
-"""Which replays a person sees: those of letters from vhosts that they see."""
+"""Which replays a user sees: those of messages from vhosts that they see."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _ADDRESS = re.compile(r"(?<!\S)(\[[0-9a-f:.]+\]|[\w.-]+):[0-9]{2,5}(?=[:.,;]?(\s
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """A replay as one person sees it.
+    """A replay as one user sees it.
 
-    `target` is the broker that letters go to, None where it was removed. `hides_target`: they may not see that place.
+    `target` is the broker that messages go to, None if it was removed. `hides_target`: they may not see that place.
     `hides_nodes`: nor the addresses of nodes, since they see only some vhosts.
     """
 
@@ -36,7 +36,7 @@ class Replay:
 
     @property
     def broker_name(self) -> str:
-        """The name of the letters' broker."""
+        """The name of the messages' broker."""
         return self.job.broker.name if self.job.broker else "a removed broker"
 
     @property
@@ -46,12 +46,12 @@ class Replay:
 
     @property
     def target_vhost(self) -> str:
-        """The vhost that letters go to."""
+        """The vhost that messages go to."""
         return self.spec.vhost if self.spec.target.vhost is None else self.spec.target.vhost
 
     @property
     def goes_to(self) -> str:
-        """Say where the letters go: to which queues, where a dry run found few."""
+        """Say where the messages go: to which queues, where a dry run found few."""
         if self.hides_target:
             return "a target you can't access"
         if not self.spec.target.publishes:
@@ -63,19 +63,19 @@ class Replay:
 
     @property
     def reached(self) -> tuple[str, ...]:
-        """The queues that its letters reach, as far as the target or a dry run names them."""
+        """The queues that its messages reach, as far as the target or a dry run names them."""
         target = self.spec.target
         return (target.queue,) if target.kind == "queue" else self.dry_run.queues if self.dry_run else ()
 
     @property
     def dry_run(self) -> DryRunSummary | None:
-        """What a dry run said before it was started, None where there was none."""
+        """What a dry run said before it was started, None if there was none."""
         dry_run = stored_summary(self.job.progress)
         return dry_run.without_places() if dry_run and self.hides_target else dry_run
 
     @property
     def waits_for(self) -> str:
-        """Say why it doesn't move, empty where it does or has ended."""
+        """Say why it doesn't move, empty if it does or has ended."""
         return (
             self._censored(str(self.job.progress.get("waits_for") or "")) if self.job.state == JobState.RUNNING else ""
         )
@@ -113,7 +113,7 @@ def ids_seen(rights: Rights, *, states: Iterable[str] = (), broker_id: int | Non
 
 
 def under_way(rights: Rights) -> str:
-    """Say how many replays have not ended, as far as the person sees them; empty for none. One query."""
+    """Say how many replays have not ended, as far as the user sees them; empty for none. One query."""
     rows = Job.objects.filter(kind=REPLAY, state__in=LIVE).values_list("state", "broker_id", "params__vhost")
     states = Counter(state for state, broker_id, vhost in rows if _sees(rights, broker_id, str(vhost)))
     running = states[JobState.RUNNING] + states[JobState.QUEUED]
@@ -130,7 +130,7 @@ def replays(rights: Rights, ids: Iterable[int]) -> list[Replay]:
 
 
 def visible_replay(rights: Rights, job_id: int) -> Replay | None:
-    """Return one replay, None where the person does not see it or it is not there."""
+    """Return one replay, None if the user does not see it or it is not there."""
     job = Job.objects.select_related("broker").filter(pk=job_id, kind=REPLAY).first()
     if job is None or not _sees(rights, job.broker_id, str(job.params.get("vhost"))):
         return None
@@ -138,12 +138,12 @@ def visible_replay(rights: Rights, job_id: int) -> Replay | None:
 
 
 def may_steer(rights: Rights, replay: Replay) -> bool:
-    """Tell whether a person may pause and cancel a replay."""
+    """Return whether a user may pause and cancel a replay."""
     return rights.can(Power.REPLAY, replay.job.broker_id, replay.spec.vhost)
 
 
 def may_send(rights: Rights, replay: Replay) -> bool:
-    """Tell whether a person may also let it go on, and send letters again: that takes the power at the target too."""
+    """Return whether a user may also let it go on, and send messages again: that takes the power at the target too."""
     target = (None, None) if replay.target is None else (replay.target.pk, replay.target_vhost)
     return may_steer(rights, replay) and rights.can(Power.REPLAY, *target)
 

@@ -22,7 +22,7 @@ STATES = {
     JobState.FAILED: ("Failed", "critical", "critical"),
     JobState.CANCELLED: ("Canceled", "idle", "idle"),
 }
-# Words, icons and tones of what became of a letter.
+# Words, icons and tones of what became of a message.
 OUTCOMES = {
     LetterOutcome.INTENT: ("Sending", "running", "notice"),
     LetterOutcome.SENT: ("Confirmed", "ok", "ok"),
@@ -66,7 +66,7 @@ def state_words(replay: Replay) -> tuple[str, str, str]:
 
 
 def story(replay: Replay, now_ms: int) -> str:
-    """Say who started it and when, how long it ran, and where letters go."""
+    """Say who started it and when, how long it ran, and where messages go."""
     job = replay.job
     by_whom = f" by {job.by_whom}" if job.by_whom else ""
     begun = f"Started{by_whom} at {formats.clock(job.created_ms, now_ms=now_ms)}"
