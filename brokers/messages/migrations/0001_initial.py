@@ -5,82 +5,52 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):
+
     initial = True
 
     dependencies = [
-        ("jobs", "0001_initial"),
-        ("registry", "0003_acting_user_and_amqp"),
+        ('jobs', '0001_initial'),
+        ('registry', '0003_acting_user_and_amqp'),
     ]
 
     operations = [
         migrations.CreateModel(
-            name="InboxLetter",
+            name='InboxLetter',
             fields=[
-                ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
-                ("vhost", models.CharField(max_length=1020)),
-                ("queue", models.CharField(max_length=1020)),
-                ("taken_ms", models.BigIntegerField()),
-                ("taken_by", models.CharField(blank=True, default="", max_length=150)),
-                ("exchange", models.BinaryField()),
-                ("routing_key", models.BinaryField()),
-                ("properties", models.BinaryField()),
-                ("body", models.BinaryField()),
-                ("size", models.PositiveIntegerField()),
-                ("digest", models.BinaryField()),
-                ("group_key", models.CharField(blank=True, default="", max_length=64)),
-                (
-                    "place",
-                    models.CharField(
-                        choices=[
-                            ("here", "Archived"),
-                            ("leaving", "Being sent"),
-                            ("replayed", "Replayed"),
-                            ("put_back", "Put back"),
-                            ("discarded", "Deleted"),
-                        ],
-                        default="here",
-                        max_length=10,
-                    ),
-                ),
-                ("note", models.TextField(blank=True, default="")),
-                (
-                    "broker",
-                    models.ForeignKey(
-                        on_delete=django.db.models.deletion.CASCADE, related_name="inbox", to="registry.broker"
-                    ),
-                ),
-                (
-                    "job",
-                    models.ForeignKey(
-                        null=True, on_delete=django.db.models.deletion.SET_NULL, related_name="inbox", to="jobs.job"
-                    ),
-                ),
+                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
+                ('vhost', models.CharField(max_length=1020)),
+                ('queue', models.CharField(max_length=1020)),
+                ('taken_ms', models.BigIntegerField()),
+                ('taken_by', models.CharField(blank=True, default='', max_length=150)),
+                ('exchange', models.BinaryField()),
+                ('routing_key', models.BinaryField()),
+                ('properties', models.BinaryField()),
+                ('body', models.BinaryField()),
+                ('size', models.PositiveIntegerField()),
+                ('digest', models.BinaryField()),
+                ('group_key', models.CharField(blank=True, default='', max_length=64)),
+                ('place', models.CharField(choices=[('here', 'Archived'), ('leaving', 'Being sent'), ('replayed', 'Replayed'), ('put_back', 'Put back'), ('discarded', 'Deleted')], default='here', max_length=10)),
+                ('note', models.TextField(blank=True, default='')),
+                ('broker', models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, related_name='inbox', to='registry.broker')),
+                ('job', models.ForeignKey(null=True, on_delete=django.db.models.deletion.SET_NULL, related_name='inbox', to='jobs.job')),
             ],
             options={
-                "indexes": [
-                    models.Index(fields=["broker", "vhost", "queue", "place", "id"], name="inbox_queue"),
-                    models.Index(fields=["place", "broker"], name="inbox_place"),
-                ],
+                'indexes': [models.Index(fields=['broker', 'vhost', 'queue', 'place', 'id'], name='inbox_queue'), models.Index(fields=['place', 'broker'], name='inbox_place')],
             },
         ),
         migrations.CreateModel(
-            name="LedgerPage",
+            name='LedgerPage',
             fields=[
-                ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
-                ("number", models.PositiveIntegerField()),
-                ("written_ms", models.BigIntegerField()),
-                ("settled_ms", models.BigIntegerField(null=True)),
-                ("entries", models.BinaryField()),
-                ("outcomes", models.BinaryField()),
-                (
-                    "job",
-                    models.ForeignKey(
-                        on_delete=django.db.models.deletion.CASCADE, related_name="ledger", to="jobs.job"
-                    ),
-                ),
+                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
+                ('number', models.PositiveIntegerField()),
+                ('written_ms', models.BigIntegerField()),
+                ('settled_ms', models.BigIntegerField(null=True)),
+                ('entries', models.BinaryField()),
+                ('outcomes', models.BinaryField()),
+                ('job', models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, related_name='ledger', to='jobs.job')),
             ],
             options={
-                "constraints": [models.UniqueConstraint(fields=("job", "number"), name="ledger_page")],
+                'constraints': [models.UniqueConstraint(fields=('job', 'number'), name='ledger_page')],
             },
         ),
     ]
