@@ -51,7 +51,7 @@ _NOTES: Final = {
     Note.EXPIRES: "Messages in this queue expire after {expires}, even while Warren is holding them.",
     Note.DELAYED: "The queue uses delayed retry, so requeued messages come back after a delay, behind other messages.",
     Note.AT_LIMIT_TAKEN: "Any message found to be at its delivery limit is archived instead of requeued.",
-    Note.FEWER: "This method reads at most {letters} messages.",
+    Note.FEWER: "This method reads at most {count} messages.",
 }
 _WHY: Final = {
     WhyTaken.OVER_LIMIT: (
@@ -84,7 +84,7 @@ def words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
         "state": facts.state,
         "broker": _broker(facts),
         "expires": _duration(facts.expires_ms or 0),
-        "letters": f"{plan.letters:,}",
+        "count": f"{plan.letters:,}",
     }
     if plan.refusal is not None:
         title, detail = (text.format(**values) for text in _REFUSALS[plan.refusal])

@@ -22,7 +22,7 @@ MOST_A_SECOND = 1_000_000
 RATE_SENTENCE = "The rate must be more than 0 and at most 1,000,000 messages per second."
 LONGEST_NAME = 255
 LONGEST_TEXT = 10_000  # of the text filter
-TOO_LONG = f"RabbitMQ limits names and routing keys to {LONGEST_NAME} bytes."
+TOO_LONG = f"Names and routing keys are limited to {LONGEST_NAME} bytes."
 # Replies of AMQP.
 _NOT_FOUND = 404
 _NOT_ALLOWED = 530

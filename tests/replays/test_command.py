@@ -70,7 +70,7 @@ def test_it_fails_where_letters_were_not_delivered(watched_broker, vhost, shop, 
     shop.die([b"a"])
     status, counts, said = run("shop", vhost, "dead", "--to-exchange", "orders", "--key", "nobody")
     assert (status, counts) == (1, COUNTS | {"unroutable": 1, "left": 1})
-    assert "1 letter not delivered: no queue took them" in said
+    assert "1 message not delivered: no queue took them" in said
 
 
 def test_a_dry_run_sends_nothing(watched_broker, vhost, shop, run):

@@ -57,7 +57,7 @@ class LettersQuery(ListQuery):
     vhost: str = text("Exact vhost name.", "All vhosts")
     show: Show = choice(
         Show.LETTERS,
-        "`letters`: queues that have messages; `growing`; `old`: the oldest message arrived over 7 days ago.",
+        "By default, queues that have messages. `old`: the oldest message arrived over 7 days ago.",
         Chip(Show.LETTERS, "With messages"),
         Chip(Show.ALL, "All", "Queues that receive dead letters, or are named like a dead-letter queue"),
         Chip(Show.GROWING, "Growing", "More messages than a minute ago"),
