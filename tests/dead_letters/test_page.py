@@ -183,7 +183,7 @@ def test_the_day_of_a_queue_is_read_once_and_then_what_came_since(
     [
         ("4.3.6", QueueDetail(type="classic"), "Safe to peek"),
         ("4.3.6", QueueDetail(type="quorum", dead_letter_reasons=("delivery_limit",)), "Peek could destroy"),
-        ("4.0.5", QueueDetail(type="quorum", dead_letter_reasons=("rejected",)), "20 looks left"),
+        ("4.0.5", QueueDetail(type="quorum", dead_letter_reasons=("rejected",)), "20 peeks left"),
         ("3.10.8", QueueDetail(type="quorum", arguments={"x-delivery-limit": -1}), "Peek would destroy"),
         ("4.3.6", QueueDetail(type="stream"), "Safe to peek"),
         ("4.3.6", QueueDetail(), "—"),

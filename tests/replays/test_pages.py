@@ -77,7 +77,7 @@ def test_queues_that_would_get_duplicates_are_left_out_with_one_click(watched_br
     address = f"/brokers/{watched_broker.pk}/replay"
     asked = {"vhost": vhost, "queue": "dead", "to": "origin"}
     twice = words(admin.post(address, asked | {"do": "try"}))
-    assert "audit gets 2 duplicates" in twice
+    assert "audit will get 2 duplicates" in twice
     assert "Send only to work" in twice
     once = admin.post(address, asked | {"do": "own_queue"})
     assert "2 will be sent to queue work" in words(once)
