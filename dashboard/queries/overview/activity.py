@@ -7,10 +7,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
+from dashboard.accounts import trail
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.queries.activity import Activity, recent_activity
-from dashboard.queries.activity.labels import READ_ONLY
 from dashboard.queries.overview.timeline import Day, TimelineEvent
 
 SHOWN = 5
@@ -40,7 +40,7 @@ def activity_runs(rights: Rights, broker_id: int | None, vhost: str, days: Seque
 
 def activity_version(broker_ids: Collection[int], vhost: str) -> list[tuple[int, str]]:
     """Return a value that changes with the activity. Live views are shared, so it can't depend on the user."""
-    entries = AuditEntry.objects.filter(broker_id__in=broker_ids).exclude(action__in=READ_ONLY)
+    entries = AuditEntry.objects.filter(broker_id__in=broker_ids).exclude(trail.NO_CHANGE)
     entries = entries.filter(vhost=vhost) if vhost else entries
     return list(entries.order_by("-id").values_list("id", "outcome")[:SHOWN])
 
