@@ -10,8 +10,8 @@ from brokers.series.rates import GAP_CADENCES
 
 ERROR_KIND = "clock"
 REMEDY = (
-    "If the clock is wrong now, correct it. If it was wrong before, wait until that time, or run the command "
-    "drop_future_history: it deletes the history that lies in the future, and polling goes on."
+    "If the clock is wrong now, correct it. If it was wrong before, wait until it catches up, or run the "
+    "drop_future_history command to delete the future-dated history and resume polling."
 )
 
 
@@ -23,8 +23,8 @@ def reason_to_wait(state: PollState, now_ms: int, cadence_ms: int) -> str:
     if now_ms > newest_ms + gap_ms:
         return ""
     return (
-        f"Polling waits, because Warren’s clock was set back: it says {utc(now_ms)}, and the newest stored figures "
-        f"are of {utc(newest_ms)}."
+        f"Polling is on hold because Warren’s clock was set back. The clock shows {utc(now_ms)}, but the latest "
+        f"stored data is from {utc(newest_ms)}."
     )
 
 

@@ -26,8 +26,8 @@ logger = logging.getLogger(__name__)
 # SQLite writes what changes into its log first, also where it overwrites free pages: below this nothing goes any more.
 LOG_BYTES = 8 * 2**20
 _LOOKED_FOR_S = 1.0
-ON_SERVER = "The disk of the database's server is full"
-REMEDY = "Free space there, or keep less history; polling goes on by itself."
+ON_SERVER = "The database server's disk is full"
+REMEDY = "Free up disk space or shorten the retention. Polling will resume automatically."
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,8 @@ class DiskRoom:
         if not self.short:
             return ""
         return (
-            f"Polling is stopped: the disk of {self.folder} is nearly full ({_megabytes(self.free or 0)} free; "
-            f"{_megabytes(max(self.least, LOG_BYTES))} are left for what frees room)."
+            f"Polling has stopped because the disk for {self.folder} is nearly full "
+            f"({_megabytes(self.free or 0)} free; {_megabytes(max(self.least, LOG_BYTES))} is reserved for cleanup)."
         )
 
 
@@ -90,10 +90,10 @@ def unstored(broker_id: int, token: str, error: DatabaseError, now_ms: int) -> N
         return
     forget()
     try:
-        sentence = f"{ON_SERVER}: what the broker answered could not be stored."
+        sentence = f"{ON_SERVER}, so the latest metrics could not be stored."
         release_unstored(broker_id, token, now_ms, "storage", sentence, REMEDY)
     except DatabaseError as again:
-        logger.error("Broker %s: nor can that be written down: %s", broker_id, again)
+        logger.error("Broker %s: the storage error could not be recorded either: %s", broker_id, again)
 
 
 def _look() -> DiskRoom:
@@ -103,7 +103,7 @@ def _look() -> DiskRoom:
     try:
         stats = os.statvfs(folder)
     except OSError as error:
-        logger.warning("How much room %s has can't be told: %s", folder, error)
+        logger.warning("Could not determine the free space in %s: %s", folder, error)
         return DiskRoom()
     free, least = stats.f_bavail * stats.f_frsize, settings.WARREN_LEAST_ROOM_MB * 2**20
     if free >= least:

@@ -127,7 +127,7 @@ def store_failure(tick: PollContext, failure: Failure) -> PollOutcome:
     remedy, later = failure.remedy, {}
     if wait_ms > every_ms:
         later = {"next_due_ms": tick.began_ms + wait_ms}
-        remedy = f"{remedy} Warren waits {wait_ms // 1000} s between two tries.".lstrip()
+        remedy = f"{remedy} Warren retries every {wait_ms // 1000} s.".lstrip()
     unasked = _unasked(tick)
     # What it did while nobody asked is unknown: that it is unreachable is told anew.
     before = 0 if unasked else state.failures

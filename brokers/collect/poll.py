@@ -82,10 +82,10 @@ def guarded(broker_id: int, token: str) -> PollOutcome:
         unstored(broker_id, token, error, now_ms())
         return PollOutcome.LOST
     except Exception as error:
-        logger.exception("Broker %s: the poll failed by a fault in Warren", broker_id)
+        logger.exception("Broker %s: the poll failed with an internal error", broker_id)
         broker = Broker.objects.select_related("poll_state").filter(id=broker_id).first()
         if broker is None:
             return PollOutcome.LOST
         tick = PollContext(broker, token, now_ms(), time.thread_time())
-        sentence = f"A fault in Warren ended the poll of {broker.name} ({type(error).__name__})."
-        return store_failure(tick, Failure("fault", sentence, "The worker's log has the details."))
+        sentence = f"Polling {broker.name} failed with an internal error ({type(error).__name__})."
+        return store_failure(tick, Failure("fault", sentence, "Check the worker's log for details."))

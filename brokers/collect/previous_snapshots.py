@@ -56,5 +56,5 @@ def _load(broker_id: int, snapshot_id: int | None) -> Frame | None:
     try:
         return store.load(snapshot_id)
     except CorruptSnapshotError:
-        logger.warning("Snapshot %s of broker %s can't be read: counters start anew", snapshot_id, broker_id)
+        logger.warning("Snapshot %s of broker %s is unreadable, so counters restart", snapshot_id, broker_id)
         return None

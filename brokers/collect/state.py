@@ -76,8 +76,8 @@ def decide(facts: PollFacts, now_ms: int) -> BrokerState:
         return BrokerState(
             Condition.PAUSED,
             facts.last_tick_ms,
-            f"Polling of {facts.name} is paused: nothing is asked of it.",
-            "Resume it in the settings.",
+            f"Polling is paused for {facts.name}.",
+            "Resume polling in Settings › Brokers.",
         )
     last_ms = facts.created_ms if facts.last_tick_ms is None else facts.last_tick_ms
     waited_ms = now_ms - last_ms
@@ -87,18 +87,14 @@ def decide(facts: PollFacts, now_ms: int) -> BrokerState:
     stopped = (facts.no_room or _stopped(waited_ms)) if overdue else ""
     remedy = ""
     if overdue:
-        remedy = (
-            REMEDY
-            if full
-            else "Look whether worker and beat run (the command up starts both), and what their log says."
-        )
+        remedy = REMEDY if full else "Check that the collector is running (the up command starts it) and read its log."
     if facts.last_tick_ms is None:
-        return BrokerState(Condition.NEW, None, stopped or "No poll has ended yet.", remedy, overdue, full)
+        return BrokerState(Condition.NEW, None, stopped or "Waiting for the first poll.", remedy, overdue, full)
     if facts.failures >= UNREACHABLE_FAILURES:
         return BrokerState(
             Condition.UNREACHABLE,
             facts.failing_since_ms,
-            f"{stopped} Before that: {facts.error_sentence}" if overdue else facts.error_sentence,
+            f"{stopped} Last error: {facts.error_sentence}" if overdue else facts.error_sentence,
             remedy or facts.error_remedy,
             overdue,
             full,
@@ -111,7 +107,7 @@ def decide(facts: PollFacts, now_ms: int) -> BrokerState:
         return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_sentence, facts.error_remedy, ours, full)
     if facts.last_ok_ms is not None and figures_are_late(facts.last_ok_ms, facts.cadence_ms, now_ms):
         return BrokerState(
-            Condition.LATE, facts.last_tick_ms, f"{facts.name} has not answered a poll for {_seconds(waited_ms)}."
+            Condition.LATE, facts.last_tick_ms, f"{facts.name} has not responded for {_seconds(waited_ms)}."
         )
     return BrokerState(Condition.LIVE, facts.last_ok_ms)
 
@@ -147,7 +143,7 @@ def facts_of(broker: Broker) -> PollFacts:
 
 
 def _stopped(waited_ms: int) -> str:
-    return f"No poll has ended for {_seconds(waited_ms)}: the collector does not run, or its machine is too busy."
+    return f"No poll has finished for {_seconds(waited_ms)}. The collector is stopped or overloaded."
 
 
 def _seconds(span_ms: int) -> str:

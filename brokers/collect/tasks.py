@@ -31,7 +31,7 @@ def dispatch() -> int:
         return _send_due(now_ms())
     except OperationalError as error:
         # A connection was cut, or the database is away. Half a second later it is asked again.
-        logger.warning("Nothing was polled just now, since the database failed: %s", error)
+        logger.warning("Skipped polling because of a database error: %s", error)
         return 0
 
 

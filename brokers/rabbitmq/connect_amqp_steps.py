@@ -32,8 +32,8 @@ _VHOSTS_S = 6.0
 _RESOLVE_S = 3.0
 # What to do about failures that `failures` explains for the management API.
 _REMEDIES = {
-    ErrorKind.REFUSED: "Check the AMQP URL: the port is 5672 unless it was changed, 5671 with TLS.",
-    ErrorKind.TLS_NOT_SPOKEN: "Enter the URL with amqp://, or the port of the TLS listener (5671).",
+    ErrorKind.REFUSED: "Check the AMQP URL. The default port is 5672, or 5671 with TLS.",
+    ErrorKind.TLS_NOT_SPOKEN: "Use amqp://, or enter the TLS listener's port (5671 by default).",
 }
 
 

@@ -74,11 +74,11 @@ class _Run:
 
     def steps(self) -> Iterator[CheckStep]:
         stages: list[tuple[str, Callable[[], Iterator[CheckStep]]]] = [
-            ("Name", self.name),
+            ("DNS", self.name),
             ("TCP", self.tcp),
             ("TLS", self.tls),
             ("Sign-in", self.sign_in),
-            ("Rights", self.rights),
+            ("Permissions", self.rights),
             ("Plugins", self.plugins),
             ("Prometheus", self.prometheus),
             ("AMQP", self.acting),
@@ -93,7 +93,7 @@ class _Run:
                 took = time.monotonic() - began
                 yield CheckStep(name, Verdict.CRITICAL, error.sentence, error.remedy, seconds=took, kind=error.kind)
                 for later, _ in stages[index + 1 :]:
-                    yield CheckStep(later, Verdict.IDLE, "Not tried.")
+                    yield CheckStep(later, Verdict.IDLE, "Skipped.")
                 return
 
     def cause_of(self, error: BrokerError) -> BrokerError:
@@ -141,7 +141,7 @@ class _Run:
 
     def sign_in(self) -> Iterator[CheckStep]:
         self.user = self.ask(Management.whoami)
-        by = " by token" if self.endpoint.token else ""
+        by = " with a token" if self.endpoint.token else ""
         yield CheckStep("Sign-in", Verdict.OK, f"{verdicts.who(self.user)} signed in{by}.")
 
     def rights(self) -> Iterator[CheckStep]:
@@ -171,7 +171,7 @@ class _Run:
         except AnswerError as error:
             if error.kind is not ErrorKind.SLASHES_CHANGED:
                 raise
-            yield CheckStep("Rights", Verdict.WARNING, error.sentence, error.remedy)
+            yield CheckStep("Permissions", Verdict.WARNING, error.sentence, error.remedy)
             return
         yield verdicts.vhosts_step(self.user, len(vhosts), looked)
 
@@ -248,7 +248,7 @@ class _Run:
         if left <= 0:
             raise UnreachableError(
                 ErrorKind.TOO_SLOW,
-                f"{self.endpoint.address} was given {self.total_s:g} s for everything, and they are used up.",
-                "Check the node's load and memory, and the network in between.",
+                f"{self.endpoint.address} did not complete the test within {self.total_s:g} s.",
+                "Check the node's load and memory, and the network connection.",
             )
         return min(most, left)

@@ -45,16 +45,16 @@ def features_step(granted: Granted) -> CheckStep:
     if len(granted.by_vhost) < granted.vhost_count:
         sentence += f" Tested {len(granted.by_vhost)} of {granted.vhost_count} vhosts."
     verdict, remedy, commands = Verdict.OK, "", list[str]()
-    # The step "Rights" has the commands for the monitoring user.
+    # The step "Permissions" has the commands for the monitoring user.
     level = next((level_of(feature) for feature in missing if feature is not MONITOR), None)
     if level is not None and not granted.management_user:
-        verdict, remedy = Verdict.IDLE, f"For more, enter a management user with the level “{level.title}”."
+        verdict, remedy = Verdict.IDLE, f"To enable more features, add a management user at the “{level.title}” level."
     elif level is not None:
         # Stopping short of the highest level is a choice, not a fault.
         verdict = Verdict.IDLE if level is LEVELS[-1] else Verdict.WARNING
         remedy = (
-            f"These commands give {clipped(granted.management_user, 80)} the level “{level.title}”. "
-            "They replace its permissions in each vhost that they name."
+            f"These commands raise {clipped(granted.management_user, 80)} to the “{level.title}” level. "
+            "They replace the user's current permissions in the listed vhosts."
         )
         commands = _commands(level, granted)
     return CheckStep("Features", verdict, sentence, remedy, tuple(commands), features=tuple(checks.values()))
@@ -71,7 +71,7 @@ def _check(feature: Feature, granted: Granted) -> FeatureCheck:
     if not missing:
         return FeatureCheck(feature.name, Verdict.OK)
     nowhere = tags or sum(map(len, vhosts_lacking.values())) == len(granted.by_vhost)
-    return FeatureCheck(feature.name, Verdict.IDLE if nowhere else Verdict.WARNING, f"Needs {'; '.join(missing)}.")
+    return FeatureCheck(feature.name, Verdict.IDLE if nowhere else Verdict.WARNING, f"Requires {'; '.join(missing)}.")
 
 
 def _commands(level: Level, granted: Granted) -> list[str]:

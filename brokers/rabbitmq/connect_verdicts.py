@@ -55,21 +55,20 @@ def name_step(host: str, addresses: Sequence[str]) -> CheckStep:
     """Say what the name is resolved to."""
     distinct = list(dict.fromkeys(addresses))
     if distinct == [host]:
-        return CheckStep("Name", Verdict.OK, f"{host} is an address; there is no name to look up.")
+        return CheckStep("DNS", Verdict.OK, f"{host} is an IP address, so no lookup is needed.")
     more = f" and {len(distinct) - 4} more" if len(distinct) > 4 else ""
-    return CheckStep("Name", Verdict.OK, f"{host} is {', '.join(distinct[:4])}{more}.")
+    return CheckStep("DNS", Verdict.OK, f"{host} resolves to {', '.join(distinct[:4])}{more}.")
 
 
 def plain_step(addresses: Sequence[str]) -> CheckStep:
     """Say what it means that TLS is not used."""
     if all(is_loopback(address) for address in addresses):
-        return CheckStep("TLS", Verdict.OK, "Not used; nothing leaves this machine.")
+        return CheckStep("TLS", Verdict.OK, "Not used. The connection is local.")
     return CheckStep(
         "TLS",
         Verdict.WARNING,
-        "Not used: user and password cross the network in the clear.",
-        "Enter the TLS listener's address with https:// (port 15671 unless it was changed), "
-        "or keep it so where the network between is your own.",
+        "Not used. Credentials are sent unencrypted.",
+        "Unless you trust the network, use an https:// URL (port 15671 by default).",
     )
 
 
@@ -77,17 +76,20 @@ def tls_step(handshake: Handshake, now: datetime) -> CheckStep:
     """Say what was agreed on with a server whose certificate was checked."""
     certificate = handshake.certificate
     if certificate is None:
-        return CheckStep("TLS", Verdict.OK, f"{handshake.protocol}; the certificate passed the check.")
+        return CheckStep("TLS", Verdict.OK, f"{handshake.protocol}. The certificate is valid.")
     days = certificate.days_left(now)
     signer = "itself" if certificate.self_signed else quoted(certificate.issuer, 80)
     until = f"valid until {certificate.ends:%Y-%m-%d}"
     sentence = (
-        f"{handshake.protocol}; the certificate is for {certificate.listed_names()}, signed by {signer}, {until}."
+        f"{handshake.protocol}. The certificate is for {certificate.listed_names()}, signed by {signer}, {until}."
     )
     if days < _SOON_DAYS:
         left = f"It expires in {days} days." if days > 1 else "It expires within two days."
         return CheckStep(
-            "TLS", Verdict.WARNING, f"{sentence} {left}", "Renew it on the broker before then: calls fail after it."
+            "TLS",
+            Verdict.WARNING,
+            f"{sentence} {left}",
+            "Renew the certificate before it expires, or requests will fail.",
         )
     return CheckStep("TLS", Verdict.OK, sentence)
 
@@ -98,14 +100,14 @@ def unchecked_tls_step(handshake: Handshake, refusal: BrokerError | None) -> Che
         return CheckStep(
             "TLS",
             Verdict.WARNING,
-            f"{handshake.protocol}, without a check of the certificate, though it would pass one.",
-            "Switch the check of the server's certificate on.",
+            f"{handshake.protocol}. Certificate verification is disabled, but the certificate is valid.",
+            "Enable “Verify the server's certificate”.",
         )
     return CheckStep(
         "TLS",
         Verdict.WARNING,
-        f"{handshake.protocol}, without a check of the certificate: who stands in between can read the password. "
-        f"A check says: {refusal.sentence}",
+        f"{handshake.protocol}. Certificate verification is disabled, so an attacker could intercept the password. "
+        f"Verification would fail: {refusal.sentence}",
         refusal.remedy,
     )
 
@@ -113,36 +115,38 @@ def unchecked_tls_step(handshake: Handshake, refusal: BrokerError | None) -> Che
 def tags_step(user: Whoami) -> CheckStep | None:
     """Judge the user's tags; None where they are as they should be, and the vhosts are to be looked at."""
     if "administrator" in user.tag_set:
-        sentence = f"{who(user)} is an administrator and sees everything. Watching needs the tag monitoring only."
-        return CheckStep("Rights", Verdict.OK, sentence)
+        sentence = f"{who(user)} is an administrator. The monitoring tag would be enough for this user."
+        return CheckStep("Permissions", Verdict.OK, sentence)
     if "monitoring" in user.tag_set:
         return None
     return CheckStep(
-        "Rights",
+        "Permissions",
         Verdict.CRITICAL,
-        f"{who(user)} lacks the tag monitoring: nodes, listeners and most vhosts stay unseen.",
-        "Give it the tag. It allows looking at statistics, and touches no message.",
+        f"{who(user)} lacks the monitoring tag, so Warren can't see nodes, listeners or most vhosts.",
+        "Add the tag. It grants access to statistics, but not to messages.",
         (set_tags_command(user.name, {*user.tag_set, "monitoring"}),),
     )
 
 
 def vhosts_step(user: Whoami, vhosts: int, readable: Mapping[str, bool]) -> CheckStep:
     """Judge which of `vhosts` the user looks into; `readable` has those that were tried."""
-    tagged = f"{who(user)} has the tag monitoring"
+    tagged = f"{who(user)} has the monitoring tag"
     closed = [vhost for vhost, is_open in readable.items() if not is_open]
     if not vhosts:
-        return CheckStep("Rights", Verdict.OK, f"{tagged}. The broker has no vhost.")
+        return CheckStep("Permissions", Verdict.OK, f"{tagged}. The broker has no vhosts.")
     if not closed:
         count = len(readable)
-        many = f"all {vhosts} vhosts" if count == vhosts else f"{count} of {vhosts} vhosts that were tried"
-        return CheckStep("Rights", Verdict.OK, f"{tagged} and looks into {'its one vhost' if vhosts == 1 else many}.")
+        many = f"all {vhosts} vhosts" if count == vhosts else f"every tested vhost ({count} of {vhosts})"
+        return CheckStep(
+            "Permissions", Verdict.OK, f"{tagged} and can access {'the only vhost' if vhosts == 1 else many}."
+        )
     names = ", ".join(quoted(vhost, 60) for vhost in closed[:5]) + (" and more" if len(closed) > 5 else "")
-    where = f"{len(closed)} of {len(readable)} vhosts" if len(readable) > 1 else "its one vhost"
+    where = f"{len(closed)} of {len(readable)} vhosts" if len(readable) > 1 else "the only vhost"
     return CheckStep(
-        "Rights",
+        "Permissions",
         Verdict.WARNING,
-        f"{tagged}, and no permission row in {where}: {names}. What is defined there stays unknown.",
-        "Give it an empty row in each: it opens the vhost to looking and allows nothing in it.",
+        f"{tagged}, but no permissions in {where}: {names}. Warren can't list their definitions.",
+        "Grant empty permissions in each vhost. Warren can then list its queues, but not read or change them.",
         tuple(grant_command(vhost, user.name) for vhost in closed),
     )
 
@@ -156,18 +160,20 @@ def plugins_step(capabilities: Capabilities, management: str, nodes: Sequence[No
         if node.enabled_plugins is not None and node.running and "rabbitmq_prometheus" not in node.enabled_plugins
     ]
     version = f"{capabilities.product} {clipped(capabilities.version, 40)}".strip()
-    plugin = f" with management {clipped(management, 40)}" if management and management != capabilities.version else ""
+    plugin = (
+        f", management plugin {clipped(management, 40)}" if management and management != capabilities.version else ""
+    )
     many = f" on {len(nodes)} nodes" if len(nodes) > 1 else ""
     trouble = list(capabilities.remarks)
     if down:
         trouble.append(f"{_named(down)} {'is' if len(down) == 1 else 'are'} down.")
     if without:
-        trouble.append(f"The plugin rabbitmq_prometheus is off on {_named(without)}.")
+        trouble.append(f"The rabbitmq_prometheus plugin is disabled on {_named(without)}.")
     return CheckStep(
         "Plugins",
         Verdict.WARNING if trouble else Verdict.OK,
-        " ".join([f"{version}{plugin}{many}.", *trouble]),
-        "Switch it on there; no restart is needed." if without else "",
+        " ".join([f"Management plugin found ({version}{many}{plugin}).", *trouble]),
+        "Enable the plugin. No restart is needed." if without else "",
         (_PROMETHEUS_ON,) if without else (),
     )
 
@@ -177,14 +183,14 @@ def no_listener_step(user: Whoami, overview: Overview) -> CheckStep:
     if overview.disable_stats:
         return CheckStep("Prometheus", Verdict.WARNING, *no_listener_reason(overview))
     if not user.tag_set & {"monitoring", "administrator"}:
-        sentence = "The broker tells its listeners to users with the tag monitoring only."
-        remedy = "Give the user the tag, or enter the Prometheus addresses."
+        sentence = "The broker reports its listeners only to users with the monitoring tag."
+        remedy = "Add the tag, or enter the Prometheus URLs."
         return CheckStep("Prometheus", Verdict.IDLE, sentence, remedy)
     return CheckStep(
         "Prometheus",
         Verdict.WARNING,
-        "No node has a Prometheus listener. The management API is asked instead, which costs the broker far more.",
-        "Switch the plugin on, on every node; no restart is needed.",
+        "No node has a Prometheus listener. Warren will use the management API, which adds much more load.",
+        "Enable the plugin on every node. No restart is needed.",
         (_PROMETHEUS_ON,),
     )
 
@@ -198,13 +204,17 @@ def prometheus_steps(
     down = {node.name for node in nodes if node.running is False}
     for node, address in sorted(reached.items()):
         if node not in failed:
-            yield CheckStep(_prometheus_of(node), Verdict.OK, f"It answers at {address}.")
+            yield CheckStep(_prometheus_of(node), Verdict.OK, f"Responding at {address}.")
     for node, error in sorted(failed.items()):
         name = _prometheus_of(node) if node else "Prometheus"
         if node in down:
-            yield CheckStep(name, Verdict.WARNING, "The node is down.", "Start it; it is asked again by itself.")
+            yield CheckStep(name, Verdict.WARNING, "The node is down.", "Start the node. Warren retries automatically.")
         else:
-            follows = " The queues it leads stay unknown." if reached else " The management API is asked instead."
+            follows = (
+                " Metrics for this node's queues will be missing."
+                if reached
+                else " Warren will use the management API instead."
+            )
             yield CheckStep(name, Verdict.CRITICAL, f"{error.sentence}{follows}", error.remedy)
     for address in capabilities.addresses.get("", ()):
         answer = answers.get(address)
@@ -212,23 +222,26 @@ def prometheus_steps(
             yield CheckStep(f"Prometheus at {address}", Verdict.CRITICAL, answer.sentence, answer.remedy)
     for node in sorted(node.name for node in nodes if node.running and "" in capabilities.addresses and reached):
         if node not in reached:
-            sentence = "None of the entered addresses answers for it, so the queues it leads stay unknown."
-            yield CheckStep(_prometheus_of(node), Verdict.CRITICAL, sentence, "Add its Prometheus address.")
+            sentence = "None of the Prometheus URLs belongs to this node, so metrics for its queues will be missing."
+            yield CheckStep(_prometheus_of(node), Verdict.CRITICAL, sentence, "Add the node's Prometheus URL.")
 
 
 def amqp_step(where: str, addresses: Sequence[str], *, tls: bool, verified: bool) -> CheckStep:
     """Report the listener for messages. `verified`: the management API showed a connection to it."""
-    broker = "It is the same broker." if verified else "No vhost could be opened, so the broker is not verified."
+    broker = (
+        "It is the same broker as the management URL."
+        if verified
+        else "Warren could not open a vhost to verify that it is the same broker."
+    )
     if tls:
-        return CheckStep("AMQP", Verdict.OK, f"{where} speaks AMQP with TLS. {broker}")
+        return CheckStep("AMQP", Verdict.OK, f"{where} accepts AMQP with TLS. {broker}")
     if all(is_loopback(address) for address in addresses):
-        return CheckStep("AMQP", Verdict.OK, f"{where} speaks AMQP; nothing leaves this machine. {broker}")
+        return CheckStep("AMQP", Verdict.OK, f"{where} accepts AMQP on a local connection. {broker}")
     return CheckStep(
         "AMQP",
         Verdict.WARNING,
-        f"{where} speaks AMQP without TLS: user, password and messages cross the network in the clear. {broker}",
-        "Enter the TLS listener's URL with amqps:// (port 5671 unless it was changed), "
-        "or keep it so if the network in between is your own.",
+        f"{where} accepts AMQP without TLS, so credentials and messages are sent unencrypted. {broker}",
+        "Unless you trust the network, use an amqps:// URL (port 5671 by default).",
     )
 
 
@@ -245,7 +258,7 @@ def who(user: Whoami) -> str:
 
 
 def _prometheus_of(node: str) -> str:
-    return f"Prometheus of {clipped(node, 80)}"
+    return f"Prometheus on {clipped(node, 80)}"
 
 
 def _named(nodes: Sequence[str]) -> str:

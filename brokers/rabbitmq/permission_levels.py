@@ -18,12 +18,12 @@ from brokers.rabbitmq.errors import grant_command, set_tags_command
 class Need(StrEnum):
     """A tag, or a permission in a vhost, as error messages name it."""
 
-    MANAGEMENT = "the tag management"
-    MONITORING = "the tag monitoring"
-    POLICYMAKER = "the tag policymaker"
-    ADMINISTRATOR = "the tag administrator"
-    IMPERSONATOR = "the tag impersonator"
-    ROW = "a permission row"
+    MANAGEMENT = "the management tag"
+    MONITORING = "the monitoring tag"
+    POLICYMAKER = "the policymaker tag"
+    ADMINISTRATOR = "the administrator tag"
+    IMPERSONATOR = "the impersonator tag"
+    ROW = "permissions"
     READ = "read on all queues"
     WRITE = "write on all exchanges"
     CONFIGURE_SAFETY = "configure on warren.safety.*"

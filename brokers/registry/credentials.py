@@ -20,11 +20,13 @@ class Secrets:
 
     password: Annotated[str, Field(max_length=10_000)] = ""
     token: Annotated[
-        str, Field(max_length=20_000, description="A bearer token (OAuth 2), in place of user and password.")
+        str, Field(max_length=20_000, description="An OAuth 2 bearer token, used instead of a username and password.")
     ] = ""
-    client_key_pem: Annotated[str, Field(max_length=200_000, description="Its key.")] = ""
-    prometheus_password: Annotated[str, Field(max_length=10_000, description="Its password.")] = ""
-    acting_password: Annotated[str, Field(max_length=10_000, description="Its password.")] = ""
+    client_key_pem: Annotated[
+        str, Field(max_length=200_000, description="The client certificate's private key, in PEM format.")
+    ] = ""
+    prometheus_password: Annotated[str, Field(max_length=10_000, description="The Prometheus user's password.")] = ""
+    acting_password: Annotated[str, Field(max_length=10_000, description="The management user's password.")] = ""
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}(…)"
@@ -51,8 +53,8 @@ def unseal(broker: Broker) -> Secrets:
         return msgspec.json.decode(fernet().decrypt(sealed), type=Secrets)
     except InvalidToken as error:
         raise SealedError(
-            f"The credentials of {broker.name} were stored under a key that is not in the key list any more. "
-            "Put the old key back behind the new one, or enter the credentials again."
+            f"The credentials for {broker.name} were encrypted with a key that is no longer in the key list. "
+            "Add the old key after the new one, or enter the credentials again."
         ) from error
 
 

@@ -34,11 +34,11 @@ __all__ = ["SHARE", "BrokerInput", "input_of"]
 
 _NAME_LENGTH = 80
 _URL_LENGTH = 500
-_BOTH = "A broker is asked with a user and password or with a token, not with both."
-_UNSENDABLE = "The token has spaces, line ends or letters that no token has: paste it anew."
+_BOTH = "Enter either a username and password or a token, not both."
+_UNSENDABLE = "The token contains spaces, line breaks or other invalid characters. Paste it again."
 _TOKEN = re.compile(r"[\x21-\x7e]*")
-_NO_CERTIFICATE = "This is not a certificate in PEM form (-----BEGIN CERTIFICATE-----)."
-_NO_KEY = "This is not a private key in PEM form without a passphrase."
+_NO_CERTIFICATE = "Enter a certificate in PEM format (-----BEGIN CERTIFICATE-----)."
+_NO_KEY = "Enter a private key in PEM format, without a passphrase."
 
 
 class InvalidBrokerError(Exception):
@@ -83,15 +83,15 @@ def validate(settings: BrokerInput, broker_id: int | None = None) -> dict[str, s
     errors: dict[str, str] = {}
     name = settings.name.strip()
     if not name:
-        errors["name"] = "A broker needs a name."
+        errors["name"] = "Enter a name."
     elif len(name) > _NAME_LENGTH:
-        errors["name"] = f"The name has {len(name)} characters; {_NAME_LENGTH} are possible."
+        errors["name"] = f"The name has {len(name)} characters. The maximum is {_NAME_LENGTH}."
     elif Broker.objects.filter(name=name).exclude(id=broker_id or 0).exists():
-        errors["name"] = f"There is a broker named {name} already."
+        errors["name"] = f"A broker named {name} already exists."
     problems = {
-        "management_url": _address_errors([settings.management_url], "management address", split_url),
-        "prometheus_urls": _address_errors(settings.prometheus_urls, "Prometheus address", split_url),
-        "amqp_urls": _address_errors(settings.amqp_urls, "AMQP address", amqp_url),
+        "management_url": _address_errors([settings.management_url], "management URL", split_url),
+        "prometheus_urls": _address_errors(settings.prometheus_urls, "Prometheus URL", split_url),
+        "amqp_urls": _address_errors(settings.amqp_urls, "AMQP URL", amqp_url),
         "token": _token_error(settings),
         "prometheus_ca_pem": "" if _certificates(settings.prometheus_ca_pem) else _NO_CERTIFICATE,
         "ca_pem": "" if _certificates(settings.ca_pem) else _NO_CERTIFICATE,
@@ -100,11 +100,11 @@ def validate(settings: BrokerInput, broker_id: int | None = None) -> dict[str, s
     }
     least, most = SHARES_PERCENT
     if not least <= settings.budget_percent <= most:
-        problems["budget_percent"] = f"Enter a share from {least:g} to {most:g} percent."
+        problems["budget_percent"] = f"Enter a percentage from {least:g} to {most:g}."
     if settings.budget_kb_s not in KB_S:
-        problems["budget_kb_s"] = f"Enter {KB_S[0]} to {KB_S[-1]:,} kilobytes a second."
+        problems["budget_kb_s"] = f"Enter {KB_S[0]} to {KB_S[-1]:,} kB/s."
     if settings.cadence_s not in CADENCES_S:
-        problems["cadence_s"] = f"Enter 1 to {CADENCES_S[-1]} whole seconds."
+        problems["cadence_s"] = f"Enter a whole number of seconds from 1 to {CADENCES_S[-1]}."
     return errors | {field: sentence for field, sentence in problems.items() if sentence}
 
 
@@ -128,7 +128,7 @@ def edit(broker_id: int, settings: BrokerInput, revision: int | None = None) -> 
     """
     broker = Broker.objects.select_for_update().get(id=broker_id)
     if revision is not None and broker.revision != revision:
-        raise InvalidBrokerError({"name": f"{broker.name} was changed by somebody else just now. Look at it again."})
+        raise InvalidBrokerError({"name": f"Someone else just changed {broker.name}. Reload and try again."})
     _refuse_invalid(settings, broker_id)
     broker.revision += 1
     store(broker, settings)
@@ -181,7 +181,7 @@ def _register(
     try:
         url, username, password = split_url(address)
     except BrokerError as error:
-        sentence = f"Address {number} of WARREN_BROKERS can't be used. {error.sentence} {error.remedy}"
+        sentence = f"URL {number} in WARREN_BROKERS is invalid. {error.sentence} {error.remedy}"
         return Registration("", AddressOutcome.REFUSED, sentence)
     name = name_in(address, url)
     settings = BrokerInput(name=name, management_url=url, username=username, password=password)
@@ -197,7 +197,7 @@ def _register(
             edit(broker.pk, changed or settings, broker.revision)
             return Registration(broker.name, AddressOutcome.CHANGED)
     except InvalidBrokerError as error:
-        return Registration(name, AddressOutcome.REFUSED, f"{name} of WARREN_BROKERS is not registered. {error}")
+        return Registration(name, AddressOutcome.REFUSED, f"{name} from WARREN_BROKERS was not added. {error}")
 
 
 def _updated_settings(broker: Broker, settings: BrokerInput) -> BrokerInput | None:
@@ -225,9 +225,9 @@ def _address_errors(addresses: Iterable[str], what: str, read: Callable[[str, st
 
 def _address_error(address: str, what: str, read: Callable[[str, str], object]) -> str:
     if len(address) > _URL_LENGTH:
-        return f"The {what} has {len(address)} characters; {_URL_LENGTH} are possible."
+        return f"The {what} has {len(address)} characters. The maximum is {_URL_LENGTH}."
     if "@" in address:
-        return f"The {what} has credentials in it. Enter them in their own fields, where they are encrypted."
+        return f"The {what} contains credentials. Enter them in their own fields so that they are stored encrypted."
     try:
         read(address, what)
     except BrokerError as error:

@@ -31,16 +31,19 @@ class BrokerInput(Secrets):
     prometheus_urls: Annotated[
         tuple[str, ...],
         Field(
-            max_length=100, description="The nodes' Prometheus addresses; empty: found by the broker's own listeners."
+            max_length=100,
+            description="The nodes' Prometheus URLs. If empty, they are detected from the broker's listeners.",
         ),
     ] = ()
     username: Annotated[str, Field(max_length=255)] = ""
-    verify_tls: Annotated[bool, Field(description="Check the broker's certificate.")] = True
-    ca_pem: Annotated[str, Field(max_length=200_000, description="Authorities to trust, in PEM form.")] = ""
-    client_cert_pem: Annotated[str, Field(max_length=200_000, description="Client certificate, in PEM form.")] = ""
+    verify_tls: Annotated[bool, Field(description="Verify the broker's certificate.")] = True
+    ca_pem: Annotated[str, Field(max_length=200_000, description="CA certificates, in PEM format.")] = ""
+    client_cert_pem: Annotated[str, Field(max_length=200_000, description="Client certificate, in PEM format.")] = ""
     cadence_s: Annotated[
         int,
-        Field(strict=True, ge=CADENCES_S[0], le=CADENCES_S[-1], description="Seconds between two polls, 1 to 300."),
+        Field(
+            strict=True, ge=CADENCES_S[0], le=CADENCES_S[-1], description="Polling interval in seconds, from 1 to 300."
+        ),
     ] = 5
     budget_percent: Annotated[
         float,
@@ -48,7 +51,7 @@ class BrokerInput(Secrets):
             strict=True,
             ge=SHARES_PERCENT[0],
             le=SHARES_PERCENT[1],
-            description="Percent of the broker's time that polling may take. Half of it doubles long intervals.",
+            description="Percentage of the broker's time that polling may use. Halving it doubles long intervals.",
         ),
     ] = 100 * SHARE
     budget_kb_s: Annotated[
@@ -57,32 +60,34 @@ class BrokerInput(Secrets):
             strict=True,
             ge=KB_S[0],
             le=KB_S[-1],
-            description="Kilobytes a second that its answers may take on the wire. Below 50, intervals grow.",
+            description="Polling traffic budget in kB/s. Values below 50 lengthen the intervals.",
         ),
     ] = BYTES_PER_S // 1000
     prometheus_username: Annotated[
-        str, Field(max_length=255, description="User at the nodes' Prometheus endpoints, where one is wanted.")
+        str, Field(max_length=255, description="Username for the Prometheus endpoints, if they require one.")
     ] = ""
     prometheus_ca_pem: Annotated[
         str,
-        Field(max_length=200_000, description="Authorities of these endpoints, in PEM form; empty: those of `ca_pem`."),
+        Field(max_length=200_000, description="CA certificates for Prometheus, in PEM format. Defaults to `ca_pem`."),
     ] = ""
     acting_username: Annotated[
         str,
         Field(
             max_length=255,
-            description="User that reads and moves messages and changes things; empty: `username` does.",
+            description="The management user, used for messages and changes. Defaults to `username`.",
         ),
     ] = ""
     amqp_urls: Annotated[
         tuple[str, ...],
         Field(
             max_length=100,
-            description="The nodes' AMQP addresses; empty: found by the broker's own listeners.",
+            description="The nodes' AMQP URLs. If empty, they are detected from the broker's listeners.",
             examples=[["amqps://rabbit.example.org:5671"]],
         ),
     ] = ()
-    production: Annotated[bool, Field(description="A load test must be confirmed with the broker's name.")] = False
+    production: Annotated[
+        bool, Field(description="Marks a production broker. Load tests require its name as confirmation.")
+    ] = False
 
 
 # Those that are columns of the broker's row.

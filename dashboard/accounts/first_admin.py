@@ -55,7 +55,7 @@ def _make(password: str, *, should_change: bool) -> None:
             user.save()
             Grant.objects.create(user=user, role=Role.ADMINISTRATOR)
     except IntegrityError as error:
-        raise ActRefusedError("Another process made the first administrator at the same moment.") from error
+        raise ActRefusedError("Another process created the first administrator at the same time.") from error
 
 
 def _strong(password: str) -> bool:

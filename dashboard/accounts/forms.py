@@ -26,15 +26,15 @@ class SignInForm(AuthenticationForm):
     """Name and password."""
 
     error_messages = {
-        "invalid_login": "Wrong user name or password.",
-        "inactive": "Wrong user name or password.",
+        "invalid_login": "Incorrect username or password.",
+        "inactive": "Incorrect username or password.",
     }
 
     def __init__(self, request: HttpRequest | None = None, *args: Any, **kwargs: Any) -> None:
         super().__init__(request, *args, **kwargs)
         for name, field in self.fields.items():
-            field.error_messages["required"] = f"Enter your {'user name' if name == 'username' else 'password'}."
-        self.fields["username"].label = "User"
+            field.error_messages["required"] = f"Enter your {name}."
+        self.fields["username"].label = "Username"
         if self["username"].value():
             self.fields["username"].widget.attrs["autofocus"] = False
             self.fields["password"].widget.attrs["autofocus"] = True
@@ -56,7 +56,7 @@ class PasswordForm(PasswordChangeForm):
     def __init__(self, user: User, request: HttpRequest, data: Any = None) -> None:
         self.request = request
         super().__init__(user, data)
-        labels = {"old_password": "Current password", "new_password2": "Repeat new password"}
+        labels = {"old_password": "Current password", "new_password2": "Confirm new password"}
         for name, field in self.fields.items():
             field.label, field.help_text = labels.get(name, field.label), ""
 
@@ -94,17 +94,15 @@ class BrokerChoice(_Choice):
 class TokenForm(forms.Form):
     """A token's name, how long it is good for, and what it may do of what its person may."""
 
-    LIFETIMES = [("30", "30 days"), ("90", "90 days"), ("365", "1 year"), ("0", "until revoked")]
+    LIFETIMES = [("30", "30 days"), ("90", "90 days"), ("365", "1 year"), ("0", "Never")]
     ROLES = [
-        (Role.ADMINISTRATOR.value, "Everything that you may do"),
-        (Role.OPERATOR.value, "Operator at most"),
-        (Role.VIEWER.value, "Read only"),
+        (Role.ADMINISTRATOR.value, "Same as yours"),
+        (Role.OPERATOR.value, "Up to operator"),
+        (Role.VIEWER.value, "Read-only"),
     ]
 
-    name = forms.CharField(
-        label="Purpose", max_length=80, error_messages={"required": "Enter a purpose for the token."}
-    )
-    lifetime = forms.ChoiceField(label="Valid for", choices=LIFETIMES, initial="90")
+    name = forms.CharField(label="Name", max_length=80, error_messages={"required": "Enter a name for the token."})
+    lifetime = forms.ChoiceField(label="Expires after", choices=LIFETIMES, initial="90")
     # Not required: a script that sends the form of earlier versions gets what it got.
     role = forms.ChoiceField(label="Permissions", choices=ROLES, initial=Role.ADMINISTRATOR.value, required=False)
     broker = BrokerChoice(
@@ -115,8 +113,8 @@ class TokenForm(forms.Form):
         error_messages={"invalid_choice": "This broker no longer exists. Choose another one."},
     )
     assistants_act = forms.BooleanField(
-        label="AI assistants may act",
-        help_text="Replay and purge messages where you may. Each time they first say what would happen.",
+        label="Allow actions by AI assistants",
+        help_text="Assistants can replay and purge messages with your permissions. They must show a preview first.",
         required=False,
     )
 
@@ -134,9 +132,7 @@ class TokenForm(forms.Form):
     def clean(self) -> dict[str, Any] | None:
         """Bound how many tokens one person has."""
         if ApiToken.objects.filter(user=self.user).count() >= TOKENS_MOST:
-            raise ValidationError(
-                f"You have {TOKENS_MOST} tokens, the most that one person may have. Revoke one first."
-            )
+            raise ValidationError(f"You can have up to {TOKENS_MOST} tokens. Revoke one first.")
         return super().clean()
 
     def expires(self) -> datetime | None:
@@ -150,9 +146,9 @@ class PowersForm(forms.Form):
 
     MEANINGS: ClassVar[dict[Power, str]] = {
         Power.LOOK: "Read, search and export message bodies and headers.",
-        Power.REPLAY: "Replay dead letters, move messages and publish messages.",
-        Power.PURGE: "Delete messages: purge queues and discard dead letters.",
-        Power.CLOSE: "Close a client's connection. Its unacknowledged messages return to their queues.",
+        Power.REPLAY: "Replay, move and publish messages.",
+        Power.PURGE: "Purge queues and delete dead-lettered messages.",
+        Power.CLOSE: "Close client connections. Their unacked messages are requeued.",
     }
 
     may = forms.MultipleChoiceField(choices=Power.choices, required=False, widget=forms.CheckboxSelectMultiple)
@@ -183,9 +179,9 @@ class GrantForm(PowersForm):
         error_messages={"invalid_choice": "This broker no longer exists. Choose another one."},
     )
     vhost_pattern = forms.CharField(
-        label="Vhosts (empty: the whole broker)",
-        help_text="Case-sensitive pattern for the whole name. * matches any text, ? one character, [ab] a or b, "
-        "[[] a literal [.",
+        label="Vhost pattern",
+        help_text="Leave blank for the whole broker. The pattern is case-sensitive and must match the whole name. "
+        "Use * for any text, ? for one character, [ab] for a or b, and [[] for a literal [.",
         max_length=255,
         required=False,
         strip=False,
@@ -196,9 +192,9 @@ class GrantForm(PowersForm):
         """Refuse a pattern without a broker, and viewers with powers over messages."""
         cleaned = super().clean()
         if self.cleaned_data.get("vhost_pattern") and self.cleaned_data.get("broker") is None:
-            self.add_error("vhost_pattern", "A vhost pattern needs a broker. Choose one, or leave the pattern empty.")
+            self.add_error("vhost_pattern", "Choose a broker, or leave the vhost pattern blank.")
         if self.cleaned_data.get("may") and self.cleaned_data.get("role") == Role.VIEWER:
-            self.add_error("may", "Viewers can't have these permissions. Choose the role operator, or clear them.")
+            self.add_error("may", "Viewers can't have these permissions. Clear them or choose the operator role.")
         return cleaned
 
     @property
@@ -212,12 +208,12 @@ class PersonForm(GrantForm):
     """A new person and their first grant."""
 
     username = forms.CharField(
-        label="User name",
+        label="Username",
         help_text="Letters, digits and @ . + - _",
         widget=forms.TextInput({"autofocus": True}),
         max_length=USERNAME_MOST,
-        validators=[UnicodeUsernameValidator(message="A user name can have only letters, digits and @ . + - _")],
-        error_messages={"required": "Enter a user name."},
+        validators=[UnicodeUsernameValidator(message="A username can contain only letters, digits and @ . + - _")],
+        error_messages={"required": "Enter a username."},
     )
     field_order = ["username", "role", "broker", "vhost_pattern", "may"]
 
@@ -225,5 +221,5 @@ class PersonForm(GrantForm):
         """Refuse a name that is taken, by letters of any case, since people tell names apart by eye."""
         username: str = User.normalize_username(self.cleaned_data["username"])
         if User.objects.filter(username__iexact=username).exists():
-            raise ValidationError(f"There is already an account named {username}.")
+            raise ValidationError(f"A member named {username} already exists.")
         return username

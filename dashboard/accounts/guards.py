@@ -36,7 +36,7 @@ class RefusedError(PermissionDenied):
 
 # What a power lets a person do, to begin a sentence.
 _DOING = {
-    Power.LOOK: "Looking at messages",
+    Power.LOOK: "Peeking at messages",
     Power.REPLAY: "Replaying messages",
     Power.PURGE: "Purging messages",
     Power.CLOSE: "Closing connections",
@@ -46,23 +46,23 @@ _DOING = {
 def refusal(rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "") -> str:
     """Return the sentence for a role that is missing: what is needed where, and what the person has."""
     where, have = _where(rights, broker, vhost), _have(rights, broker, vhost)
-    return f"This needs the role {role.value} {where}; {have}. An administrator can grant it."
+    return f"This requires the {role.value} role {where}. {have} Ask an administrator for access."
 
 
 def power_refusal(rights: Rights, power: Power, broker: Broker | None = None, vhost: str = "") -> str:
     """Return the sentence for a power that is missing: what is needed where, what the person has, who can grant it."""
     has = rights.role_on(broker.pk if broker else None, vhost or None)
-    have = f"{_have(rights, broker, vhost)}{' without it' if has == Role.OPERATOR else ''}"
+    have = "" if has == Role.OPERATOR else f"{_have(rights, broker, vhost)} "
     doing = f"{_DOING[power]} {_where(rights, broker, vhost)}"
     return (
-        f"{doing} needs the role operator with “{power.value}” switched on; {have}. "
-        "An administrator of all brokers can switch it on under Users."
+        f"{doing} requires the operator role with the “{power.label}” permission. {have}"
+        "An administrator can grant the permission in Settings › Members."
     )
 
 
 def no_such_broker() -> Http404:
     """Return the 404 for a broker that is hidden or not there: nobody can tell which of the two it is."""
-    return Http404("There is no such broker, or none that you may see.")
+    return Http404("This broker doesn't exist, or you don't have access to it.")
 
 
 def broker_or_404(rights: Rights, broker_id: int) -> Broker:
@@ -84,7 +84,7 @@ def plan_or_404(broker: Broker, plan_id: int) -> Plan:
     """Return a plan that changes access on a broker. Raises Http404."""
     plan = Plan.objects.select_related("broker", "job").filter(broker=broker, pk=plan_id).first()
     if plan is None:
-        raise Http404("There is no such plan.")
+        raise Http404("This plan doesn't exist.")
     return plan
 
 
@@ -92,14 +92,14 @@ def rule_or_404(rule_id: int) -> Rule:
     """Return an alert rule; check the person's role first. Raises Http404."""
     rule = Rule.objects.filter(pk=rule_id).first()
     if rule is None:
-        raise Http404("There is no such rule.")
+        raise Http404("This alert rule doesn't exist.")
     return rule
 
 
 def check_vhost(rights: Rights, broker: Broker, vhost: str) -> None:
     """Raise Http404 where the person does not see the vhost, the same as for one that is not there."""
     if not rights.sees_vhost(broker.pk, vhost):
-        raise Http404(f"{broker.name} has no such vhost, or none that you may see.")
+        raise Http404(f"This vhost doesn't exist on {broker.name}, or you don't have access to it.")
 
 
 def require(rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "") -> None:
@@ -133,13 +133,13 @@ def _where(rights: Rights, broker: Broker | None, vhost: str) -> str:
     if broker is None:
         return "on all brokers"
     if not (rights.sees_vhost(broker.pk, vhost) if vhost else rights.sees_broker(broker.pk)):
-        return "in a place that you may not see"
+        return "on a broker or vhost that you can't access"
     return f"on vhost {vhost} of {broker.name}" if vhost else f"on {broker.name}"
 
 
 def _have(rights: Rights, broker: Broker | None, vhost: str) -> str:
     has = rights.role_on(broker.pk if broker else None, vhost or None)
-    return f"you are {has.value} there" if has else "you have no role there"
+    return f"Your role is {has.value}." if has else "You don't have this role."
 
 
 def administrators_only(

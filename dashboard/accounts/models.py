@@ -49,7 +49,7 @@ class Power(models.TextChoices):
     queue or from a consumer, looking too, if only for a moment.
     """
 
-    LOOK = "look", "Look at messages"
+    LOOK = "look", "Peek at messages"
     REPLAY = "replay", "Replay messages"
     PURGE = "purge", "Purge messages"
     CLOSE = "close", "Close connections"
@@ -127,10 +127,10 @@ class ApiToken(models.Model):
 
     @property
     def limit(self) -> str:
-        """How the token differs from its person's rights, in words: `read only on shop`; empty where it doesn't."""
-        most = {Role.VIEWER.value: "read only", Role.OPERATOR.value: "operator at most"}.get(self.role, "")
-        scope = f"{most or 'all'} on {self.broker.name}" if self.broker else most
-        return ", ".join(filter(None, (scope, "AI assistants may act" if self.assistants_act else "")))
+        """How the token differs from its person's rights, in words: `read-only on shop`; empty where it doesn't."""
+        most = {Role.VIEWER.value: "read-only", Role.OPERATOR.value: "up to operator"}.get(self.role, "")
+        scope = f"{most or 'all permissions'} on {self.broker.name}" if self.broker else most
+        return ", ".join(filter(None, (scope, "AI assistant actions allowed" if self.assistants_act else "")))
 
 
 class Pin(models.Model):

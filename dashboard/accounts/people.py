@@ -102,14 +102,14 @@ def switch(row: Grant, powers: Iterable[Power]) -> None:
     with transaction.atomic():
         fresh = Grant.objects.select_for_update().filter(pk=row.pk, role=Role.OPERATOR).first()
         if fresh is None:
-            raise ActRefusedError("Somebody else has just changed this role. Nothing was changed. Reload the page.")
+            raise ActRefusedError("Someone else just changed this role. Reload the page and try again.")
         fresh.powers = frozenset(powers)
         fresh.save()
 
 
 def withdraw(row: Grant) -> None:
     """Take a grant back. Raises LastAdministratorError."""
-    with _keeping_an_administrator("This is the last role that administers all brokers."):
+    with _keeping_an_administrator("This member is the last administrator of all brokers."):
         row.delete()
 
 
@@ -159,4 +159,4 @@ def _keeping_an_administrator(otherwise: str) -> Iterator[None]:
         before = administrators()
         yield
         if before and not administrators():
-            raise LastAdministratorError(f"{otherwise} Give another user this role first.")
+            raise LastAdministratorError(f"{otherwise} Give another member this role first.")

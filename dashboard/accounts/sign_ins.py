@@ -19,7 +19,7 @@ logger = logging.getLogger(__name__)
 
 SIGN_IN, SIGN_OUT = "user.sign_in", "user.sign_out"
 # Who types a password into the wrong field must not find it in a log.
-NO_SUCH_USER = "an unknown user name"
+NO_SUCH_USER = "an unknown username"
 # Refused tries from one address with one name are one entry for so long, or anybody could fill the disk.
 _TOGETHER = timedelta(minutes=15)
 
@@ -44,10 +44,10 @@ def _refused(credentials: dict[str, Any], request: HttpRequest | None = None, **
         )
         entry = same.order_by("-id").first()
         if entry is None:
-            _write(who, user, SIGN_IN, address, ActOutcome.REFUSED, "1 try.", {"tries": 1})
+            _write(who, user, SIGN_IN, address, ActOutcome.REFUSED, "1 attempt.", {"tries": 1})
             return
         tries = entry.intent["tries"] + 1
-        entry.intent, entry.sentence, entry.finished_at = {"tries": tries}, f"{tries:,} tries.", timezone.now()
+        entry.intent, entry.sentence, entry.finished_at = {"tries": tries}, f"{tries:,} attempts.", timezone.now()
         entry.save(update_fields=["intent", "sentence", "finished_at"])
 
 

@@ -43,7 +43,7 @@ class SignIn(LoginView):
         if user.should_change_password and not user.must_change_password:
             messages.warning(
                 self.request,
-                "Your password is still the one from the first start. Change it in your account menu.",
+                "You are still using the initial password. Change it in the account menu.",
             )
         return answer
 
@@ -84,7 +84,7 @@ def password(request: HttpRequest) -> HttpResponse:
         forced = user.must_change_password
         with act(by_request(request), "user.password", needs=None, subject=user.username) as done:
             people.choose_password(user, form.cleaned_data["new_password1"])
-            done.sentence = "The person chose a new password."
+            done.sentence = "Password changed."
         update_session_auth_hash(request, user)
         messages.success(request, "Password changed. You were signed out on all other devices.")
         return redirect(settings.LOGIN_REDIRECT_URL if forced else "accounts:password")
@@ -112,7 +112,7 @@ def own_tokens(request: HttpRequest) -> HttpResponse:
             by_request(request), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
             token_text, row = tokens.create(user, name, expires, role, broker, assistants_act=acts)
-            done.sentence = f"The token begins with {row.prefix}."
+            done.sentence = f"The token starts with {row.prefix}."
         form = TokenForm(user, rights)
     grants = user.grants.select_related("broker").order_by("broker__name", "vhost_pattern")
     return render(
@@ -138,7 +138,7 @@ def revoke_token(request: HttpRequest, pk: int) -> HttpResponse:
         intent = {"name": row.name, "begins": row.prefix}
         with act(by_request(request), "user.api_token.revoke", needs=None, subject=user.username, intent=intent):
             row.delete()
-        messages.success(request, f"Token {row.name} revoked.")
+        messages.success(request, f"Revoked the token {row.name}.")
     return redirect("accounts:tokens")
 
 

@@ -9,7 +9,7 @@ from django.utils.text import get_text_list
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Grant, Power, Role
 
-_VERBS = {Power.LOOK: "look at", Power.REPLAY: "replay", Power.PURGE: "purge"}
+_VERBS = {Power.LOOK: "peek at", Power.REPLAY: "replay", Power.PURGE: "purge"}
 
 
 def scope_words(broker_name: str | None, vhost_pattern: str) -> str:
@@ -22,14 +22,14 @@ def scope_words(broker_name: str | None, vhost_pattern: str) -> str:
 def role_words(role: Role, broker: Broker | None, vhost_pattern: str = "", powers: Iterable[Power] = ()) -> str:
     """Return a role on a scope in words, for operators with what is switched on for them.
 
-    `administrator on all brokers`, `operator on shop, vhosts tenant-* (may look at and replay messages)`.
+    `administrator on all brokers`, `operator on shop, vhosts tenant-* (can peek at and replay messages)`.
     """
     words = f"{role.value} on {scope_words(broker.name if broker else None, vhost_pattern)}"
     on = frozenset(powers) if role == Role.OPERATOR else frozenset()
     verbs = [verb for power, verb in _VERBS.items() if power in on]
     may = [f"{get_text_list(verbs, 'and')} messages"] if verbs else []
     may += ["close connections"] if Power.CLOSE in on else []
-    return f"{words} (may {', and '.join(may)})" if may else words
+    return f"{words} (can {', and '.join(may)})" if may else words
 
 
 def grant_words(grant: Grant) -> str:

@@ -72,7 +72,7 @@ def problems(entered: EnteredBroker, before: BrokerInput | None = None, broker_i
     """
     errors = validate(entered.broker, broker_id)
     if not entered.broker.name.isprintable():
-        errors["name"] = "A name is one line of printable characters."
+        errors["name"] = "The name can't contain line breaks or control characters."
     return {**sign_in_problems(entered, before), **errors, **_client_problems(entered.broker)}
 
 
@@ -81,37 +81,37 @@ def sign_in_problems(entered: EnteredBroker, before: BrokerInput | None) -> dict
     after = entered.broker
     errors: dict[str, str] = {}
     if not entered.by_token and not after.username:
-        errors["username"] = "Enter the user name."
+        errors["username"] = "Enter the username."
     needed = ["token" if entered.by_token else "password"]
     for name in ("prometheus_password", "acting_password"):
         if getattr(after, _OWNERS[name]):
             needed.append(name)
         elif getattr(after, name):
-            errors[_OWNERS[name]] = "A password needs its user."
+            errors[_OWNERS[name]] = "Enter the username for this password."
     for name in needed:
         if not getattr(after, name):
             errors[name] = _MISSING[name]
         elif name not in entered.typed and before is not None and (place := moved(before, after, name)):
-            errors[name] = f"Enter the {name.rpartition('_')[2]} again: {place}"
+            errors[name] = f"Enter the {name.rpartition('_')[2]} again. {place}"
     return errors
 
 
 def moved(before: BrokerInput, after: BrokerInput, name: str) -> str:
     """Say why a stored secret must not be used for what was entered; empty where it may. `name` is the setting's."""
     if origin(after.management_url) != origin(before.management_url):
-        return "the stored one is not sent to another address."
+        return "Warren doesn't send saved credentials to a different URL."
     origins = {origin(address) for address in (before.management_url, *before.prometheus_urls)}
     if any(origin(address) not in origins for address in after.prometheus_urls):
-        return "the stored one is not sent to a Prometheus address on another host."
+        return "Warren doesn't send saved credentials to a different Prometheus host."
     if set(_amqp_places(after, name)) - set(_amqp_places(before, name)):
-        return "the stored one is not sent to another AMQP address."
+        return "Warren doesn't send saved credentials to a different AMQP URL."
     if before.verify_tls and not after.verify_tls:
-        return "the stored one is not sent to a server with an unverified certificate."
+        return "Warren doesn't send saved credentials after certificate verification is disabled."
     authorities = ["ca_pem"] if after.verify_tls and after.ca_pem else []
     if name == "prometheus_password":
         authorities.append("prometheus_ca_pem")
     if any(getattr(after, field).strip() != getattr(before, field).strip() for field in authorities):
-        return "the stored one is not sent to a server with another CA."
+        return "Warren doesn't send saved credentials after the CA certificate changes."
     return ""
 
 
@@ -150,15 +150,15 @@ def _tidy(name: str, value: object) -> object:
 def _client_problems(broker: BrokerInput) -> dict[str, str]:
     """Check that the client certificate and its key are both there or both not, and belong together."""
     if not broker.client_cert_pem:
-        return {"client_key_pem": "A key needs its certificate."} if broker.client_key_pem else {}
+        return {"client_key_pem": "Enter the client certificate for this key."} if broker.client_key_pem else {}
     if not broker.client_key_pem:
-        return {"client_key_pem": "Enter the certificate's key."}
+        return {"client_key_pem": "Enter the certificate's private key."}
     form = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     try:
         certificate = x509.load_pem_x509_certificates(broker.client_cert_pem.encode())[0]
         private = load_pem_private_key(broker.client_key_pem.encode(), password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        return {"client_key_pem": "This key cannot be read. Enter a PEM key without a passphrase."}
+        return {"client_key_pem": "Invalid key. Enter a PEM key without a passphrase."}
     if private.public_key().public_bytes(*form) != certificate.public_key().public_bytes(*form):
         return {"client_key_pem": "The key does not match the certificate."}
     return {}

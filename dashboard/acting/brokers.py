@@ -109,7 +109,7 @@ def first_answer(actor: Actor, entered: form.EnteredBroker) -> FirstAnswer:
         intent={"address": entered.broker.management_url},
     ) as done:
         answer = connection.first_answer(entered.broker)
-        done.sentence = "Sign-in failed." if answer.errors else "No answer." if answer.silence else "Signed in."
+        done.sentence = "Sign-in failed." if answer.errors else "No response." if answer.silence else "Signed in."
     return answer
 
 
@@ -117,14 +117,14 @@ def pause(actor: Actor, broker: Broker) -> None:
     """Ask nothing of a broker from now on. Raises RefusedError."""
     with act(actor, "broker.pause", needs=Role.ADMINISTRATOR, broker=broker, subject=broker.name) as done:
         services.pause(broker.pk)
-        done.sentence = "Polling is paused."
+        done.sentence = "Paused polling."
 
 
 def resume(actor: Actor, broker: Broker) -> None:
     """Poll a paused broker again. Raises RefusedError."""
     with act(actor, "broker.resume", needs=Role.ADMINISTRATOR, broker=broker, subject=broker.name) as done:
         services.resume(broker.pk)
-        done.sentence = "Polling is resumed."
+        done.sentence = "Resumed polling."
 
 
 def preview_removal(actor: Actor, broker: Broker) -> Preview:
@@ -137,13 +137,13 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
         deleted.append(f"{history} of history ({snapshots} snapshots, {events} events)")
     notes = [f"This deletes {' and '.join(deleted)}."]
     if backups := DefinitionsCopy.objects.filter(broker=broker).count():
-        notes.append(f"It deletes {backups:,} nightly backup{'s' * (backups != 1)} of the broker’s definitions.")
+        notes.append(f"{backups:,} nightly definitions backup{'s' * (backups != 1)} will also be deleted.")
     if grants := broker.grants.count():
-        notes[0] += f" It also removes {grants:,} grant{'s' * (grants != 1)} on the broker."
+        notes[0] += f" It also removes {grants:,} member role{'s' * (grants != 1)} on this broker."
     losses = count_archived(broker)
     if losses:
-        notes.insert(0, "To keep the archived messages, replay them or put them back first.")
-    notes.append("To stop polling for a while, pause the broker instead.")
+        notes.insert(0, "To keep the archived messages, replay them or return them to their queues first.")
+    notes.append("To stop polling temporarily, pause the broker instead.")
     return Preview(
         Destructive.REMOVE_BROKER,
         (broker,),
@@ -152,7 +152,7 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
         losses,
         typed=broker.name,
         notes=tuple(notes),
-        undo="You cannot undo this. Nothing changes in RabbitMQ, and the audit log is kept.",
+        undo="This can't be undone. Nothing changes in RabbitMQ, and the audit log is kept.",
     )
 
 
@@ -172,6 +172,6 @@ def remove(actor: Actor, broker: Broker, consent: Consent) -> None:
             allowance.check(losses)
             services.remove(broker.pk)
         archived = sum(loss.messages or 0 for loss in losses)
-        done.sentence = "Removed with its history, its credentials and the grants on it."
+        done.sentence = "Removed the broker with its history, credentials and member roles."
         if archived:
             done.sentence += f" Deleted {describe_messages(archived)} from the archive."

@@ -81,7 +81,7 @@ def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str =
     try:
         place = endpoint(broker)
     except BrokerError as error:
-        return [StepReport("Address", "critical", error.sentence, error.remedy)]
+        return [StepReport("URL", "critical", error.sentence, error.remedy)]
     outbox: queue.Queue[StepReport | None] = queue.Queue()
     threading.Thread(target=_run, args=(place, outbox, last), name="connect-check", daemon=True).start()
     end = time.monotonic() + deadline_s
@@ -90,8 +90,8 @@ def steps_of(broker: BrokerInput, *, deadline_s: float = DEADLINE_S, last: str =
         try:
             step = outbox.get(timeout=max(0.0, end - time.monotonic()))
         except queue.Empty:
-            given_up = f"No complete answer within {formats.duration(deadline_s)}."
-            return [*steps, StepReport("Given up", "critical", given_up)]
+            given_up = f"The test did not finish within {formats.duration(deadline_s)}."
+            return [*steps, StepReport("Timeout", "critical", given_up)]
         if step is None:
             return steps
         steps.append(step)
@@ -115,9 +115,9 @@ def _run(place: Endpoint, outbox: queue.Queue[StepReport | None], last: str) -> 
             if step.name == last:
                 break
     except Exception:
-        logger.exception("The check of %s ended by a fault in Warren", place.address)
-        sentence = "An error in Warren ended the test. See the server's log."
-        outbox.put(StepReport("Given up", "critical", sentence))
+        logger.exception("The connection test for %s failed with an internal error", place.address)
+        sentence = "The test failed with an internal error. Check Warren's log."
+        outbox.put(StepReport("Internal error", "critical", sentence))
     outbox.put(None)
 
 

@@ -42,10 +42,10 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
         ) as done:
             client = acting_client(broker)
             added = sum(_add_row(client, vhost, user) for vhost in vhosts)
-            done.sentence = f"Empty permission rows added for the monitoring user {user}: {added:,}."
+            done.sentence = f"Gave the monitoring user {user} empty permissions in {added:,} vhost{'s' * (added != 1)}."
     except BrokerError as error:
         return (
-            f"The monitoring user {user} may not see the new queues: {error.sentence} "
+            f"The monitoring user {user} might not be able to list the new queues. {error.sentence} "
             "Give this user empty permissions in each new vhost."
         )
     return ""

@@ -24,7 +24,7 @@ def keep(actor: Actor, plan: RetentionPlan, confirmed: str) -> Retention:
     broker = plan.broker
     if plan.deletes and confirmed.strip() != broker.name.strip():
         raise UnconfirmedError(
-            f"{' '.join(map(loss, plan.deleted))} Confirm with the broker's name. Nothing was changed."
+            f"{' '.join(map(loss, plan.deleted))} Enter the broker's name to confirm. Nothing was changed."
         )
     with act(
         actor,
@@ -36,9 +36,9 @@ def keep(actor: Actor, plan: RetentionPlan, confirmed: str) -> Retention:
     ) as done:
         set_retention(broker.pk, plan.retention)
         done.sentence = (
-            f"{formats.size(_deleted(plan))} of history is deleted within the hour."
+            f"{formats.size(_deleted(plan))} of history will be deleted within an hour."
             if plan.deletes
-            else "No history is deleted."
+            else "No history will be deleted."
         )
     return plan.retention
 

@@ -44,63 +44,70 @@ class BrokerForm(Form):
     """Validation sets `entered`. A blank secret keeps the stored one, and a blank number is the default."""
 
     name = Name("Display name", mono=False, attrs={"maxlength": 80})
-    production = Checkbox("Production: a load test needs a typed confirmation")
+    production = Checkbox("Production", "Marks this broker on every page. Load tests require a typed confirmation.")
     management_url = _Urls(
-        "Management address",
-        "The management API of any node, or of the load balancer.",
+        "Management URL",
+        "The management API of any node, or a load balancer in front of the nodes.",
         example="http://rabbit.example:15672",
         mono=True,
         attrs={"maxlength": 500},
     )
-    signs_in = Text(widget=forms.RadioSelect(choices=[("password", "User and password"), ("token", "Bearer token")]))
-    username = Name("User", attrs={"maxlength": 255})
+    signs_in = Text(
+        widget=forms.RadioSelect(choices=[("password", "Username and password"), ("token", "Bearer token")])
+    )
+    username = Name("Monitoring user", attrs={"maxlength": 255})
     password = Secret("Password")
     token = Secret("Bearer token", "For brokers that accept OAuth 2 tokens.")
     acting_username = Name(
-        "Management user", "Level “Handle messages” or “Manage”. Blank: the user above.", attrs={"maxlength": 255}
+        "Management user",
+        "Used for messages and changes. Leave blank to use the monitoring user.",
+        attrs={"maxlength": 255},
     )
     acting_password = Secret("Management user’s password")
     amqp_urls = _Urls(
         "AMQP URLs",
-        "One per line. Needed if the port is mapped, as in Docker. Blank: the broker's listeners.",
+        "One per line. Leave blank to detect them. Required if the port is remapped, as in Docker.",
         example="amqps://rabbit-1.example:5671",
         rows=2,
     )
     verify_tls = Checkbox("Verify the server's certificate")
-    ca_pem = Text("Custom CA", "Replaces the system's certificate authorities.", example=_CERTIFICATE, rows=4)
+    ca_pem = Text("CA certificate", "Used instead of the system's CA certificates.", example=_CERTIFICATE, rows=4)
     client_cert_pem = Text("Client certificate", example=_CERTIFICATE, rows=4)
     client_key_pem = Secret(
-        "Client key", "Without a passphrase. Warren stores it encrypted.", example="-----BEGIN PRIVATE KEY-----", rows=4
+        "Client key",
+        "The key must not have a passphrase. It is stored encrypted.",
+        example="-----BEGIN PRIVATE KEY-----",
+        rows=4,
     )
     cadence_s = WholeNumber(
-        "Interval",
-        "RabbitMQ updates its own statistics every 5 s. A slow broker is polled less often.",
+        "Polling interval",
+        "RabbitMQ updates its own statistics every 5 s. Warren polls a slow broker less often.",
         unit="seconds",
         error_messages={"invalid": "Enter the interval in whole seconds."},
     )
     budget_percent = _Percent(
-        "Maximum share of the broker's time, in percent",
-        "For all requests together. Requests that exceed it are made less often.",
-        error_messages={"invalid": "Enter the share of the broker's time as a number."},
+        "Broker time budget (%)",
+        "Warren polls less often if its requests use more of the broker's time than this.",
+        error_messages={"invalid": "Enter the time budget as a number."},
     )
     budget_kb_s = WholeNumber(
-        "Maximum traffic, in kB per second",
-        "For all nodes together.",
-        error_messages={"invalid": "Enter the traffic in whole kilobytes per second."},
+        "Traffic budget (kB/s)",
+        "The total for all nodes.",
+        error_messages={"invalid": "Enter the traffic budget as a whole number."},
     )
     prometheus_urls = _Urls(
-        "Prometheus addresses",
-        "One per line, for every node. Blank: the broker's own listeners.",
+        "Prometheus URLs",
+        "One line per node. Leave blank to detect them.",
         example="http://rabbit-1.example:15692",
         rows=3,
     )
     prometheus_username = Name(
-        "Prometheus user", "Only if a proxy in front of RabbitMQ asks for one.", attrs={"maxlength": 255}
+        "Prometheus user", "Only needed if a proxy requires authentication.", attrs={"maxlength": 255}
     )
     prometheus_password = Secret("Prometheus password")
     prometheus_ca_pem = Text(
-        "Custom CA for Prometheus",
-        "Replaces the CA of the management API. Both share the setting that verifies certificates.",
+        "Prometheus CA certificate",
+        "Leave blank to use the CA certificate under TLS. The verification setting under TLS also applies.",
         example=_CERTIFICATE,
         rows=4,
     )
@@ -121,7 +128,7 @@ class BrokerForm(Form):
         for field in self:
             if isinstance(field.field, _Urls):
                 field.field.widget.attrs["readonly"] = True
-                field.help_text = "Only administrators of all brokers can change it."
+                field.help_text = "Only administrators of all brokers can change this setting."
 
     @property
     def opened(self) -> set[str]:

@@ -61,7 +61,7 @@ def broker_list(request: HttpRequest) -> HttpResponse:
             word, icon = STATES[state.condition]
             listed.append(BrokerRow(broker, Cell(text=word, state=icon), f"{state.reason} {state.remedy}".strip()))
     if not listed and not rights.administers_all:
-        raise RefusedError("This needs the role administrator on a broker. An administrator can grant it.")
+        raise RefusedError("This page requires the administrator role on at least one broker.")
     return render(request, "pages/broker_settings.html", {"listed": listed, "may_add": rights.administers_all})
 
 
@@ -86,9 +86,9 @@ def broker_add(request: HttpRequest) -> HttpResponse:
         form.add_problems(error.errors)
         return _form(request, form)
     if answer.silence:
-        messages.warning(request, f"{broker.name} was added, but does not answer yet. {answer.silence}")
+        messages.warning(request, f"{broker.name} was added, but is not responding yet. {answer.silence}")
     else:
-        messages.success(request, f"{broker.name} was added. Its first figures arrive within seconds.")
+        messages.success(request, f"{broker.name} was added. Metrics will appear in a few seconds.")
     return go_to(request, reverse("pages:broker", args=[broker.pk]))
 
 
@@ -137,7 +137,7 @@ def broker_pause(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     pausing = request.POST.get("do") != "resume"
     (acting.pause if pausing else acting.resume)(by_request(request), broker)
-    messages.success(request, f"Polling of {broker.name} is {'paused' if pausing else 'resumed'}.")
+    messages.success(request, f"{'Paused' if pausing else 'Resumed'} polling for {broker.name}.")
     return redirect("pages:brokers")
 
 

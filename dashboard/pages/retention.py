@@ -37,7 +37,7 @@ def retention(request: HttpRequest, broker_id: int) -> HttpResponse:
         except acting.UnconfirmedError:
             context["unconfirmed"] = True
         else:
-            messages.success(request, f"The history settings of {broker.name} were saved.")
+            messages.success(request, f"Saved the retention settings for {broker.name}.")
             return redirect("pages:broker_retention", broker.pk)
     return render(request, "pages/retention.html", context, status=422 if form.is_bound else 200)
 

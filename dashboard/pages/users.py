@@ -1,4 +1,4 @@
-"""The page at /settings/users: people, what they may do where, their tokens. For administrators of all brokers."""
+"""The page at /settings/members: people, what they may do where, their tokens. For administrators of all brokers."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def user_active(request: HttpRequest, pk: int) -> HttpResponse:
 
     def change() -> str:
         (acting.activate if active else acting.deactivate)(by_request(request), person)
-        now = "can sign in again, and needs new API tokens" if active else "was deactivated and signed out everywhere"
+        now = "was activated and needs new API tokens" if active else "was deactivated and signed out everywhere"
         return f"{person.username} {now}."
 
     return _changed(request, person, change)
@@ -167,7 +167,7 @@ def user_remove(request: HttpRequest, pk: int) -> HttpResponse:
                 acting.remove(by_request(request), person)
             except ActRefusedError as error:
                 return _page(request, _person(pk), problem=str(error), status=409)
-            messages.success(request, f"{person.username} was removed. The audit trail is kept.")
+            messages.success(request, f"{person.username} was removed.")
             return redirect("pages:users")
     context = {
         "person": person,
@@ -186,7 +186,7 @@ def user_revoke(request: HttpRequest, pk: int, token_pk: int) -> HttpResponse:
     if request.method == "POST":
         row = get_object_or_404(ApiToken, pk=token_pk, user=person)
         acting.revoke_token(by_request(request), row)
-        messages.success(request, f"Token {row.name} of {person.username} revoked.")
+        messages.success(request, f"Revoked {person.username}'s token {row.name}.")
     return redirect("pages:user", pk)
 
 
@@ -267,15 +267,15 @@ def _person(pk: int) -> User:
 
 
 urlpatterns: list[URLPattern] = [
-    path("settings/users", user_list, name="users"),
-    path("settings/users/add", user_add, name="user_add"),
-    path("settings/users/matches", user_matches, name="user_matches"),
-    path("settings/users/<id:pk>", user_page, name="user"),
-    path("settings/users/<id:pk>/grants", user_grant, name="user_grant"),
-    path("settings/users/<id:pk>/grants/<id:grant_pk>/messages", user_switch, name="user_switch"),
-    path("settings/users/<id:pk>/grants/<id:grant_pk>/withdraw", user_withdraw, name="user_withdraw"),
-    path("settings/users/<id:pk>/reset", user_reset, name="user_reset"),
-    path("settings/users/<id:pk>/active", user_active, name="user_active"),
-    path("settings/users/<id:pk>/remove", user_remove, name="user_remove"),
-    path("settings/users/<id:pk>/tokens/<id:token_pk>/revoke", user_revoke, name="user_revoke"),
+    path("settings/members", user_list, name="users"),
+    path("settings/members/add", user_add, name="user_add"),
+    path("settings/members/matches", user_matches, name="user_matches"),
+    path("settings/members/<id:pk>", user_page, name="user"),
+    path("settings/members/<id:pk>/grants", user_grant, name="user_grant"),
+    path("settings/members/<id:pk>/grants/<id:grant_pk>/messages", user_switch, name="user_switch"),
+    path("settings/members/<id:pk>/grants/<id:grant_pk>/withdraw", user_withdraw, name="user_withdraw"),
+    path("settings/members/<id:pk>/reset", user_reset, name="user_reset"),
+    path("settings/members/<id:pk>/active", user_active, name="user_active"),
+    path("settings/members/<id:pk>/remove", user_remove, name="user_remove"),
+    path("settings/members/<id:pk>/tokens/<id:token_pk>/revoke", user_revoke, name="user_revoke"),
 ]

@@ -118,7 +118,7 @@ def test_people_see_only_the_vhosts_that_they_operate(of_mail: Client, shop: Bro
 def test_viewers_are_refused(shop: Broker) -> None:
     client = Client()
     client.force_login(make_user("vera", (Role.VIEWER, shop)))
-    assert "needs the role operator" in page(client, shop, status=403)
+    assert "requires the operator role" in page(client, shop, status=403)
     assert "Access" not in words(client.get(f"/brokers/{shop.pk}").content.decode())
 
 

@@ -51,7 +51,7 @@ def test_it_refuses_without_the_right_and_says_so_in_the_trail() -> None:
     broker = make_broker("shop")
     ran = False
     with (
-        pytest.raises(RefusedError, match=r"operator on shop; you are viewer there"),
+        pytest.raises(RefusedError, match=r"operator role on shop\. Your role is viewer"),
         act(by_request(_by(make_user("noor", (Role.VIEWER, broker)))), "x", needs=Role.OPERATOR, broker=broker),
     ):
         ran = True
@@ -65,7 +65,7 @@ def test_it_refuses_without_the_right_and_says_so_in_the_trail() -> None:
 def test_it_takes_a_power_in_place_of_a_role() -> None:
     broker, user = make_broker("shop"), make_user("mara", Role.OPERATOR)
     with (
-        pytest.raises(RefusedError, match=r"Purging messages on vhost tenant-a of shop needs"),
+        pytest.raises(RefusedError, match=r"Purging messages on vhost tenant-a of shop requires"),
         act(by_request(_by(user)), "queue.purge", needs=None, power=Power.PURGE, broker=broker, vhost="tenant-a"),
     ):
         pass

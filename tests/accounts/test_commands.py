@@ -92,7 +92,7 @@ def test_it_adds_grants_lists_and_resets_people() -> None:
     assert ines.check_password(password)
     assert ines.must_change_password
     assert run("user", "grant", "ines", "--role", "operator", "--may", "look,replay") == (
-        "ines is operator on all brokers (may look at and replay messages).\n"
+        "ines is operator on all brokers (can peek at and replay messages).\n"
     )
     run("user", "grant", "ines", "--role", "administrator")
     assert run("user", "list") == "ines: operator on shop, vhosts t*; administrator on all brokers\n"

@@ -37,11 +37,11 @@ def test_it_hides_vhosts_and_names_missing_roles() -> None:
     with pytest.raises(Http404):
         require(rights, Role.VIEWER, shop, "payments")
     require(rights, Role.VIEWER, shop, "tenant-a")
-    with pytest.raises(RefusedError, match="operator on vhost tenant-a of shop; you are viewer there"):
+    with pytest.raises(RefusedError, match=r"operator role on vhost tenant-a of shop\. Your role is viewer"):
         require(rights, Role.OPERATOR, shop, "tenant-a")
-    with pytest.raises(RefusedError, match="viewer on shop; you have no role there"):
+    with pytest.raises(RefusedError, match=r"viewer role on shop\. You don't have this role"):
         require(rights, Role.VIEWER, shop)
-    with pytest.raises(RefusedError, match="administrator on all brokers; you have no role there"):
+    with pytest.raises(RefusedError, match=r"administrator role on all brokers\. You don't have"):
         require(rights, Role.ADMINISTRATOR)
 
 
@@ -51,8 +51,8 @@ def test_it_says_which_power_is_missing_and_who_grants_it() -> None:
     with pytest.raises(RefusedError) as caught:
         require_power(rights_of(noor), Power.LOOK, shop, "tenant-a")
     assert str(caught.value) == (
-        "Looking at messages on vhost tenant-a of shop needs the role operator with “look” switched on; "
-        "you are operator there without it. An administrator of all brokers can switch it on under Users."
+        "Peeking at messages on vhost tenant-a of shop requires the operator role with the “Peek at messages” "
+        "permission. An administrator can grant the permission in Settings › Members."
     )
     with pytest.raises(Http404):
         require_power(rights_of(noor), Power.LOOK, shop, "payments")

@@ -66,23 +66,23 @@ def test_it_shows_nothing_else_until_a_temporary_password_is_changed(client: Cli
     user, temporary = people.add("ines", Role.ADMINISTRATOR)
     make_user("other", Role.ADMINISTRATOR)
     client.post("/account/sign-in", {"username": "ines", "password": temporary})
-    for page in ("/", "/settings/users", "/settings/audit", "/account/tokens", f"/settings/users/{user.pk}"):
+    for page in ("/", "/settings/members", "/settings/audit", "/account/tokens", f"/settings/members/{user.pk}"):
         answer = client.get(page)
         assert (answer.status_code, answer.url) == (302, "/account/password")
-    assert client.get("/settings/users", headers={"HX-Request": "true"}).headers["HX-Redirect"] == "/account/password"
-    assert client.post(f"/settings/users/{user.pk}/active", {"active": "0"}).url == "/account/password"
+    assert client.get("/settings/members", headers={"HX-Request": "true"}).headers["HX-Redirect"] == "/account/password"
+    assert client.post(f"/settings/members/{user.pk}/active", {"active": "0"}).url == "/account/password"
     assert client.get("/account/password").status_code == 200
     same = {"old_password": temporary, "new_password1": temporary, "new_password2": temporary}
     assert client.post("/account/password", same).status_code == 422
     assert client.post("/account/password", {**CHANGE, "old_password": temporary}).url == "/"
-    assert client.get("/settings/users").status_code == 200
+    assert client.get("/settings/members").status_code == 200
 
 
 def test_it_does_not_force_the_first_administrator(client: Client) -> None:
     user = make_user("mara", Role.ADMINISTRATOR)
     User.objects.update(should_change_password=True)
     client.force_login(user)
-    assert client.get("/settings/users").status_code == 200
+    assert client.get("/settings/members").status_code == 200
     client.post("/account/password", CHANGE)
     user.refresh_from_db()
     assert not user.should_change_password
@@ -113,7 +113,7 @@ def test_it_makes_a_token_for_reading_one_broker_that_the_person_sees(client: Cl
     assert "mill" not in client.get("/account/tokens").content.decode()
     asked = {"name": "exporter", "lifetime": "30", "role": "viewer", "broker": shop.pk}
     assert client.post("/account/tokens", {**asked, "broker": mill.pk}).status_code == 422
-    assert "read only on shop" in client.post("/account/tokens", asked).content.decode()
+    assert "read-only on shop" in client.post("/account/tokens", asked).content.decode()
 
 
 @pytest.mark.parametrize("wrong", [{"name": ""}, {"name": "x" * 81}, {"lifetime": "9999"}])

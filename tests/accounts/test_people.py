@@ -37,7 +37,7 @@ def test_it_keeps_the_last_administrator_of_everything(change: Callable[[User], 
     make_user("broker-admin", (Role.ADMINISTRATOR, make_broker()))
     asleep = make_user("asleep", Role.ADMINISTRATOR)
     people.deactivate(asleep)
-    with pytest.raises(people.LastAdministratorError, match="Give another user this role first"):
+    with pytest.raises(people.LastAdministratorError, match="Give another member this role first"):
         change(user)
     user = User.objects.get(username="mara")
     assert user.is_active

@@ -67,7 +67,7 @@ def test_it_says_the_same_whatever_is_wrong(client: Client, name: str, password:
     people.deactivate(make_user("asleep"))
     answer = try_sign_in(client, name, password)
     assert not signed_in(client)
-    assert "Wrong user name or password" in answer.content.decode()
+    assert "Incorrect username or password" in answer.content.decode()
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_it_answers_odd_names_with_the_form(client: Client, name: str, password:
 
 def test_it_notes_no_try_with_a_name_that_is_too_long_for_any_account(client: Client) -> None:
     answer = try_sign_in(client, "x" * 300, "y")
-    assert "Wrong user name or password." in answer.content.decode()
+    assert "Incorrect username or password." in answer.content.decode()
     assert not AccessAttempt.objects.exists()
 
 
@@ -156,8 +156,8 @@ def test_the_trail_and_the_log_have_sign_ins_and_refused_tries(
         client.post("/account/sign-out", REMOTE_ADDR="192.0.2.1")
     entries = AuditEntry.objects.order_by("id").values_list("who", "action", "outcome", "sentence", "address")
     assert list(entries) == [
-        ("mara", "user.sign_in", "refused", "2 tries.", "192.0.2.1"),
-        ("an unknown user name", "user.sign_in", "refused", "1 try.", "192.0.2.1"),
+        ("mara", "user.sign_in", "refused", "2 attempts.", "192.0.2.1"),
+        ("an unknown username", "user.sign_in", "refused", "1 attempt.", "192.0.2.1"),
         ("mara", "user.sign_in", "done", "", "192.0.2.1"),
         ("mara", "user.sign_out", "done", "", "192.0.2.1"),
     ]
@@ -231,18 +231,18 @@ def test_it_signs_out_by_post_alone(client: Client) -> None:
 
 def test_it_moves_the_whole_page_when_a_part_was_asked_for(client: Client) -> None:
     answer = client.get(
-        "/settings/users/matches",
-        headers={"HX-Request": "true", "HX-Current-URL": "http://testserver/settings/users/3?a=b"},
+        "/settings/members/matches",
+        headers={"HX-Request": "true", "HX-Current-URL": "http://testserver/settings/members/3?a=b"},
     )
     assert answer.status_code == 401
-    assert answer.headers["HX-Redirect"] == f"{SIGN_IN}?next=/settings/users/3%3Fa%3Db"
+    assert answer.headers["HX-Redirect"] == f"{SIGN_IN}?next=/settings/members/3%3Fa%3Db"
 
 
 def test_it_leads_back_to_the_page_of_a_form_that_came_too_late(client: Client) -> None:
-    there = {"Referer": "http://testserver/settings/users/3"}
-    assert client.post("/settings/users/3/reset", headers=there).url == f"{SIGN_IN}?next=/settings/users/3"
+    there = {"Referer": "http://testserver/settings/members/3"}
+    assert client.post("/settings/members/3/reset", headers=there).url == f"{SIGN_IN}?next=/settings/members/3"
     other = {"Referer": "http://evil.example/x"}
-    assert client.post("/settings/users/3/reset", headers=other).url == SIGN_IN
+    assert client.post("/settings/members/3/reset", headers=other).url == SIGN_IN
 
 
 def test_it_tells_the_first_administrator_to_change_the_password(client: Client) -> None:

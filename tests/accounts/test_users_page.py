@@ -35,10 +35,10 @@ def test_it_is_closed_to_all_but_administrators_of_everything(client: Client) ->
     other = make_user("other", Role.ADMINISTRATOR)
     _, token = tokens.create(other, "ci")
     grant = other.grants.get()
-    here = f"/settings/users/{other.pk}"
-    gets = ["/settings/users", "/settings/users/add", "/settings/users/matches", here, f"{here}/remove"]
+    here = f"/settings/members/{other.pk}"
+    gets = ["/settings/members", "/settings/members/add", "/settings/members/matches", here, f"{here}/remove"]
     posts = [
-        "/settings/users/add",
+        "/settings/members/add",
         f"{here}/grants",
         f"{here}/grants/{grant.pk}/messages",
         f"{here}/grants/{grant.pk}/withdraw",
@@ -56,7 +56,7 @@ def test_it_is_closed_to_all_but_administrators_of_everything(client: Client) ->
         for address in gets:
             answer = client.get(address)
             assert answer.status_code == 403
-            assert "This needs the role administrator on all brokers" in answer.content.decode()
+            assert "This requires the administrator role on all brokers" in answer.content.decode()
         for address in posts:
             data = {"name": "other", "username": "new", "role": "viewer"}
             assert client.post(address, data).status_code == 403
@@ -69,24 +69,24 @@ def test_it_lists_people_with_their_grants_in_words(client: Client, admin: User)
     shop = make_broker("shop-prod-eu")
     make_user("noor", (Role.OPERATOR, shop, "tenant-*"), (Role.VIEWER, shop))
     make_user("idle")
-    page = client.get("/settings/users").content.decode()
+    page = client.get("/settings/members").content.decode()
     assert "operator on shop-prod-eu, vhosts tenant-*" in page
     assert "viewer on shop-prod-eu" in page
     assert "administrator on all brokers" in page
-    assert '<span class="t3">none</span>' in page
-    filtered = client.get("/settings/users?q=NOO").content.decode()
+    assert '<span class="t3">None</span>' in page
+    filtered = client.get("/settings/members?q=NOO").content.decode()
     assert "noor" in filtered
     assert ">idle<" not in filtered
-    assert "Nobody matches" in client.get("/settings/users", {"q": "<x>"}).content.decode()
-    names = [row["person"].username for row in client.get("/settings/users?sort=-name").context["listed"]]
+    assert "No members match" in client.get("/settings/members", {"q": "<x>"}).content.decode()
+    names = [row["person"].username for row in client.get("/settings/members?sort=-name").context["listed"]]
     assert names == ["noor", "mara", "idle"]
-    assert client.get("/settings/users?sort=password&page=abc").status_code == 200
+    assert client.get("/settings/members?sort=password&page=abc").status_code == 200
 
 
 def test_it_lists_who_never_signed_in_last_when_the_latest_come_first(client: Client, admin: User) -> None:
     make_user("idle")
     for sort, expected in (("-seen", ["mara", "idle"]), ("seen", ["idle", "mara"])):
-        page = client.get(f"/settings/users?sort={sort}")
+        page = client.get(f"/settings/members?sort={sort}")
         assert [row["person"].username for row in page.context["listed"]] == expected
     # PostgreSQL puts them first by itself.
     assert "NULLS LAST" in str(User.objects.order_by(users.SORTS["-seen"]).query)
@@ -95,7 +95,7 @@ def test_it_lists_who_never_signed_in_last_when_the_latest_come_first(client: Cl
 def test_it_adds_a_person_and_shows_the_password_once(client: Client, admin: User) -> None:
     shop = make_broker("shop")
     answer = client.post(
-        "/settings/users/add",
+        "/settings/members/add",
         {"username": "ines", "role": "operator", "broker": str(shop.pk), "vhost_pattern": "tenant-*"},
     )
     password = answer.context["password"]
@@ -104,7 +104,7 @@ def test_it_adds_a_person_and_shows_the_password_once(client: Client, admin: Use
     ines = User.objects.get(username="ines")
     assert ines.check_password(password)
     assert grants_of(ines) == ["operator on shop, vhosts tenant-*"]
-    assert password not in client.get(f"/settings/users/{ines.pk}").content.decode()
+    assert password not in client.get(f"/settings/members/{ines.pk}").content.decode()
     entry = AuditEntry.objects.get()
     assert (entry.who, entry.action, entry.subject, entry.outcome) == ("mara", "user.add", "ines", "done")
     assert password not in str(AuditEntry.objects.values().get())
@@ -113,18 +113,18 @@ def test_it_adds_a_person_and_shows_the_password_once(client: Client, admin: Use
 @all_cases(
     ("form", "sentence"),
     [
-        ({"username": ""}, "Enter a user name."),
-        ({"username": "MARA"}, "There is already an account named MARA."),
+        ({"username": ""}, "Enter a username."),
+        ({"username": "MARA"}, "A member named MARA already exists."),
         ({"username": "<script>"}, "only letters, digits and @ . + - _"),
-        ({"vhost_pattern": "x*"}, "A vhost pattern needs a broker."),
+        ({"vhost_pattern": "x*"}, "Choose a broker, or leave the vhost pattern blank."),
         ({"broker": "999"}, "This broker no longer exists."),
         ({"role": "root"}, "root is not one of the available choices"),
-        ({"may": "look"}, "Viewers can&#x27;t have these permissions. Choose the role operator, or clear them."),
+        ({"may": "look"}, "Viewers can&#x27;t have these permissions. Clear them or choose the operator role."),
         ({"may": "read", "role": "operator"}, "read is not one of the available choices"),
     ],
 )
 def test_it_adds_nobody_of_a_wrong_form(client: Client, admin: User, form: dict[str, str], sentence: str) -> None:
-    answer = client.post("/settings/users/add", {"username": "ines", "role": "viewer", **form})
+    answer = client.post("/settings/members/add", {"username": "ines", "role": "viewer", **form})
     assert answer.status_code == 422
     assert sentence in answer.content.decode()
     assert User.objects.count() == 1
@@ -134,23 +134,23 @@ def test_it_shows_what_a_pattern_matches_before_it_is_saved(client: Client, admi
     shop = make_broker("shop")
     slots.assign(shop, "vhost", [ObjectName("", name) for name in ("/", "tenant-<b>", "tenant-b")], 1)
     asked = {"broker": str(shop.pk), "vhost_pattern": "tenant-*"}
-    part = client.get("/settings/users/matches", asked).content.decode()
-    assert "Matches 2 of 3 vhosts of shop now" in part
+    part = client.get("/settings/members/matches", asked).content.decode()
+    assert "Currently matches 2 of 3 vhosts of shop now" in part
     assert "<code>tenant-&lt;b&gt;</code>" in part
     assert "<html" not in part
     noor = make_user("noor")
-    for address in (f"/settings/users/{noor.pk}/grants", "/settings/users/add"):
+    for address in (f"/settings/members/{noor.pk}/grants", "/settings/members/add"):
         shown = client.post(address, {"username": "new", "role": "viewer", "preview": "1", **asked})
-        assert "Matches 2 of 3 vhosts of shop now" in shown.content.decode()
+        assert "Currently matches 2 of 3 vhosts of shop now" in shown.content.decode()
     assert not grants_of(noor)
     assert User.objects.count() == 2
     for odd in ({}, {"broker": "x"}, {"broker": "999", "vhost_pattern": "*"}, {"vhost_pattern": "*"}):
-        assert "Matches" not in client.get("/settings/users/matches", odd).content.decode()
+        assert "Currently matches" not in client.get("/settings/members/matches", odd).content.decode()
 
 
 def test_it_gives_replaces_and_withdraws_roles(client: Client, admin: User) -> None:
     shop, noor = make_broker("shop"), make_user("noor")
-    here = f"/settings/users/{noor.pk}"
+    here = f"/settings/members/{noor.pk}"
     scope = {"broker": str(shop.pk), "vhost_pattern": "[[]x]\u202e<i>*"}
     assert client.post(f"{here}/grants", {"role": "viewer", **scope}).status_code == 302
     assert client.post(f"{here}/grants", {"role": "operator", **scope}).status_code == 302
@@ -169,14 +169,14 @@ def test_it_gives_replaces_and_withdraws_roles(client: Client, admin: User) -> N
 
 def test_it_switches_what_an_operator_may_do_with_messages(client: Client, admin: User) -> None:
     noor = make_user("noor")
-    here = f"/settings/users/{noor.pk}"
+    here = f"/settings/members/{noor.pk}"
     client.post(f"{here}/grants", {"role": "operator", "may": ["look", "replay"]})
-    assert grants_of(noor) == ["operator on all brokers (may look at and replay messages)"]
+    assert grants_of(noor) == ["operator on all brokers (can peek at and replay messages)"]
     switches = client.get(here).context["grants"][0]["switches"]
     assert [one["value"] for one in switches if one["on"]] == ["look", "replay"]
     row = noor.grants.get()
     said = client.post(f"{here}/grants/{row.pk}/messages", {"may": ["purge"]}, follow=True).content.decode()
-    assert "noor is operator on all brokers (may purge messages)." in said
+    assert "noor is operator on all brokers (can purge messages)." in said
     refused = client.post(f"{here}/grants/{row.pk}/messages", {"may": "read"})
     assert refused.status_code == 422
     assert "Select a valid choice. read is not" in refused.context["problem"]
@@ -185,26 +185,26 @@ def test_it_switches_what_an_operator_may_do_with_messages(client: Client, admin
     entry = AuditEntry.objects.first()
     assert entry is not None
     assert (entry.action, entry.subject, entry.outcome) == ("user.grant", "noor", "done")
-    assert entry.intent == {"grant": "operator on all brokers (may purge messages)"}
+    assert entry.intent == {"grant": "operator on all brokers (can purge messages)"}
 
 
 def test_it_switches_nothing_on_a_grant_that_is_no_operators(client: Client, admin: User) -> None:
     noor = make_user("noor", Role.VIEWER)
-    answer = client.post(f"/settings/users/{noor.pk}/grants/{noor.grants.get().pk}/messages", {"may": "look"})
+    answer = client.post(f"/settings/members/{noor.pk}/grants/{noor.grants.get().pk}/messages", {"may": "look"})
     assert answer.status_code == 409
-    assert "Somebody else has just changed this role." in answer.content.decode()
-    assert client.get(f"/settings/users/{noor.pk}").context["grants"][0]["switches"] is None
+    assert "Someone else just changed this role." in answer.content.decode()
+    assert client.get(f"/settings/members/{noor.pk}").context["grants"][0]["switches"] is None
     assert not noor.grants.get().powers
 
 
 def test_it_takes_a_grant_back_only_under_its_own_person(client: Client, admin: User) -> None:
     noor, ines = make_user("noor", Role.VIEWER), make_user("ines")
-    assert client.post(f"/settings/users/{ines.pk}/grants/{noor.grants.get().pk}/withdraw").status_code == 404
+    assert client.post(f"/settings/members/{ines.pk}/grants/{noor.grants.get().pk}/withdraw").status_code == 404
     assert grants_of(noor) == ["viewer on all brokers"]
 
 
 def test_it_keeps_the_last_administrator_with_a_sentence(client: Client, admin: User) -> None:
-    here = f"/settings/users/{admin.pk}"
+    here = f"/settings/members/{admin.pk}"
     for address, data in (
         (f"{here}/grants", {"role": "viewer"}),
         (f"{here}/grants/{admin.grants.get().pk}/withdraw", {}),
@@ -213,7 +213,7 @@ def test_it_keeps_the_last_administrator_with_a_sentence(client: Client, admin: 
     ):
         answer = client.post(address, data)
         assert answer.status_code == 409
-        assert "Give another user this role first." in answer.content.decode()
+        assert "Give another member this role first." in answer.content.decode()
     assert grants_of(admin) == ["administrator on all brokers"]
     assert set(AuditEntry.objects.values_list("outcome", flat=True)) == {"refused"}
 
@@ -223,11 +223,11 @@ def test_it_deactivates_and_lets_in_again(client: Client, admin: User) -> None:
     text, _ = tokens.create(noor, "ci")
     theirs = Client()
     theirs.force_login(noor)
-    client.post(f"/settings/users/{noor.pk}/active", {"active": "0"})
+    client.post(f"/settings/members/{noor.pk}/active", {"active": "0"})
     assert theirs.get("/account/tokens").status_code == 302
     assert tokens.user_of(text) is None
-    assert "Deactivated" in client.get(f"/settings/users/{noor.pk}").content.decode()
-    client.post(f"/settings/users/{noor.pk}/active", {"active": "1"})
+    assert "Deactivated" in client.get(f"/settings/members/{noor.pk}").content.decode()
+    client.post(f"/settings/members/{noor.pk}/active", {"active": "1"})
     noor.refresh_from_db()
     assert noor.is_active
     assert tokens.user_of(text) is None
@@ -237,7 +237,7 @@ def test_it_gives_a_temporary_password_and_ends_sessions(client: Client, admin: 
     noor = make_user("noor")
     theirs = Client()
     theirs.force_login(noor)
-    answer = client.post(f"/settings/users/{noor.pk}/reset")
+    answer = client.post(f"/settings/members/{noor.pk}/reset")
     password = answer.context["password"]
     assert "no-store" in answer.headers["Cache-Control"]
     noor.refresh_from_db()
@@ -245,27 +245,27 @@ def test_it_gives_a_temporary_password_and_ends_sessions(client: Client, admin: 
     assert not noor.check_password(PASSWORD)
     assert noor.must_change_password
     assert theirs.get("/account/tokens").url.startswith("/account/sign-in")
-    assert client.post(f"/settings/users/{admin.pk}/reset").url == "/account/password"
+    assert client.post(f"/settings/members/{admin.pk}/reset").url == "/account/password"
 
 
 def test_it_removes_once_the_name_is_typed(client: Client, admin: User) -> None:
     noor = make_user("noor", Role.VIEWER)
     tokens.create(noor, "ci")
-    asked = client.get(f"/settings/users/{noor.pk}/remove").content.decode()
-    assert "1 grant</b>" in asked
+    asked = client.get(f"/settings/members/{noor.pk}/remove").content.decode()
+    assert "1 role</b>" in asked
     assert "1 token</b>" in asked
-    assert client.post(f"/settings/users/{noor.pk}/remove", {"name": "Noor"}).status_code == 422
+    assert client.post(f"/settings/members/{noor.pk}/remove", {"name": "Noor"}).status_code == 422
     assert User.objects.filter(username="noor").exists()
-    assert client.post(f"/settings/users/{noor.pk}/remove", {"name": "noor"}).status_code == 302
+    assert client.post(f"/settings/members/{noor.pk}/remove", {"name": "noor"}).status_code == 302
     assert not User.objects.filter(username="noor").exists()
-    assert client.get(f"/settings/users/{noor.pk}").status_code == 404
+    assert client.get(f"/settings/members/{noor.pk}").status_code == 404
 
 
 def test_it_revokes_a_persons_token(client: Client, admin: User) -> None:
     noor = make_user("noor")
     text, row = tokens.create(noor, "ci")
-    assert client.post(f"/settings/users/{admin.pk}/tokens/{row.pk}/revoke").status_code == 404
-    client.post(f"/settings/users/{noor.pk}/tokens/{row.pk}/revoke")
+    assert client.post(f"/settings/members/{admin.pk}/tokens/{row.pk}/revoke").status_code == 404
+    client.post(f"/settings/members/{noor.pk}/tokens/{row.pk}/revoke")
     assert tokens.user_of(text) is None
 
 
@@ -273,8 +273,8 @@ def test_it_wants_a_csrf_token_everywhere(admin: User) -> None:
     strict = Client(enforce_csrf_checks=True)
     strict.force_login(admin)
     noor = make_user("noor", Role.VIEWER)
-    here = f"/settings/users/{noor.pk}"
-    for address in ("/settings/users/add", f"{here}/grants", f"{here}/reset", f"{here}/active", f"{here}/remove"):
+    here = f"/settings/members/{noor.pk}"
+    for address in ("/settings/members/add", f"{here}/grants", f"{here}/reset", f"{here}/active", f"{here}/remove"):
         assert strict.post(address, {"name": "noor"}).status_code == 403
     for address in ("/account/password", "/account/tokens"):
         assert strict.post(address, {"name": "x", "lifetime": "30"}).status_code == 403
@@ -283,7 +283,7 @@ def test_it_wants_a_csrf_token_everywhere(admin: User) -> None:
 
 def test_it_leads_a_get_on_an_acts_address_to_the_page(client: Client, admin: User) -> None:
     for act in ("grants", "reset", "active", "grants/1/messages", "grants/1/withdraw", "tokens/1/revoke"):
-        assert client.get(f"/settings/users/{admin.pk}/{act}").url == f"/settings/users/{admin.pk}"
+        assert client.get(f"/settings/members/{admin.pk}/{act}").url == f"/settings/members/{admin.pk}"
 
 
 def test_it_costs_as_many_queries_with_many_people(
@@ -294,11 +294,11 @@ def test_it_costs_as_many_queries_with_many_people(
     for number in range(30):
         noor = make_user(f"noor-{number}", Role.VIEWER, (Role.OPERATOR, shop, f"tenant-{number}"))
         tokens.create(noor, "ci")
-    client.get("/settings/users")
+    client.get("/settings/members")
     with django_assert_num_queries(USERS):
-        client.get("/settings/users")
+        client.get("/settings/members")
     with django_assert_num_queries(PERSON):
-        client.get(f"/settings/users/{noor.pk}")
+        client.get(f"/settings/members/{noor.pk}")
 
 
 # Session, person, rights, count, people, grants with brokers; the shell: brokers, alerts, inbox, replays that go on.

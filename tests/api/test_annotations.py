@@ -142,4 +142,4 @@ def test_it_takes_no_more_than_a_page_out_of_the_database(admin: Api, limited: A
 def test_it_refuses_a_vhost_that_there_is_not(admin: Api, shop: Broker) -> None:
     answer = admin.call("POST", "/annotations", {"text": "x", "at": AT, "broker_id": shop.pk, "vhost": "nowhere"})
     assert answer.status_code == 409
-    assert "no such vhost" in answer.json()["detail"]
+    assert "vhost doesn't exist" in answer.json()["detail"]

@@ -155,7 +155,7 @@ def test_it_never_sends_a_stored_secret_to_another_address(admin: Api, shop: Bro
             "PATCH" if path[-1].isdigit() else "POST", path, {"management_url": "http://elsewhere:15672"}
         )
         assert answer.status_code == 422
-        assert "not sent to another address" in check_problem(answer)["errors"]["password"]
+        assert "credentials to a different URL" in check_problem(answer)["errors"]["password"]
     shop.refresh_from_db()
     assert shop.management_url == "http://127.0.0.1:9"
 
@@ -248,7 +248,7 @@ def test_it_says_when_stored_secrets_can_not_be_opened(admin: Api, shop: Broker)
     Broker.objects.filter(pk=shop.pk).update(sealed=b"sealed under a lost key")
     settings = admin.get(f"/brokers/{shop.pk}")["settings"]
     assert settings["has_password"] is False
-    assert "under a key that is not in the key list" in settings["problem"]
+    assert "a key that is no longer in the key list" in settings["problem"]
     assert admin.status(f"/brokers/{shop.pk}", "PATCH", {"cadence_s": 9}) == 422
     assert admin.status(f"/brokers/{shop.pk}", "PATCH", {"cadence_s": 9, "password": "again"}) == 200
 
@@ -343,7 +343,7 @@ def test_it_takes_an_acting_user_and_keeps_its_password_to_itself(admin: Api, sh
     assert "secret-of-the-mover" not in str(entry.intent)
     moved = {"amqp_urls": ["amqp://127.0.0.2"]}
     for method, path in (("PATCH", f"/brokers/{shop.pk}"), ("POST", f"/brokers/{shop.pk}/test")):
-        assert "another AMQP address" in check_problem(admin.call(method, path, moved))["errors"]["acting_password"]
+        assert "different AMQP URL" in check_problem(admin.call(method, path, moved))["errors"]["acting_password"]
     assert admin.status(f"/brokers/{shop.pk}", "PATCH", {**moved, **acting}) == 200
     shop.refresh_from_db()
     assert shop.amqp_urls == "amqp://127.0.0.2:5672"

@@ -104,8 +104,8 @@ def test_it_says_of_what_a_person_limited_to_a_vhost_does_not_see_that_it_is_the
     broker = polled()
     limited = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     text = limited.get("/settings/collector").content.decode()
-    assert "1 broker is not shown, because you can see only some vhosts." in text
-    assert "Polling details need access to a whole broker." in text
+    assert "1 broker is hidden because your access is limited to some vhosts." in text
+    assert "Polling details require access to all" in text
     assert "Add a broker to start polling." not in text
     # Of nodes they see nothing: a column of empty cells would say that there are none.
     assert ">Nodes up</th>" not in limited.get("/").content.decode()

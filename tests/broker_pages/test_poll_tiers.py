@@ -29,7 +29,7 @@ READ = LastReadings(
 
 def test_it_shows_each_tier_with_its_interval_and_its_last_answer() -> None:
     rows, cells = tier_rows(READ, "b.1.poll", NOW_MS)
-    assert [row.name for row in rows] == ["Messages in queues", "Counters, nodes", "Capacity, bytes, memory"]
+    assert [row.name for row in rows] == ["Queue depth", "Counters and nodes", "Capacity, bytes, memory"]
     depth = "b.1.poll.tier.depth"
     assert (cells[f"{depth}.every"].text, cells[f"{depth}.last"].text) == ("12 s", "52 ms")
     assert (cells[f"{depth}.age"].since_ms, cells[f"{depth}.age"].state) == (NOW_MS - 3000, "")
@@ -45,7 +45,7 @@ def test_it_says_why_a_large_broker_is_polled_less_often_than_it_was_set() -> No
     assert polled(poll, NOW_MS, None).cells[f"b.{broker.pk}.poll.often"].text == "every 5 s"
     poll.cadence_ms = 12_000
     often = polled(poll, NOW_MS, None).cells[f"b.{broker.pk}.poll.often"].text
-    assert often == "every 12 s, not every 5 s, because the broker has many queues"
+    assert often == "every 12 s instead of 5 s because the broker has many queues"
 
 
 @pytest.mark.django_db
@@ -70,7 +70,7 @@ def test_what_a_poll_that_was_not_answered_took_is_unknown() -> None:
     poll = PollState.objects.select_related("broker").get(broker=broker)
     cells = polled(poll, NOW_MS, None).cells
     for name in ("time", "cpu", "bytes", "cost"):
-        assert cells[f"b.{broker.pk}.poll.{name}"].unknown == "No poll has ended yet."
+        assert cells[f"b.{broker.pk}.poll.{name}"].unknown == "Waiting for the first poll."
 
 
 @pytest.mark.django_db

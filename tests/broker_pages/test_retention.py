@@ -82,21 +82,21 @@ def test_polls_that_are_in_no_block_yet_count_as_single_polls() -> None:
 
 def test_it_shows_what_is_kept_what_it_takes_and_what_it_will_take(admin: Client, shop: Broker) -> None:
     text = admin.get(address(shop)).content.decode()
-    assert "Warren keeps every poll for a while." in text
+    assert "Recent history is stored at full resolution." in text
     assert "29 MiB" in text
     assert "48 MiB" in text
-    assert "nothing yet" in text
+    assert "No data yet" in text
     assert "This deletes" not in text
 
 
 def test_a_preview_says_what_goes_and_changes_nothing(admin: Client, shop: Broker) -> None:
     text = admin.post(address(shop, "/plan"), {**USUAL, "raw_h": "10"}).content.decode()
     assert "This deletes" in text
-    assert "within the hour" in text
+    assert "within an hour" in text
     assert "Type" in text
     assert "Save and delete" in text
     longer = admin.post(address(shop, "/plan"), {**USUAL, "hour_d": "800"}).content.decode()
-    assert "No history is deleted by this." in longer
+    assert "No history will be deleted." in longer
     wrong = admin.post(address(shop, "/plan"), {**USUAL, "hour_d": "3"}).content.decode()
     assert "must be kept at least as long as" in wrong
     assert retention_of(shop.pk) == Retention()
@@ -116,7 +116,7 @@ def test_it_deletes_nothing_that_was_not_confirmed(admin: Client, shop: Broker) 
     entry = AuditEntry.objects.get(action="broker.retention")
     assert (entry.outcome, entry.broker) == ("done", shop)
     assert (entry.intent["from"]["raw_h"], entry.intent["to"]["raw_h"]) == (48, 10)
-    assert "of history is deleted within the hour" in entry.sentence
+    assert "of history will be deleted within an hour" in entry.sentence
 
 
 def test_longer_needs_no_confirmation(admin: Client, shop: Broker) -> None:

@@ -23,7 +23,7 @@ def test_it_works_out_what_is_typed(page: Page, dashboard_server: DashboardServe
         page.goto(f"{dashboard_server.url}/settings/brokers/{made['id']}/retention")
         expect(page.locator("#plan")).to_contain_text("400")
         page.fill("#f-hour_d", "500")
-        expect(page.locator("#plan")).to_contain_text("No history is deleted by this.")
+        expect(page.locator("#plan")).to_contain_text("No history will be deleted.")
         expect(page.locator("#plan")).to_contain_text("500")
         page.fill("#f-hour_d", "2")
         expect(page.locator("#plan")).to_contain_text("must be kept at least as long as")

@@ -12,7 +12,7 @@ from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.browser
-STEPS = ["Name", "TCP", "TLS", "Sign-in", "Rights", "Plugins"]
+STEPS = ["DNS", "TCP", "TLS", "Sign-in", "Permissions", "Plugins"]
 
 
 def fill(page: Page, server: DashboardServer, broker: TestBroker, password: str) -> None:
@@ -32,12 +32,12 @@ def test_it_tests_a_connection_before_saving(
 ) -> None:
     sign_in_page(page, dashboard_server)
     fill(page, dashboard_server, any_broker, "wrong")
-    page.click("text=Test the connection")
+    page.click("text=Test connection")
     assert steps(page) == [*STEPS, "Prometheus", "AMQP"]
     assert "does not accept the credentials" in page.inner_text("#steps")
     page.fill("#f-password", any_broker.password)
-    page.click("text=Test the connection")
-    expect(page.locator("#steps")).to_contain_text("It answers at", timeout=40_000)
+    page.click("text=Test connection")
+    expect(page.locator("#steps")).to_contain_text("Responding at", timeout=40_000)
     assert steps(page)[: len(STEPS)] == STEPS
     # It is a part of the page: what was typed is still there.
     assert page.input_value("#f-password") == any_broker.password
@@ -50,14 +50,14 @@ def test_it_says_beside_the_password_that_it_is_wrong_before_a_broker_is_added(
     sign_in_page(page, dashboard_server)
     fill(page, dashboard_server, any_broker, "wrong")
     page.fill("#f-name", "sign-in")
-    page.click("text=Add the broker")
+    page.click("button:text-is('Add broker')")
     expect(page.locator("#f-password-e")).to_contain_text("does not accept the credentials", timeout=40_000)
     expect(page.locator("#f-password")).to_be_focused()
     # What was typed stays, and what was wrong is forgotten as soon as it is corrected.
     assert page.input_value("#f-password") == "wrong"
     page.fill("#f-password", any_broker.password)
     expect(page.locator("#f-password-e")).to_have_count(0)
-    page.click("text=Add the broker")
+    page.click("button:text-is('Add broker')")
     page.wait_for_url("**/brokers/*", timeout=40_000)
     expect(page.locator("#main")).to_contain_text("sign-in was added")
 
@@ -68,9 +68,9 @@ def test_it_tests_a_connection_without_scripts(
     page = new_context(java_script_enabled=False).new_page()
     sign_in_page(page, dashboard_server)
     fill(page, dashboard_server, any_broker, any_broker.password)
-    page.click("text=Test the connection")
+    page.click("text=Test connection")
     assert steps(page)[: len(STEPS)] == STEPS
-    assert "It answers at" in page.inner_text("#steps")
+    assert "Responding at" in page.inner_text("#steps")
     assert page.input_value("#f-management_url") == any_broker.management
     assert page.input_value("#f-password") == ""
-    assert "Enter them again to save" in page.inner_text("form#broker-form")
+    assert "again before you save" in page.inner_text("form#broker-form")

@@ -80,31 +80,31 @@ def test_it_accepts_a_good_form() -> None:
 @all_cases(
     ("field", "value", "says"),
     [
-        ("name", "", "needs a name"),
+        ("name", "", "Enter a name"),
         ("name", "x" * 81, "81 characters"),
-        ("name", "two\nlines", "one line"),
+        ("name", "two\nlines", "line breaks"),
         ("management_url", "", "address"),
         ("management_url", "rabbit:15672", "address"),
         ("management_url", "ftp://rabbit", "address"),
         ("management_url", "http://rabbit:port", "address"),
         ("management_url", "http://[::1", "address"),
-        ("management_url", "http://me:secret@rabbit:15672", "address"),
+        ("management_url", "http://me:secret@rabbit:15672", "contains credentials"),
         ("management_url", "http://rabbit/?a=b", "address"),
         ("prometheus_urls", "http://a:15692 javascript:alert(1)", "address"),
-        ("username", "", "Enter the user name"),
+        ("username", "", "Enter the username"),
         ("password", "", "password"),
         ("cadence_s", "0", "1 to 300"),
-        ("cadence_s", "9" * 5000, "whole seconds"),
-        ("cadence_s", "²", "whole seconds"),
+        ("cadence_s", "9" * 5000, "seconds"),
+        ("cadence_s", "²", "seconds"),
         ("budget_percent", "much", "as a number"),
         ("budget_percent", "51", "0.05 to 50 percent"),
-        ("budget_kb_s", "1.5", "whole kilobytes"),
+        ("budget_kb_s", "1.5", "whole number"),
         ("budget_kb_s", "9", "10 to 100,000"),
         ("amqp_urls", "http://rabbit:5672", "amqp://"),
         ("amqp_urls", "amqp://rabbit/vhost", "host and port"),
         ("amqp_urls", "amqp://me:secret@rabbit", "contains credentials"),
         ("ca_pem", "hello", "BEGIN CERTIFICATE"),
-        ("client_key_pem", "hello", "needs its certificate"),
+        ("client_key_pem", "hello", "certificate for this key"),
     ],
 )
 def test_it_says_by_field_what_is_wrong(field: str, value: str, says: str) -> None:
@@ -147,7 +147,7 @@ def test_it_refuses_to_send_a_stored_secret_anywhere_new(changes: dict[str, str]
 
 def test_the_watching_password_does_not_follow_the_acting_user_to_its_address() -> None:
     assert found(ACTING, amqp_urls="amqps://other:5671", acting_password="anew") == {}
-    assert "another AMQP address" in found(ACTING, acting_username="")["password"]
+    assert "different AMQP URL" in found(ACTING, acting_username="")["password"]
     assert found(ACTING, acting_username="", amqp_urls="") == {}
     assert submit({**initial_texts(ACTING), "acting_username": ""}, ACTING).entered.broker.acting_password == ""
 
@@ -182,7 +182,9 @@ def test_it_checks_that_certificate_and_key_belong_together() -> None:
     assert problems(submit({**GOOD, "client_cert_pem": cert, "client_key_pem": key})) == {}
     told = problems(submit({**GOOD, "client_cert_pem": other, "client_key_pem": key}))
     assert "does not match the certificate" in told["client_key_pem"]
-    assert "Enter the certificate's key" in problems(submit({**GOOD, "client_cert_pem": cert}))["client_key_pem"]
+    assert (
+        "Enter the certificate's private key" in problems(submit({**GOOD, "client_cert_pem": cert}))["client_key_pem"]
+    )
     told = problems(submit({**GOOD, "client_cert_pem": cert, "client_key_pem": "x"}))
     assert "a PEM key" in told["client_key_pem"]
 

@@ -70,7 +70,7 @@ def test_it_says_what_is_wrong_and_does_not_give_the_password_back(admin: Client
     answer = admin.post("/settings/brokers/add", {**FORM, "name": "", "cadence_s": "soon"})
     assert answer.status_code == 422
     text = answer.content.decode()
-    assert "A broker needs a name." in text
+    assert "Enter a name." in text
     assert "whole seconds" in text
     assert "typed-secret" not in text
     assert not Broker.objects.exists()
@@ -168,7 +168,7 @@ def test_it_lets_administrators_of_one_broker_edit_that_one_alone(shop: Broker) 
 def test_only_administrators_of_all_brokers_enter_a_new_address(admin: Client, shop: Broker, field: str) -> None:
     mine = signed_in(make_user("mine", (Role.ADMINISTRATOR, shop)))
     address = f"/settings/brokers/{shop.pk}"
-    assert "Only administrators of all brokers can change it." in mine.get(address).content.decode()
+    assert "Only administrators of all brokers can change this setting." in mine.get(address).content.decode()
     assert "Only administrators" not in admin.get(address).content.decode()
     # Nothing listens at either port, and nothing may be asked at the second one.
     new = FORM | {field: f"{'amqp' if field == 'amqp_urls' else 'http'}://127.0.0.1:1"}

@@ -87,9 +87,9 @@ def test_it_writes_notes_that_all_charts_show() -> None:
         ({"kind": "party"}, 422, "Choose one of: deploy, incident, note."),
         ({"at": "soon"}, 422, "Enter a time between"),
         ({"at": "2026-01-01T10:00", "end": "2026-01-01T09:00"}, 422, "The end must be after the start"),
-        ({"scope": "all"}, 403, "This needs the role operator on all brokers"),
-        ({"scope": "999"}, 404, "There is no such broker"),
-        ({"scope": "nonsense"}, 404, "There is no such broker"),
+        ({"scope": "all"}, 403, "This requires the operator role on all brokers"),
+        ({"scope": "999"}, 404, "This broker doesn"),
+        ({"scope": "nonsense"}, 404, "This broker doesn"),
     ],
 )
 def test_it_says_why_a_note_is_not_written(change: dict[str, str], status: int, says: str) -> None:

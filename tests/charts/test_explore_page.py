@@ -362,7 +362,7 @@ def test_it_begins_empty(viewer: Client) -> None:
     assert text("publish_rate", "broker", broker).replace(":", "%3A") in shown
     assert "plotly" not in shown
     nobody = page(signed_in(make_user("n")))
-    assert "You may not see any broker yet" in nobody
+    assert "have access to any brokers" in nobody
     assert "Add series" not in nobody
 
 

@@ -123,7 +123,7 @@ def test_a_node_whose_prometheus_stays_silent_is_told_by_the_management_api() ->
     # One that runs without the plugin is given no time.
     off = replace(B, runs=B.runs.replace(" rabbitmq_prometheus", ""))
     known = msgspec.structs.replace(KNOWN, prometheus={"a": "http://a:15692", "b": "http://b:15692"})
-    assert "plugin is off on b" in after(A, off, AWAY, known=known, silent=("b",)).unexposed["b"]
+    assert "plugin is disabled on b" in after(A, off, AWAY, known=known, silent=("b",)).unexposed["b"]
 
 
 def test_what_was_refused_is_tried_again_after_some_minutes() -> None:

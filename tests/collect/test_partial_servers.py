@@ -81,7 +81,7 @@ def test_it_shows_what_another_make_of_server_tells(tick: Tick) -> None:
         assert math.isnan(frame.table(Kind.VHOST).value(0, "published"))
         total = frame.table(Kind.BROKER)
         assert [total.value(0, name) for name in ("ready", "unacked", "queues", "connections")] == [10, 2, 2, 1]
-        assert state.unknown["queue.redelivered"] == "LavinMQ does not report it."
+        assert state.unknown["queue.redelivered"] == "LavinMQ does not report this metric."
         assert "Not found on" in state.unknown["node.memory_used"]
         assert "no Prometheus endpoint" in state.unknown["broker.dead_lettered"]
         assert any("LavinMQ" in sentence for sentence in costs.decode(state.measures).plan)

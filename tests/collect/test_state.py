@@ -25,7 +25,7 @@ def test_it_says_that_the_collector_does_not_run_when_nothing_was_ever_polled() 
     assert state.condition is Condition.NEW
     assert state.collector_stopped
     assert "60 s" in state.reason
-    assert "collector does not run" in state.reason
+    assert "collector is stopped" in state.reason
 
 
 def test_it_is_live_after_a_good_poll() -> None:
@@ -55,12 +55,12 @@ def test_it_tells_a_collector_that_stopped_from_a_broker_that_does_not_answer() 
     stopped = decide(replace(LIVE, last_tick_ms=NOW - 40_000), NOW)
     assert stopped.condition is Condition.LATE
     assert stopped.collector_stopped
-    assert stopped.reason.startswith("No poll has ended for 40 s")
+    assert stopped.reason.startswith("No poll has finished for 40 s")
     under_way = replace(LIVE, last_tick_ms=NOW - 14_000, last_ok_ms=NOW - 14_000, claimed_until_ms=NOW + 2000)
     polling = decide(under_way, NOW)
     assert polling.condition is Condition.LATE
     assert not polling.collector_stopped
-    assert "has not answered" in polling.reason
+    assert "has not responded" in polling.reason
 
 
 def test_it_stays_unreachable_when_the_collector_stops_and_says_both() -> None:
@@ -70,7 +70,7 @@ def test_it_stays_unreachable_when_the_collector_stops_and_says_both() -> None:
     state = decide(facts, NOW)
     assert state.condition is Condition.UNREACHABLE
     assert state.collector_stopped
-    assert "collector does not run" in state.reason
+    assert "collector is stopped" in state.reason
     assert "It refused." in state.reason
 
 

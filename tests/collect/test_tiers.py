@@ -95,7 +95,7 @@ def test_a_broker_that_does_not_answer_in_time_is_asked_again_within_half_a_minu
         assert waits[-1] * 1000 <= RETRY_LONGEST_MS
         state = state_of(Broker.objects.get(id=row.id), poll.now_ms())
         assert state.condition is Condition.UNREACHABLE
-        assert "Warren waits 30 s between two tries." in state.remedy
+        assert "Warren retries every 30 s." in state.remedy
         assert not state.collector_stopped
     Broker.objects.filter(id=row.id).update(management_url=any_broker.management, revision=F("revision") + 1)
     for _ in range(5):

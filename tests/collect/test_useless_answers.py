@@ -44,7 +44,7 @@ def test_a_proxy_that_cuts_answers_off_does_not_make_a_broker_work_in_vain() -> 
             state = PollState.objects.get(broker=row)
             assert (state.error_kind, state.failures) == ("truncated", 4)
             assert RETRY_LONGEST_MS - 10_000 < state.next_due_ms - poll.now_ms() <= RETRY_LONGEST_MS
-            assert "Warren waits 30 s between two tries." in state.error_remedy
+            assert "Warren retries every 30 s." in state.error_remedy
             # Its overview is no use either, and what it says will be doubted when it is asked again.
             known = decode(state.capabilities)
             assert known is not None

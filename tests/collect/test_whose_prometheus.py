@@ -100,7 +100,7 @@ def test_it_reads_what_a_node_without_the_plugin_leads_from_the_management_api(t
         cluster.nodes[TWO].plugins = PLUGINS[:1]
         row = make_broker(management_url=cluster.url())
         steady(tick, row, {"near": 6, "far": 70, "all": 76})
-        assert f"is off on {TWO}. Switch it on there: rabbitmq-plugins enable rabbitmq_prometheus" in said(row)
+        assert f"is disabled on {TWO}. To enable it, run: rabbitmq-plugins enable rabbitmq_prometheus" in said(row)
 
 
 def test_what_the_list_told_holds_until_it_is_read_again(tick: Tick, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -137,7 +137,7 @@ def test_a_plugin_that_is_switched_off_and_on_again_costs_one_poll(tick: Tick) -
         cluster.nodes[TWO].plugins = PLUGINS
         PollState.objects.filter(broker=row).update(capabilities_ms=1)  # its turn to be looked at comes
         steady(tick, row, {"near": 6, "far": 70, "all": 76}, 2)
-        assert "Prometheus endpoints of 2 nodes" in said(row)
+        assert "Prometheus on 2 nodes" in said(row)
 
 
 def test_it_says_that_a_broker_without_statistics_does_not_name_its_prometheus(tick: Tick) -> None:

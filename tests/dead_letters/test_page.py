@@ -130,7 +130,7 @@ def test_figures_of_a_silent_broker_are_its_last_and_nothing_grows(shop: Broker)
 
 @pytest.mark.parametrize(
     ("brokers", "said"),
-    [(0, "You may not see any broker yet"), (1, "Waiting for data")],
+    [(0, "have access to any brokers"), (1, "Waiting for data")],
     ids=["no broker", "new broker"],
 )
 def test_it_says_why_it_is_empty(brokers: int, said: str) -> None:

@@ -85,10 +85,10 @@ def test_polling_stops_visibly_and_goes_on_by_itself(
     stopped = snapshots(data_dir, "watched")
     collector = session.get(f"{server.url}/settings/collector", timeout=20).text
     assert "Disk full" in collector
-    assert f"the disk of {data_dir} is nearly full" in collector
+    assert f"the disk for {data_dir} is nearly full" in collector
     checks = {one["name"]: one for one in requests.get(f"{server.url}/readyz", timeout=10).json()["checks"]}
     assert not checks["storage"]["ok"]
-    assert "Polling is stopped" in server.log
+    assert "Polling has stopped" in server.log
     assert sign_in(server).get(f"{server.url}/", timeout=20).status_code == 200  # there is room for that
 
     # Full to the last byte, by somebody else: pages still show what is stored.

@@ -90,7 +90,7 @@ def test_a_person_sees_what_is_the_matter_and_what_to_do(client: Client) -> None
     assert "5 MiB free" in fleet
     collector = client.get("/settings/collector").content.decode()
     assert "Disk full" in collector
-    assert "Free space there" in collector
+    assert "Free up disk space" in collector
     checks = {check["name"]: check for check in client.get("/readyz").json()["checks"]}
     assert not checks["storage"]["ok"]
     assert "/" not in checks["storage"]["sentence"]  # anybody may ask
@@ -102,7 +102,7 @@ def test_it_is_late_for_want_of_room_only_once_a_poll_is_missing() -> None:
     assert decide(facts, NOW).condition is Condition.LIVE
     late = decide(replace(facts, last_tick_ms=NOW - 13_000), NOW)
     assert (late.condition, late.reason, late.no_room) == (Condition.LATE, "No room.", True)
-    assert "Free space there" in late.remedy
+    assert "Free up disk space" in late.remedy
     assert not decide(replace(facts, last_tick_ms=NOW - 13_000, no_room=""), NOW).no_room
 
 
@@ -116,7 +116,7 @@ def test_a_poll_that_a_servers_full_disk_refused_is_told_in_its_row() -> None:
     assert state.condition is Condition.LATE
     assert state.no_room
     assert "could not be stored" in state.reason
-    assert "Free space" in state.remedy
+    assert "Free up disk space" in state.remedy
     word, sentence = whether_it_runs([state], NOW)
     assert (word.text, "will resume automatically" in sentence) == ("Disk full", True)
     assert PollState.objects.get(broker=broker).last_tick_ms == NOW

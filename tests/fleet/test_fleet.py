@@ -279,7 +279,7 @@ def test_it_shows_no_figures_as_those_of_now_after_polling_stopped() -> None:
     assert made.rows[0].stale
     [need] = made.top_problems
     assert need.title == "No new data"
-    assert "the collector does not run" in need.detail
+    assert "collector is stopped" in need.detail
     queue = find_queue(viewer, old.pk, "mine", "lonely", now())
     assert queue is not None
     assert queue.stale

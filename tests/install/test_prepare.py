@@ -53,7 +53,7 @@ def test_it_refuses_passwords_that_are_not_encoded_and_repeats_none_of_them() ->
     addresses = [f"http://watch:{password}@10.0.0.7:15672#depot" for password in refused]
     # The environment parts addresses by white space.
     lines = register_brokers(" ".join(addresses).split())
-    assert [line.partition(" of ")[0] for line in lines] == [f"Address {number}" for number in range(1, 6)]
+    assert [line.partition(" in ")[0] for line in lines] == [f"URL {number}" for number in range(1, 6)]
     assert all("Percent-encode the password" in line for line in lines)
     assert not any(part in str(lines) for part in ("wint3r", "18098", "op3n"))
     assert not Broker.objects.exists()

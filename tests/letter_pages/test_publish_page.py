@@ -128,7 +128,7 @@ def test_who_may_not_publish_reads_which_right_is_missing(here: Broker, vhost: s
     client = client_of(make_user("o", (Role.OPERATOR, here, vhost)))
     page = client.get(address(here, vhost, queue="dead"))
     assert page.status_code == 200
-    assert f"needs the role operator with “{Power.REPLAY.value}” switched on" in page.content.decode()
+    assert f"operator role with the “{Power.REPLAY.label}” permission" in page.content.decode()
     assert 'name="body"' not in page.content.decode()
     assert client.post(address(here, vhost), {"to": "queue", "queue": "dead"}).status_code == 403
     assert empty.count("dead") == 0

@@ -122,7 +122,7 @@ def test_who_may_not_look_still_sees_depth_and_plan(here: Broker, vhost: str, sh
     page = client.get(address(here, vhost)).content.decode()
     assert "9 messages" in page
     assert "Peeking sets the “redelivered” flag" in page
-    assert "Looking at messages on vhost" in page
+    assert "Peeking at messages on vhost" in page
     assert client.post(address(here, vhost), {"do": "look"}).status_code == 403
     assert client.post(address(here, vhost), {"do": "take"}).status_code == 403
     assert shop.count("dead") == 9

@@ -252,9 +252,9 @@ async def test_it_turns_a_broker_late_as_time_alone_passes() -> None:
     await socket.subscribe("collector")
     key = f"b.{broker.pk}.collecting"
     first = await socket.hear()
-    if first["cells"][key]["text"] != "Late":
+    if first["cells"][key]["text"] != "Delayed":
         # Nothing is written to the database from here on.
-        await socket.hear_until(key, "Late")
+        await socket.hear_until(key, "Delayed")
     await socket.leave()
 
 

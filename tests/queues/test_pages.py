@@ -273,8 +273,8 @@ def test_it_shows_the_last_figures_of_a_silent_broker_as_such() -> None:
 
 def test_it_says_why_there_is_nothing() -> None:
     admin = signed_in(make_user("a", Role.ADMINISTRATOR))
-    assert "No broker yet" in text(admin, "/queues")
-    assert "You may not see any broker yet" in text(signed_in(make_user("n")), "/queues")
+    assert "No brokers yet" in text(admin, "/queues")
+    assert "have access to any brokers" in text(signed_in(make_user("n")), "/queues")
     new = make_broker("new")
     assert "No figures yet" in text(admin, queues_url(new.pk))
     assert "No queues" in text(admin, queues_url(polled("empty", queues=[]).pk))

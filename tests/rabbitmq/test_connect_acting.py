@@ -56,7 +56,7 @@ def test_features_follow_the_management_users_permissions(broker: TestBroker, pl
         amqp, _, step = amqp_steps(place, overview, [vhost], lambda _: frozenset({"monitoring"}), lambda most: most)
         assert (amqp.verdict, step.verdict) == (Verdict.OK, Verdict.WARNING)
         assert "It is the same broker" in amqp.sentence
-        assert FeatureCheck(feature, Verdict.IDLE, f"Needs {missing} in vhost “{vhost}”.") in step.features
+        assert FeatureCheck(feature, Verdict.IDLE, f"Requires {missing} in vhost “{vhost}”.") in step.features
         assert step.commands == (
             f"rabbitmqctl set_user_tags {user} monitoring policymaker",
             rf"rabbitmqctl set_permissions -p {vhost} {user} '^warren\.' '.*' '.*'",
@@ -74,7 +74,7 @@ def test_it_expects_nothing_of_a_user_that_only_watches(broker: TestBroker, plac
     watching = Endpoint(broker.management, username=place.acting_username, password=place.acting_password)
     found = steps(watching)["Features"]
     assert (found.verdict, found.commands) == (Verdict.IDLE, ())
-    assert "enter a management user" in found.remedy
+    assert "add a management user" in found.remedy
 
 
 def test_it_tells_a_wrong_password_from_a_wrong_address(any_broker: TestBroker, place: Endpoint) -> None:
@@ -119,5 +119,5 @@ def test_a_feature_can_work_in_only_some_tested_vhosts() -> None:
     tags = frozenset({"administrator"})
     step = features_step(Granted("mover", tags, tags, {"open": VHOST_NEEDS, "closed": frozenset()}, 45))
     assert "Tested 2 of 45 vhosts" in step.sentence
-    assert FeatureCheck("Publish", Verdict.WARNING, "Needs a permission row in vhost “closed”.") in step.features
+    assert FeatureCheck("Publish", Verdict.WARNING, "Requires permissions in vhost “closed”.") in step.features
     assert [command.split()[1:4] for command in step.commands] == [["set_permissions", "-p", "closed"]]

@@ -16,7 +16,7 @@ from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 from tests.support.misbehaving import Behaviour, Misbehaving, by_path, misbehaving
 
-ORDER = ["Name", "TCP", "TLS", "Sign-in", "Rights", "Plugins", "Prometheus", "AMQP"]
+ORDER = ["DNS", "TCP", "TLS", "Sign-in", "Permissions", "Plugins", "Prometheus", "AMQP"]
 NODE = "rabbit@one"
 IDENTITY = f'rabbitmq_identity_info{{rabbitmq_node="{NODE}",rabbitmq_cluster="c"}} 1\n'
 OVERVIEW = {"rabbitmq_version": "4.3.6", "management_version": "4.3.6", "node": NODE, "rates_mode": "basic"}
@@ -66,20 +66,20 @@ def changed(path: str, behaviour: Behaviour) -> dict[str, CheckStep]:
 def test_it_goes_through_all_steps_of_a_real_broker(broker: TestBroker, watcher: tuple[str, str], vhost: str) -> None:
     found = steps(Endpoint(broker.management, username=watcher[0], password=watcher[1]))
     node = broker.nodes[0]["name"]
-    assert list(found) == [*ORDER[:-2], f"Prometheus of {node}", "AMQP", "Features"]
-    assert {name for name, step in found.items() if step.verdict is not Verdict.OK} <= {"Rights", "Features"}
+    assert list(found) == [*ORDER[:-2], f"Prometheus on {node}", "AMQP", "Features"]
+    assert {name for name, step in found.items() if step.verdict is not Verdict.OK} <= {"Permissions", "Features"}
     assert f"RabbitMQ {broker.version}." in found["Plugins"].sentence
-    assert "It answers at http://127.0.0.1:" in found[f"Prometheus of {node}"].sentence
+    assert "Responding at http://127.0.0.1:" in found[f"Prometheus on {node}"].sentence
     # Other tests' vhosts stand on the broker too, and the watcher has a row in `/` and in this test's only.
-    assert vhost not in found["Rights"].sentence
-    assert grant_command(vhost, watcher[0]) not in found["Rights"].commands
+    assert vhost not in found["Permissions"].sentence
+    assert grant_command(vhost, watcher[0]) not in found["Permissions"].commands
 
 
 def test_it_names_the_vhosts_without_a_row_and_the_commands(broker: TestBroker) -> None:
     closed = broker.make_vhost("closed it's")
     name, password = broker.make_watcher("/")
     try:
-        found = steps(Endpoint(broker.management, username=name, password=password))["Rights"]
+        found = steps(Endpoint(broker.management, username=name, password=password))["Permissions"]
     finally:
         broker.delete_user(name)
         broker.delete_vhost(closed)
@@ -93,7 +93,7 @@ def test_it_names_the_vhosts_without_a_row_and_the_commands(broker: TestBroker) 
     ("tags", "step", "words"),
     [
         ("", "Sign-in", "has no tag that allows access to the management API"),
-        ("management", "Rights", "lacks the tag monitoring"),
+        ("management", "Permissions", "lacks the monitoring tag"),
     ],
 )
 def test_it_names_the_missing_tag(broker: TestBroker, tags: str, step: str, words: str) -> None:
@@ -106,9 +106,9 @@ def test_it_names_the_missing_tag(broker: TestBroker, tags: str, step: str, word
     assert found[step].verdict is Verdict.CRITICAL
     assert words in found[step].sentence
     assert f"rabbitmqctl set_user_tags {name} " in f"{found[step].remedy}{found[step].commands}"
-    if step == "Rights":
+    if step == "Permissions":
         assert found["Plugins"].verdict is Verdict.OK
-        assert "with the tag monitoring only" in found["Prometheus"].sentence
+        assert "with the monitoring tag" in found["Prometheus"].sentence
 
 
 def test_it_tells_a_wrong_password(broker: TestBroker) -> None:
@@ -124,7 +124,7 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
     assert {name for name, step in found.items() if step.verdict is not Verdict.OK} == {"AMQP"}
     assert found["AMQP"].verdict is Verdict.IDLE
     assert "is not listening for AMQP connections. Monitoring works without AMQP." in found["AMQP"].sentence
-    assert found["Rights"].sentence == "watch has the tag monitoring and looks into its one vhost."
+    assert found["Permissions"].sentence == "watch has the monitoring tag and can access the only vhost."
 
 
 @all_cases(
@@ -133,14 +133,14 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
         ("/api/whoami", server.answers("<html>", 200), "Sign-in", Verdict.CRITICAL, "an HTML page"),
         ("/api/whoami", server.answers("", 404), "Sign-in", Verdict.CRITICAL, f"is the Prometheus port of {NODE}"),
         ("/api/whoami", server.answers("", 302, Location="http://x/"), "Sign-in", Verdict.CRITICAL, "redirects to"),
-        ("/api/vhosts", server.answers([]), "Rights", Verdict.OK, "has no vhost"),
+        ("/api/vhosts", server.answers([]), "Permissions", Verdict.OK, "has no vhost"),
         # Of a vhost with such a name nothing can be asked: no reason to try nothing else.
         (
             "/api/vhosts",
             server.answers([{"name": name} for name in ("/", ".", "..")]),
-            "Rights",
+            "Permissions",
             Verdict.OK,
-            "1 of 3 vhosts that were tried",
+            "every tested vhost (1 of 3)",
         ),
         (
             "/api/overview",
@@ -175,35 +175,35 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
             server.answers([{"name": NODE, "running": True, "enabled_plugins": []}]),
             "Plugins",
             Verdict.WARNING,
-            f"rabbitmq_prometheus is off on {NODE}",
+            f"rabbitmq_prometheus plugin is disabled on {NODE}",
         ),
-        ("/api/nodes", server.answers({}, 401), "Plugins", Verdict.OK, "RabbitMQ 4.3.6."),
+        ("/api/nodes", server.answers({}, 401), "Plugins", Verdict.OK, "(RabbitMQ 4.3.6)."),
         ("/api/overview", server.answers(OVERVIEW), "Prometheus", Verdict.WARNING, "No node has a Prometheus"),
         (
             "/metrics/detailed",
             server.answers("no", 404),
-            f"Prometheus of {NODE}",
+            f"Prometheus on {NODE}",
             Verdict.CRITICAL,
             "there is no Prometheus endpoint",
         ),
         (
             "/metrics/detailed",
             server.answers("<html>", content_type="text/html"),
-            f"Prometheus of {NODE}",
+            f"Prometheus on {NODE}",
             Verdict.CRITICAL,
             "an HTML page",
         ),
         (
             "/metrics/detailed",
             server.answers("go_threads 7\n", content_type="text/plain"),
-            f"Prometheus of {NODE}",
+            f"Prometheus on {NODE}",
             Verdict.CRITICAL,
             "name no RabbitMQ node",
         ),
         (
             "/metrics/detailed",
             server.answers(IDENTITY[:-9], content_type="text/plain"),
-            f"Prometheus of {NODE}",
+            f"Prometheus on {NODE}",
             Verdict.CRITICAL,
             "was cut off",
         ),
@@ -219,7 +219,7 @@ def test_it_judges_each_step(path: str, behaviour: Behaviour, step: str, verdict
 def test_it_says_when_another_broker_answers() -> None:
     other = IDENTITY.replace(NODE, "rabbit@two")
     found = changed("/metrics/detailed", server.answers(other, content_type="text/plain"))
-    step = found[f"Prometheus of {NODE}"]
+    step = found[f"Prometheus on {NODE}"]
     assert (step.verdict, "another broker (node “rabbit@two”" in step.sentence) == (Verdict.CRITICAL, True)
 
 
@@ -252,7 +252,7 @@ def test_it_stops_when_its_time_is_used_up() -> None:
         rest = list(run)
     assert first.verdict is Verdict.OK
     assert [step.verdict for step in rest] == [Verdict.CRITICAL, *[Verdict.IDLE] * 6]
-    assert "1.5 s for everything" in rest[0].sentence
+    assert "within 1.5 s" in rest[0].sentence
 
 
 def test_it_warns_of_credentials_in_the_clear(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -260,7 +260,7 @@ def test_it_warns_of_credentials_in_the_clear(monkeypatch: pytest.MonkeyPatch) -
     well, listening = like_a_broker()
     found = checked(well, listening)
     assert found["TLS"].verdict is Verdict.WARNING
-    assert "in the clear" in found["TLS"].sentence
+    assert "unencrypted" in found["TLS"].sentence
 
 
 def test_it_shows_no_secret_in_any_step() -> None:

@@ -46,7 +46,7 @@ def test_it_talks_to_a_server_whose_authority_it_knows(tmp_path: Path) -> None:
     error, step = tried(tmp_path, GOOD)
     assert error is None
     assert step.verdict is Verdict.OK
-    assert "TLS 1.3; the certificate is for localhost, 127.0.0.1, signed by “Burrow Test CA”" in step.sentence
+    assert "TLS 1.3. The certificate is for localhost, 127.0.0.1, signed by “Burrow Test CA”" in step.sentence
 
 
 @pytest.mark.parametrize(
@@ -107,11 +107,11 @@ def test_it_says_what_an_unchecked_certificate_hides(tmp_path: Path) -> None:
     error, step = tried(tmp_path, make_pair("rabbit", "127.0.0.1"), verify=False)
     assert error is None
     assert step.verdict is Verdict.WARNING
-    assert "who stands in between can read the password. A check says: " in step.sentence
+    assert "could intercept the password. Verification would fail: " in step.sentence
     assert "is self-signed" in step.sentence
     _, step = tried(tmp_path, GOOD, verify=False)
-    assert "though it would pass one" in step.sentence
-    assert "Switch the check" in step.remedy
+    assert "but the certificate is valid" in step.sentence
+    assert "Enable “Verify" in step.remedy
 
 
 def test_it_signs_in_with_a_client_certificate(tmp_path: Path) -> None:

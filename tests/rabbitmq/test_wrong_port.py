@@ -81,7 +81,7 @@ def like_a_proxy(*, decodes: bool) -> Behaviour:
 def test_it_names_a_proxy_that_changes_slashes(decodes: bool, says: str) -> None:
     with misbehaving(like_a_proxy(decodes=decodes)) as up:
         endpoint = Endpoint(up.url, username="watch", password="kept-to-itself")
-        step = next(one for one in connect_check.check(endpoint) if one.name == "Rights")
+        step = next(one for one in connect_check.check(endpoint) if one.name == "Permissions")
         with Management(endpoint) as api, pytest.raises(BrokerError) as raised:
             api.queue("/", "parcels")
     for sentence, remedy in ((step.sentence, step.remedy), (raised.value.sentence, raised.value.remedy)):

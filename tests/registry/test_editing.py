@@ -17,7 +17,7 @@ def test_it_refuses_what_was_checked_against_a_broker_that_has_changed_since() -
     broker = make_broker("shop", management_url="http://one:15672")
     given = services.input_of(broker)
     services.edit(broker.pk, replace(given, management_url="http://elsewhere:15672"))
-    with pytest.raises(services.InvalidBrokerError, match="changed by somebody else"):
+    with pytest.raises(services.InvalidBrokerError, match="Someone else just changed"):
         services.edit(broker.pk, given, broker.revision)
     broker.refresh_from_db()
     assert broker.management_url == "http://elsewhere:15672"
@@ -27,6 +27,6 @@ def test_it_refuses_what_was_checked_against_a_broker_that_has_changed_since() -
 @all_cases("token", ["abc\n", "a b", "tö…k", "a\x00b", "a\x7f"])
 def test_it_refuses_a_token_that_no_call_could_send(token: str) -> None:
     given = services.BrokerInput(name="shop", management_url="http://one:15672", token=token)
-    assert "paste it anew" in services.validate(given)["token"]
+    assert "Paste it again" in services.validate(given)["token"]
     assert "token" not in services.validate(replace(given, token="eyJhbGciOi.J9-_~+/="))
     assert "token" not in services.validate(replace(given, token=""))

@@ -70,7 +70,7 @@ def test_nobody_lets_letters_go_on_to_where_they_may_not_replay(job: Job, otto: 
         client.post(f"/replays/{job.pk}/steer", {"do": "resume", "rate": "5"}),
     ):
         assert answer.status_code == 403
-        assert "in a place that you may not see" in answer.content.decode()
+        assert "on a broker or vhost that you can" in answer.content.decode()
         assert names_nothing(answer.content.decode())
     job.refresh_from_db()
     assert (job.state, job.params.get("rate")) == (JobState.WAITING, None)

@@ -67,7 +67,7 @@ def test_it_registers_the_brokers_that_the_environment_names(
         wrong = f"{scheme}://{user}:wrong@{rest}#watched"
         first = make_dashboard(brokers=(wrong, "ftp://somewhere#odd"))
         assert "Broker watched of WARREN_BROKERS was added." in first.log
-        assert "Address 2 of WARREN_BROKERS can't be used." in first.log
+        assert "URL 2 in WARREN_BROKERS is invalid." in first.log
         wait_until(
             lambda: (found := facts(first.data_dir, "watched")) is not None and found.failures > 0,
             60,

@@ -40,7 +40,7 @@ PAGES = (
     "/access?operation=queue.purge&name=dead",
     "/find?q=dead",
     "/settings/brokers",
-    "/settings/users",
+    "/settings/members",
     "/settings/audit",
     "/brokers/1",
     "/brokers/1/queues",

@@ -24,10 +24,10 @@ PAGES = (
     "/settings/brokers/1",
     "/settings/brokers/1/remove",
     "/settings/collector",
-    "/settings/users",
-    "/settings/users/add",
-    "/settings/users/1",
-    "/settings/users/1/remove",
+    "/settings/members",
+    "/settings/members/add",
+    "/settings/members/1",
+    "/settings/members/1/remove",
     "/settings/audit",
     "/account/password",
     "/account/tokens",
@@ -140,10 +140,10 @@ def test_it_says_how_long_ago_a_figure_was_read_that_is_held(
 
 def test_a_double_click_sends_a_form_once(signed_in: Callable[..., Page], server: DashboardServer) -> None:
     page = signed_in()
-    page.goto(server.url + "/settings/users/add")
-    page.get_by_label("User name").fill("clicked-twice")
+    page.goto(server.url + "/settings/members/add")
+    page.get_by_label("Username").fill("clicked-twice")
     twice = "button => { button.click(); setTimeout(() => button.click(), 60); }"
-    page.get_by_role("button", name="Add user").evaluate(twice)
+    page.get_by_role("button", name="Add member").evaluate(twice)
     # The answer to a second one would say that the name is taken.
     expect(page.get_by_text("Copy this temporary password now.")).to_be_visible()
 
@@ -207,11 +207,11 @@ def test_it_lists_its_keys(signed_in: Callable[..., Page]) -> None:
 
 def test_it_walks_rows(signed_in: Callable[..., Page], server: DashboardServer) -> None:
     page = signed_in()
-    page.goto(server.url + "/settings/users")
+    page.goto(server.url + "/settings/members")
     page.keyboard.press("j")
     expect(page.get_by_role("link", name="admin", exact=True)).to_be_focused()
     page.keyboard.press("Enter")
-    page.wait_for_url("**/settings/users/1")
+    page.wait_for_url("**/settings/members/1")
 
 
 def test_it_turns_on_what_destroys_when_the_name_is_typed(
@@ -271,8 +271,8 @@ def test_it_says_in_the_corner_that_a_part_did_not_come(
     signed_in: Callable[..., Page], server: DashboardServer, complaints: Complaints
 ) -> None:
     page = signed_in()
-    page.goto(server.url + "/settings/users/add")
-    page.route("**/settings/users/matches**", lambda route: route.fulfill(status=500, body="inside"))
+    page.goto(server.url + "/settings/members/add")
+    page.route("**/settings/members/matches**", lambda route: route.fulfill(status=500, body="inside"))
     page.fill("input[name=vhost_pattern]", "tenant-*")
     toast = page.locator(".toast")
     expect(toast).to_contain_text("could not be updated (error 500)")

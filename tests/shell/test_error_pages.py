@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import html
 import re
 
 import pytest
 from django.http import Http404, HttpRequest
-from django.template.loader import render_to_string
+from django.template.loader import html
+import render_to_string
 from django.test import Client, RequestFactory
-from django.urls import reverse
+from django.urls import html
+import reverse
 
 from dashboard.accounts.models import Role
 from dashboard.pages import errors
@@ -18,7 +21,7 @@ from tests.support.builders import make_broker, make_user
 def text_of(page: bytes) -> str:
     """Return what a person reads in a page's main part."""
     _, main = page.decode().split("<main", 1)
-    return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", main))
+    return html.unescape(re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", main)))
 
 
 @pytest.mark.django_db
@@ -26,7 +29,7 @@ def test_it_says_that_an_address_leads_nowhere(client: Client) -> None:
     client.force_login(make_user("mara", Role.VIEWER))
     answer = client.get("/no/such/page")
     assert answer.status_code == 404
-    assert "This page does not exist, or you may not see it." in text_of(answer.content)
+    assert "This page doesn't exist, or you don't have access to it." in text_of(answer.content)
     assert 'href="/settings/audit"' in answer.content.decode()
 
 
@@ -48,7 +51,7 @@ def test_it_answers_alike_for_what_is_hidden_and_what_is_not_there(client: Clien
     of_hidden, of_none = client.get(f"/brokers/{hidden.pk}"), client.get(f"/brokers/{hidden.pk + 1}")
     assert of_hidden.status_code == of_none.status_code == 404
     assert text_of(of_hidden.content) == text_of(of_none.content)
-    assert "There is no such broker, or none that you may see." in text_of(of_hidden.content)
+    assert "This broker doesn't exist, or you don't have access to it." in text_of(of_hidden.content)
 
 
 @pytest.mark.django_db
@@ -56,7 +59,7 @@ def test_it_says_which_role_is_missing(client: Client) -> None:
     client.force_login(make_user("mara", Role.VIEWER))
     answer = client.get(reverse("pages:users"))
     assert answer.status_code == 403
-    assert "This needs the role administrator on all brokers; you are viewer there." in text_of(answer.content)
+    assert "This requires the administrator role on all brokers. Your role is viewer." in text_of(answer.content)
 
 
 @pytest.mark.django_db
@@ -74,7 +77,7 @@ def test_it_says_which_address_of_a_proxy_warren_does_not_know() -> None:
     answer = client.post("/account/sign-in", headers={"Origin": "https://warren.example.org"})
     assert answer.status_code == 403
     said = text_of(answer.content)
-    assert "Warren accepts no forms from https://warren.example.org." in said
+    assert "Warren doesn't accept forms from https://warren.example.org." in said
     assert "WARREN_TRUSTED_ORIGINS" in said
 
 
@@ -103,5 +106,5 @@ def test_it_keeps_a_failing_view_calm(client: Client, monkeypatch: pytest.Monkey
     monkeypatch.setattr("dashboard.pages.fleet.fleet", fail)
     answer = client.get("/")
     assert answer.status_code == 500
-    assert "Warren could not show this page. Try again in a moment." in text_of(answer.content)
+    assert "Something went wrong. Try again in a moment." in text_of(answer.content)
     assert "a secret of the inside" not in answer.content.decode()

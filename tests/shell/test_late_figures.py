@@ -53,7 +53,7 @@ def test_every_page_that_shows_a_broker_says_how_old_its_figures_are() -> None:
     client.force_login(make_user("v", Role.VIEWER))
     for path in (*PAGES, *(f"/brokers/{slow.pk}{one}" for one in OWN_PAGES)):
         assert warnings(client, path) == ["Figures are AGE old: production answers slowly. Late!"], path
-    assert warnings(client, "/settings/users") == []
+    assert warnings(client, "/settings/members") == []
 
 
 @pytest.mark.parametrize(
@@ -116,4 +116,4 @@ def test_the_collectors_page_calls_nothing_on_time_that_is_late() -> None:
     polled("production", 130, last_tick_ms=now_ms())
     page = client.get("/settings/collector").content.decode()
     assert "polled on time" not in page
-    assert "the figures of 1 of 2 brokers are late" in page
+    assert "data is stale for 1 of 2 brokers" in page

@@ -128,7 +128,7 @@ def test_it_marks_the_room_and_the_broker_that_the_page_is_of() -> None:
         f"/brokers/{shop.pk}/queues": "shop: Queues",
         f"/brokers/{shop.pk}/queue": "shop: Queues",
         f"/settings/brokers/{shop.pk}": "Warren: Brokers",
-        "/settings/users/add": "Warren: Users",
+        "/settings/members/add": "Warren: Users",
         "/archive": "Messages: Inbox",
         "/alerts/rules/3": "Alerts",
         "/replays/3": "Messages: Replays",

@@ -96,6 +96,6 @@ def too_slow(what: str, where: str, deadline_s: float) -> BrokerError:
     """Return the error of a job that did not end before the deadline."""
     return BrokerError(
         ErrorKind.TOO_SLOW,
-        f"{where} did not answer {what} within {deadline_s:g} s.",
-        "Check the broker's load and the network in between.",
+        f"{where} did not respond within {deadline_s:g} s ({what}).",
+        "Check the broker's load and the network connection.",
     )

@@ -93,7 +93,7 @@ def _looked(clients: Clients, before: CachedCapabilities | None, measured: Measu
         counts=abilities.counts and abilities.product == "RabbitMQ",
         statistics=abilities.statistics,
         # Elsewhere nobody knows whether a count that is not shown is zero or is not kept.
-        counts_missing="" if abilities.product == "RabbitMQ" else f"{abilities.product} does not report it.",
+        counts_missing="" if abilities.product == "RabbitMQ" else f"{abilities.product} does not report this metric.",
         remarks=abilities.remarks,
         addresses=dict(abilities.addresses),
         upgrading=abilities.release >= (4, 0) and not abilities.counters_exposed,

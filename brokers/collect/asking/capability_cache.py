@@ -217,7 +217,9 @@ def with_remedy(error: BrokerError) -> str:
 
 def plugin_off(node: str) -> str:
     """Say that a node does not run the Prometheus plugin, and how it would."""
-    return f"The Prometheus plugin is off on {node}. Switch it on there: rabbitmq-plugins enable rabbitmq_prometheus"
+    return (
+        f"The Prometheus plugin is disabled on {node}. To enable it, run: rabbitmq-plugins enable rabbitmq_prometheus"
+    )
 
 
 def doubted(cached: CachedCapabilities, calls: Iterable[CallMeasure] = ()) -> CachedCapabilities:

@@ -116,7 +116,7 @@ def _unexposed(
         if node in failed:
             reasons[node] = with_remedy(failed[node])
         elif "" in cached.addresses:
-            reasons[node] = f"None of the entered Prometheus addresses is that of {node}. Add it."
+            reasons[node] = f"No Prometheus URL is configured for {node}. Add one in the settings."
         else:
             reasons[node] = plugin_off(node)
     return reasons

@@ -30,7 +30,7 @@ def check(broker: Broker, state: PollState, uptimes_ms: Mapping[str, float], now
     now, then = (", ".join(sorted(names)) for names in (uptimes_ms, before.nodes))
     raise AnswerError(
         ErrorKind.OTHER_CLUSTER,
-        f"Another cluster answers at {broker.management_url}: {now} instead of {then}.",
-        "If the address leads to two clusters by turns, enter the address of one of their nodes. If it leads to the "
-        "new one for good, Warren watches that one after some more polls.",
+        f"A different cluster is responding at {broker.management_url}: {now} instead of {then}.",
+        "If this URL alternates between two clusters, enter the URL of a single node instead. If the change is "
+        "permanent, Warren will switch to the new cluster after a few more polls.",
     )

@@ -125,8 +125,8 @@ def _expected(
 
 def _why_silent(node: str, job: AskingJob[dict[str, Samples]] | None) -> str:
     if job is None:
-        return f"The Prometheus address of {node} is not known."
-    return job.error.sentence if job.error is not None else f"The Prometheus endpoint of {node} did not answer in time."
+        return f"The Prometheus URL for {node} is unknown."
+    return job.error.sentence if job.error is not None else f"The Prometheus endpoint on {node} timed out."
 
 
 def _unended(
@@ -142,7 +142,7 @@ def _unended(
         if not job.done.is_set() and nodes[job.node].answer is not None
         for tier in tiers
     ]
-    sentence = f"No answer in {SLOW_DEADLINE_S:g} s."
+    sentence = f"Timed out after {SLOW_DEADLINE_S:g} s."
     kind = str(ErrorKind.TOO_SLOW)
     return tuple(
         CallMeasure(what, node, SLOW_DEADLINE_S, error=sentence, tier=tier, kind=kind) for what, node, tier in late

@@ -79,7 +79,7 @@ def changes(before: PolledBroker | None, after: PolledBroker) -> list[Event]:
     """Return what happened between two polls; on the first sight (`before` is None) what is wrong already."""
     events: list[Event] = []
     if before and before.version and after.version and before.version != after.version:
-        says = f"RabbitMQ changed from {before.version} to {after.version}."
+        says = f"The RabbitMQ version changed from {before.version} to {after.version}."
         events.append(Event(EventKind.VERSION, EventSeverity.NOTICE, says))
     nodes_before = before.nodes if before else {}
     for name, node in after.nodes.items():
@@ -99,13 +99,13 @@ def reachability(name: str, failures_before: int, failures_after: int, sentence:
     if failures_before < 2 <= failures_after:
         return [Event(EventKind.UNREACHABLE, EventSeverity.CRITICAL, f"{name} is unreachable. {sentence}".rstrip())]
     if failures_before >= 2 and failures_after == 0:
-        return [Event(EventKind.BACK, EventSeverity.OK, f"{name} answers again after {_span(failing_ms)}.")]
+        return [Event(EventKind.BACK, EventSeverity.OK, f"{name} is reachable again after {_span(failing_ms)}.")]
     return []
 
 
 def unasked(name: str) -> Event:
     """Return the event of an unreachable broker that was asked nothing for a while after."""
-    says = f"No data of {name} after this: polling was paused, or Warren was stopped."
+    says = f"Gap in the data for {name}: polling was paused or Warren was stopped."
     return Event(EventKind.UNASKED, EventSeverity.NOTICE, says)
 
 
@@ -142,15 +142,15 @@ def _merged(before: PolledNode, after: PolledNode) -> PolledNode:
 _ALARMS: Mapping[str, tuple[EventKind, str, EventKind, str]] = {
     "memory_alarm": (
         EventKind.MEMORY_ALARM,
-        "Memory alarm on {node}: the broker blocks publishers.",
+        "Memory alarm on {node}: publishers are blocked.",
         EventKind.MEMORY_ALARM_OVER,
-        "The memory alarm on {node} is over.",
+        "The memory alarm on {node} cleared.",
     ),
     "disk_alarm": (
         EventKind.DISK_ALARM,
-        "Disk alarm on {node}: the broker blocks publishers.",
+        "Disk alarm on {node}: publishers are blocked.",
         EventKind.DISK_ALARM_OVER,
-        "The disk alarm on {node} is over.",
+        "The disk alarm on {node} cleared.",
     ),
 }
 
@@ -162,7 +162,7 @@ def _node_changes(name: str, before: PolledNode, after: PolledNode) -> list[Even
     if _restarted(before, after):
         events.append(Event(EventKind.NODE_RESTARTED, EventSeverity.NOTICE, f"Node {name} restarted.", name))
     elif after.running is True and before.running is False:
-        events.append(Event(EventKind.NODE_UP, EventSeverity.OK, f"Node {name} runs again.", name))
+        events.append(Event(EventKind.NODE_UP, EventSeverity.OK, f"Node {name} is running again.", name))
     for alarm, (up, up_says, over, over_says) in _ALARMS.items():
         was, now = getattr(before, alarm), getattr(after, alarm)
         if now is True and was is not True:
@@ -181,7 +181,7 @@ def _node_changes(name: str, before: PolledNode, after: PolledNode) -> list[Even
         )
     if before.partitions and after.partitions == ():
         events.append(
-            Event(EventKind.PARTITION_HEALED, EventSeverity.OK, f"Node {name} sees every other node again.", name)
+            Event(EventKind.PARTITION_HEALED, EventSeverity.OK, f"Node {name} can reach all other nodes again.", name)
         )
     return events
 

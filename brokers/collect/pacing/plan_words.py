@@ -24,9 +24,9 @@ _DEPTHS = frozenset(
 _COUNTERS = frozenset(f"{Kind.QUEUE}.{name}" for name in QUEUE_COUNTERS)
 
 
-_NO_RATES = "The broker was set to count no messages (management.rates_mode = none)."
+_NO_RATES = "Message rates are disabled on this broker (management.rates_mode = none)."
 _NO_STATISTICS = (
-    "The broker keeps no statistics for the management API (management_agent.disable_metrics_collector = true)."
+    "Management API statistics are disabled on this broker (management_agent.disable_metrics_collector = true)."
 )
 
 
@@ -59,7 +59,7 @@ def explained(chosen: PollPlan, abilities: Abilities, *, streams: bool | None = 
         *(abilities.unexposed.values() if chosen.unexposed else ()),
         *abilities.remarks,
     ]
-    sentences.append(f"Definitions, policies and bindings every {_span(chosen.definitions_every_ms)}.")
+    sentences.append(f"Definitions, policies and bindings: management API, every {_span(chosen.definitions_every_ms)}.")
     return replace(chosen, sentences=tuple(sentence for sentence in sentences if sentence), unknown=unknown)
 
 
@@ -107,7 +107,7 @@ def cadences(chosen: PollPlan) -> dict[str, int]:
 def sparse(chosen: PollPlan) -> dict[str, str]:
     """Return a sentence for each figure that is not told in every tick."""
     return {
-        name: f"It is read every {_span(chosen.every_ms[tier])}, and is not due yet."
+        name: f"This metric is collected every {_span(chosen.every_ms[tier])}. Waiting for the next reading."
         for tier in _seldom(chosen)
         for name in told_by(chosen, tier)
     }
@@ -122,23 +122,23 @@ def _sentences(chosen: PollPlan, abilities: Abilities) -> Iterable[str]:
     depth = _often(chosen, Tier.DEPTH)
     if chosen.prometheus:
         nodes = len(chosen.prometheus)
-        where = "the node's Prometheus endpoint" if nodes == 1 else f"the Prometheus endpoints of {nodes} nodes"
-        yield f"Messages in each queue from {where}, {depth}."
+        where = "Prometheus" if nodes == 1 else f"Prometheus on {nodes} nodes"
+        yield f"Queue depth: {where}, {depth}."
         by_queue = chosen.source is CountedBy.PROMETHEUS
-        what = "of the broker, its nodes, each queue and exchange" if by_queue else "of the broker and nodes"
-        yield f"Counters {what} from there, {_often(chosen, Tier.COUNTERS)}."
-        yield f"Consumers of each queue from there, {_often(chosen, Tier.CONSUMERS)}."
-        yield f"Capacity, bytes and memory of each queue from there, {_often(chosen, Tier.DETAILS)}."
-        yield f"Channels and consumers of streams from there, {_often(chosen, Tier.CHANNELS)}."
+        what = "Broker, node, queue and exchange" if by_queue else "Broker and node"
+        yield f"{what} counters: Prometheus, {_often(chosen, Tier.COUNTERS)}."
+        yield f"Consumer counts: Prometheus, {_often(chosen, Tier.CONSUMERS)}."
+        yield f"Queue capacity, bytes and memory: Prometheus, {_often(chosen, Tier.DETAILS)}."
+        yield f"Channels and stream consumers: Prometheus, {_often(chosen, Tier.CHANNELS)}."
     else:
-        how = depth if chosen.queues else "which it refuses"
-        yield f"Depth, consumers and counters from the management API's list of queues, {how}."
+        how = depth if chosen.queues else "but access is denied"
+        yield f"Queue depth, consumers and counters: management API, {how}."
         yield abilities.prometheus_missing
     if chosen.nodes:
-        yield f"Nodes, alarms and partitions from the management API, {depth}."
+        yield f"Nodes, alarms and partitions: management API, {depth}."
     if chosen.source is CountedBy.MIXED:
-        how = _often(chosen, Tier.LISTS) if chosen.queues else "which it refuses"
-        yield f"Counters of each queue from the management API, {how}."
+        how = _often(chosen, Tier.LISTS) if chosen.queues else "but access is denied"
+        yield f"Per-queue counters: management API, {how}."
 
 
 def _often(chosen: PollPlan, tier: Tier) -> str:
@@ -157,34 +157,36 @@ def _without_prometheus(unknown: dict[str, str], missing: str) -> None:
     why = missing or "The broker has no Prometheus endpoint."
     reasons = (f"dead_lettered_{reason}" for reason in REASONS)
     for name in ("received_confirm", "dead_lettered", *reasons, "unconfirmed", "unconfirmed_highest"):
-        unknown[f"{Kind.BROKER}.{name}"] = f"The management API does not count this. {why}"
+        unknown[f"{Kind.BROKER}.{name}"] = f"The management API does not report this metric. {why}"
     for name in ("connections", "leaders", "received", "confirmed"):
-        unknown[f"{Kind.NODE}.{name}"] = f"The management API does not report this by node. {why}"
-    unknown[f"{Kind.QUEUE}.stream_lag"] = f"The management API is not asked for this. {why}"
+        unknown[f"{Kind.NODE}.{name}"] = f"The management API does not report this metric per node. {why}"
+    unknown[f"{Kind.QUEUE}.stream_lag"] = f"Warren collects this metric only from Prometheus. {why}"
 
 
 def _counters_by_management(chosen: PollPlan, abilities: Abilities, unknown: dict[str, str]) -> None:
     mixed = chosen.source is CountedBy.MIXED and not abilities.counters_exposed
-    older = "Without Prometheus counters come from the management API"
+    older = "Without Prometheus, counters come from the management API"
     if mixed:
-        older = f"RabbitMQ {abilities.version} has no counters of each queue in Prometheus"
+        older = f"RabbitMQ {abilities.version} doesn't export per-queue counters to Prometheus"
     elif chosen.unexposed:
-        older = "Where a node's Prometheus is not there counters come from the management API"
+        older = "Counters come from the management API while a node's Prometheus endpoint is unavailable"
     if mixed:
-        no_lag = f"RabbitMQ {abilities.version} doesn't export this to Prometheus."
+        no_lag = f"RabbitMQ {abilities.version} doesn't export this metric to Prometheus."
         unknown[f"{Kind.QUEUE}.stream_lag"] = no_lag
     for name in ("confirmed", "returned", "dropped"):
-        unknown[f"{Kind.EXCHANGE}.{name}"] = f"The management API does not count this by exchange. {older}."
+        unknown[f"{Kind.EXCHANGE}.{name}"] = f"The management API does not report this metric per exchange. {older}."
     if chosen.queues is None:
-        reason = abilities.refused.get(QUEUES, "The broker refuses its list of queues.")
+        reason = abilities.refused.get(QUEUES, "The broker denied access to the queue list.")
         unknown |= dict.fromkeys(_COUNTERS, reason)
     elif mixed:
         unknown |= {name: f"{older}. {sentence}" for name, sentence in unknown.items() if name in _COUNTERS}
     if chosen.exchanges is None:
-        unknown[f"{Kind.EXCHANGE}.published"] = abilities.refused.get(EXCHANGES, "The broker refuses this list.")
+        unknown[f"{Kind.EXCHANGE}.published"] = abilities.refused.get(
+            EXCHANGES, "The broker denied access to exchanges."
+        )
     if chosen.vhosts is None:
-        reason = abilities.refused.get(VHOSTS, "The broker refuses its list of vhosts.")
+        reason = abilities.refused.get(VHOSTS, "The broker denied access to the vhost list.")
         unknown |= {f"{Kind.VHOST}.{name}": reason for name in VHOST_COUNTERS}
     if not chosen.prometheus and not chosen.overview:
-        reason = abilities.refused.get(OVERVIEW, "The broker refuses its overview.")
+        reason = abilities.refused.get(OVERVIEW, "The broker denied access to the overview.")
         unknown |= {f"{Kind.BROKER}.{name}": reason for name in GLOBAL_COUNTERS}

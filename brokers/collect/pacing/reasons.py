@@ -76,7 +76,9 @@ def by_size(frame: Frame) -> dict[str, str]:
     consumers = frame.table(Kind.BROKER).value(0, "consumers")
     if not consumers > MOST_CONSUMERS:
         return {}
-    sentence = f"The broker has {consumers:,.0f} consumers; more than {MOST_CONSUMERS:,} aren't listed, to spare it."
+    sentence = (
+        f"The broker has {consumers:,.0f} consumers. To limit load, Warren doesn't list them above {MOST_CONSUMERS:,}."
+    )
     return {f"{Kind.QUEUE}.prefetch": sentence}
 
 

@@ -22,12 +22,12 @@ CPU_WARNING_SHARE = 0.02
 
 
 _TIER_NAMES = {
-    Tier.DEPTH: "Messages in queues",
-    Tier.COUNTERS: "Counters, nodes",
+    Tier.DEPTH: "Queue depth",
+    Tier.COUNTERS: "Counters and nodes",
     Tier.CONSUMERS: "Consumers",
     Tier.DETAILS: "Capacity, bytes, memory",
     Tier.CHANNELS: "Channels, streams",
-    Tier.LISTS: "Counters of each queue",
+    Tier.LISTS: "Per-queue counters",
 }
 
 
@@ -84,9 +84,9 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
     tick = health.tick
     often = f"every {formats.duration(health.cadence_ms / 1000)}"
     if poll.cadence_ms > poll.broker.cadence_s * 1000:
-        often += f", not every {formats.duration(poll.broker.cadence_s)}, because the broker has many queues"
+        often += f" instead of {formats.duration(poll.broker.cadence_s)} because the broker has many queues"
     key = f"b.{poll.broker_id}.poll"
-    none = "The last poll had no answer." if poll.last_ok_ms else "No poll has ended yet."
+    none = "The last poll got no response." if poll.last_ok_ms else "Waiting for the first poll."
 
     def of_last_poll(text: str) -> Cell:
         return Cell(text=text) if tick.calls else Cell(text=formats.UNKNOWN, unknown=none)
@@ -122,7 +122,7 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
     return PollingSummary(
         tiers=tiers,
         plan=tick.plan,
-        unplanned=none if poll.last_ok_ms else "Set after the first answer.",
+        unplanned=none if poll.last_ok_ms else "Available after the first successful poll.",
         calls=tuple(
             Call(f"{key}.call.{at}", call.what.replace("%2C", ","), call.node, call.error)
             for at, call in enumerate(tick.calls)
@@ -145,7 +145,7 @@ def tier_rows(last: LastReadings, key: str, now_ms: int) -> tuple[tuple[TierRow,
 
 
 def _tier_cells(at: str, read: TierReading, now_ms: int) -> Cells:
-    none = Cell(text="—", unknown="No answer yet.")
+    none = Cell(text="—", unknown="No response yet.")
     late = figures_are_late(read.asked_ms, read.every_ms, now_ms)
     return {
         f"{at}.every": Cell(text=formats.duration(read.every_ms / 1000)),

@@ -17,10 +17,10 @@ from dashboard.data_folder import COMMAND
 from dashboard.queries.collector.broker_polling import PollingSummary, polled
 
 STATES = {
-    Condition.NEW: ("First poll", "unknown"),
+    Condition.NEW: ("Waiting for data", "unknown"),
     Condition.LIVE: ("Live", "ok"),
-    Condition.LATE: ("Late", "warning"),
-    Condition.UNREACHABLE: ("No answer", "stale"),
+    Condition.LATE: ("Delayed", "warning"),
+    Condition.UNREACHABLE: ("Unreachable", "stale"),
     Condition.PAUSED: ("Paused", "paused"),
 }
 
@@ -112,18 +112,18 @@ def whether_it_runs(states: Sequence[BrokerState], last_ms: int) -> tuple[Cell, 
     if stopped == len(active):
         return (
             Cell(text="Stopped", state="critical"),
-            f"No broker is polled, because the worker or beat is not running. Start both with {COMMAND} up.",
+            f"The collector is not running, so no broker is being polled. Start it with {COMMAND} up.",
         )
     if stopped:
-        waiting = f"{formats.count(stopped)} of {formats.count(len(active))} brokers are polled too late"
+        waiting = f"{formats.count(stopped)} of {formats.count(len(active))} brokers are overdue for a poll"
         return Cell(text="Behind", state="warning"), f"{waiting}. The worker is overloaded or has stopped."
     if not last_ms:
         return Cell(text="Starting", state="unknown"), "Waiting for the first poll."
     late = sum(state.condition in {Condition.LATE, Condition.UNREACHABLE} for state in active)
     if late:
         brokers = f"{formats.count(late)} of {formats.count(len(active))} brokers"
-        return Cell(text="Late figures", state="warning"), f"Polling runs, but the figures of {brokers} are late."
-    return Cell(text="Running", state="ok"), "All brokers are polled on time."
+        return Cell(text="Stale data", state="warning"), f"The collector is running, but data is stale for {brokers}."
+    return Cell(text="Running", state="ok"), "All brokers are being polled on time."
 
 
 def _polled(row: Broker, now_ms: int) -> PollingSummary | None:
@@ -137,7 +137,7 @@ def _polled(row: Broker, now_ms: int) -> PollingSummary | None:
 
 def _cells(broker: CollectorRow, last_ms: int | None) -> Cells:
     word, icon = STATES[broker.state.condition]
-    age = Cell(text="—", unknown="The broker has not answered yet.")
+    age = Cell(text="—", unknown="The broker has not responded yet.")
     if last_ms:
         age = Cell(since_ms=last_ms, state="" if broker.state.condition is Condition.LIVE else "stale")
     cells = {f"{broker.key}.collecting": Cell(text=word, state=icon), f"{broker.key}.age": age}

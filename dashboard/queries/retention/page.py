@@ -42,7 +42,7 @@ class Field:
     @property
     def problem(self) -> str:
         """The error message for an invalid value."""
-        return f"Enter whole {self.unit}, 1 to {self.most:,}."
+        return f"Enter a whole number of {self.unit} from 1 to {self.most:,}."
 
 
 _HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
