@@ -135,13 +135,13 @@ def test_it_shows_what_a_pattern_matches_before_it_is_saved(client: Client, admi
     slots.assign(shop, "vhost", [ObjectName("", name) for name in ("/", "tenant-<b>", "tenant-b")], 1)
     asked = {"broker": str(shop.pk), "vhost_pattern": "tenant-*"}
     part = client.get("/settings/members/matches", asked).content.decode()
-    assert "Currently matches 2 of 3 vhosts of shop now" in part
+    assert "Currently matches 2 of 3 vhosts on shop" in part
     assert "<code>tenant-&lt;b&gt;</code>" in part
     assert "<html" not in part
     noor = make_user("noor")
     for address in (f"/settings/members/{noor.pk}/grants", "/settings/members/add"):
         shown = client.post(address, {"username": "new", "role": "viewer", "preview": "1", **asked})
-        assert "Currently matches 2 of 3 vhosts of shop now" in shown.content.decode()
+        assert "Currently matches 2 of 3 vhosts on shop" in shown.content.decode()
     assert not grants_of(noor)
     assert User.objects.count() == 2
     for odd in ({}, {"broker": "x"}, {"broker": "999", "vhost_pattern": "*"}, {"vhost_pattern": "*"}):

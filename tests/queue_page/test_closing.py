@@ -28,7 +28,7 @@ pytestmark = pytest.mark.django_db(transaction=True)
 def operator(broker: Broker, vhost: str = "", *, may_close: bool) -> Client:
     user = make_user(f"operator-{may_close}")
     grant = Grant.objects.create(user=user, role=Role.OPERATOR, broker=broker, vhost_pattern=vhost, may_close=may_close)
-    assert ("(may close connections)" in grant_words(grant)) is may_close
+    assert ("(can close connections)" in grant_words(grant)) is may_close
     client = Client()
     client.force_login(user)
     return client

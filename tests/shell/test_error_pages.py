@@ -7,11 +7,9 @@ import re
 
 import pytest
 from django.http import Http404, HttpRequest
-from django.template.loader import html
-import render_to_string
+from django.template.loader import render_to_string
 from django.test import Client, RequestFactory
-from django.urls import html
-import reverse
+from django.urls import reverse
 
 from dashboard.accounts.models import Role
 from dashboard.pages import errors
