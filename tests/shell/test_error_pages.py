@@ -101,7 +101,7 @@ def test_it_keeps_a_failing_view_calm(client: Client, monkeypatch: pytest.Monkey
 
     client.force_login(make_user("mara", Role.VIEWER))
     client.raise_request_exception = False
-    monkeypatch.setattr("dashboard.pages.fleet.fleet", fail)
+    monkeypatch.setattr("dashboard.pages.overview.overview", fail)
     answer = client.get("/")
     assert answer.status_code == 500
     assert "Something went wrong. Try again in a moment." in text_of(answer.content)
