@@ -53,7 +53,7 @@ def close(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent 
             if connection.vhost != vhost:
                 raise ActRefusedError(f"This connection is not in vhost {vhost}.")
             close_connection(acting_client(broker), name, f"Closed in Warren by {actor.who}")
-            done.sentence = f"Closed {connection.given_name or name}."
+            done.sentence = f"Closed {connection.given_name or 'the connection'}."
             return done.sentence
     except NotFoundError as error:
         raise ActRefusedError(_ENDED) from error

@@ -55,9 +55,14 @@ class Change:
     @property
     def subject(self) -> str:
         """The object's name as users know it. For a connection, that is the name that its client provides."""
-        properties = (self.record or {}).get("client_properties")
+        if self.operation.kind != "connection":
+            return subject_of(self.values)
+        record = self.record or {}
+        properties = record.get("client_properties")
         provided = properties.get("connection_name") if isinstance(properties, dict) else None
-        return provided if provided and isinstance(provided, str) else subject_of(self.values)
+        if provided and isinstance(provided, str):
+            return provided
+        return f"a connection of user {record['user']}" if record.get("user") else "a connection"
 
 
 class OperationCalls:
