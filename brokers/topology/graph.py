@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from brokers.rabbitmq.header_bindings import compared
 from brokers.rabbitmq.links import Link
-from brokers.rabbitmq.routing import DEFAULT_EXCHANGE
+from brokers.rabbitmq.routing import DEFAULT_EXCHANGE, Destination
 from brokers.topology.clients import Client
 from brokers.topology.existing_retries import ExistingRetry, existing_retries
 from brokers.topology.name_groups import Group, fold
@@ -159,7 +159,7 @@ def draw(
 
 
 def _publishers(topology: Topology, links: _Links, clients: Iterable[Client]) -> None:
-    unreported, needed = (Kind.UNREPORTED, "any of these"), False
+    unreported, needed = (Kind.UNREPORTED, "Unknown"), False
     for client in clients:
         for name in client.publishes:
             needed |= name is None
@@ -171,6 +171,13 @@ def _publishers(topology: Topology, links: _Links, clients: Iterable[Client]) ->
             links.add(unreported, (Kind.EXCHANGE, name), Way.CLIENT)
 
 
+def binding_key(binding: Destination, exchange_type: str) -> str:
+    """Return the label of a binding: its routing key, or the headers that it matches."""
+    if exchange_type == "headers":
+        return ", ".join(f"{name}={value}" for name, value in compared(binding.arguments).items())
+    return "" if exchange_type == "fanout" else binding.key
+
+
 def _bindings(topology: Topology, links: _Links) -> None:
     router = topology.router
     for exchange in topology.exchanges:
@@ -178,10 +185,7 @@ def _bindings(topology: Topology, links: _Links) -> None:
         routes_by = router.type_of(exchange)
         for place in router.bound(exchange):
             kind = Kind.QUEUE if place.is_queue else Kind.EXCHANGE
-            key = "" if routes_by == "fanout" else place.key
-            if routes_by == "headers":
-                key = ", ".join(f"{name}={value}" for name, value in compared(place.arguments).items())
-            links.add(source, (kind, place.name), Way.BINDING, key)
+            links.add(source, (kind, place.name), Way.BINDING, binding_key(place, routes_by))
         alternate = router.alternate_of(exchange)
         if alternate in topology.exchanges and alternate:
             links.add(source, (Kind.EXCHANGE, alternate), Way.ALTERNATE)

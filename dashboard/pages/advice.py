@@ -68,7 +68,7 @@ def advice(request: HttpRequest, broker_id: int) -> HttpResponse:
     if "again" in request.POST:
         acting.show_again(by_request(request), broker, vhost, key[:64])
     elif not reason.strip():
-        messages.warning(request, "Say why. Nothing was dismissed.")
+        messages.warning(request, "Enter a reason to dismiss this advice.")
     else:
         typed_days = request.POST.get("days", "")
         days = int(typed_days) if typed_days in map(str, DAYS) else DAYS[1]

@@ -35,7 +35,7 @@ def fixes(broker_id: int, vhost: str, topology: Topology, advised: AdviceItem) -
             address = page("operation", "binding.add", source=fault.exchange, routing_key=fault.key, back=back)
             yield "Bind a queue", address
         case Advice.ENDLESS:
-            yield "Build a retry that ends", page("retry", queue=queue)
+            yield "Limit the retries", page("retry", queue=queue)
         case Advice.IDLE_POLICY | Advice.MIRRORED:
             yield "Edit the policy", page("policies", policy=advised.name)
         case Advice.UNBOUNDED if _limit_is_safe(topology, queue):
@@ -45,8 +45,8 @@ def fixes(broker_id: int, vhost: str, topology: Topology, advised: AdviceItem) -
             values = [value if isinstance(value, str) else json.dumps(value) for value in keys.values()]
             yield "Set a length limit", page("policies", **policy, key=list(keys), value=values)
         case Advice.DROPPED | Advice.UNLIMITED_PREFETCH:
-            yield "Show the client", page("broker_connections", client=advised.name)
+            yield "View client", page("broker_connections", client=advised.name)
         case Advice.CONNECTION_CHURN:
-            yield "Show the connections", reverse("pages:broker_connections", args=[broker_id])
+            yield "View connections", reverse("pages:broker_connections", args=[broker_id])
     if queue:
-        yield "Show the queue", queue_url(broker_id, vhost, queue)
+        yield "View queue", queue_url(broker_id, vhost, queue)

@@ -11,80 +11,80 @@ from dashboard.queries.topology.words import names
 
 # Tone, title and reason.
 _WORDS = {
-    Advice.LOST: ("warning", "{queue} loses dead letters", "{fault}"),
+    Advice.LOST: ("warning", "{queue} is losing dead letters", "{fault}"),
     Advice.ENDLESS: (
         "warning",
-        "The retry of {queue} has no end",
+        "{queue} retries messages indefinitely",
         (
-            "Messages that it rejects wait in {others} and come back. Unless its consumers count the tries, one that "
-            "always fails goes round for ever."
+            "Rejected messages wait in {others} and then return to the queue. A message that always fails will loop "
+            "forever unless the consumers count the attempts."
         ),
     ),
     Advice.DROPPED: (
         "warning",
-        "{name} loses messages and can't notice",
+        "{name} is silently losing messages",
         (
-            "It publishes without confirms, and RabbitMQ dropped {figure} of its messages because no binding matched. "
-            "Publish with confirms and the mandatory flag, or give the exchange an alternate exchange."
+            "This client publishes without confirms, and RabbitMQ dropped {figure} of its messages as unroutable. "
+            "Use publisher confirms and the mandatory flag, or set an alternate exchange."
         ),
     ),
     Advice.UNLIMITED_PREFETCH: (
         "warning",
-        "{name} consumes without a prefetch limit",
+        "{name} has no prefetch limit",
         (
-            "One of its channels holds {figure} unacknowledged messages. They take memory, and no other consumer can "
-            "get them. Set a prefetch such as 100 in the client (basic.qos)."
+            "One of its channels has {figure} unacked messages, which use memory and are unavailable to other "
+            "consumers. Set a prefetch count such as 100 in the client (basic.qos)."
         ),
     ),
     Advice.UNBOUNDED: (
         "warning",
         "{queue} can grow without a limit",
         (
-            "It has {figure} messages, no consumer, no length limit and no time to live. A full disk blocks all "
-            "publishers. With a limit and reject-publish, only this queue refuses new messages."
+            "The queue has {figure} messages and no consumers, length limit or TTL. If the disk fills up, RabbitMQ "
+            "blocks all publishers. With a length limit and reject-publish, only this queue rejects new messages."
         ),
     ),
     Advice.CONNECTION_CHURN: (
         "warning",
-        "Clients open about one connection for each message",
+        "Clients are opening a connection per message",
         (
-            "The broker accepted about {figure} a second in the last 5 minutes, and about as many messages. "
-            "A connection costs far more than a message. Keep connections open."
+            "In the last 5 minutes, clients opened about {figure} connections per second and published about as many "
+            "messages. Opening a connection is expensive, so reuse connections."
         ),
     ),
     Advice.EVAPORATES: (
         "notice",
         "Dead letters in {queue} will expire",
-        "{fault} It holds {figure} now. Replay them in time, or remove the time to live.",
+        "{fault} The queue has {figure} messages. Replay them before they expire, or remove the TTL.",
     ),
     Advice.UNREPLICATED: (
         "notice",
-        "{queue} keeps its messages on one node only",
+        "{queue} is not replicated",
         (
-            "This classic queue has {figure} messages. Nobody can get them while its node is down. Declare a quorum "
-            "queue and move its clients there."
+            "This classic queue has {figure} messages, which are unavailable while its node is down. Consider "
+            "migrating to a quorum queue."
         ),
     ),
-    Advice.IDLE_ARGUMENT: ("notice", "{name} does not do what it says", "{says} It is set on {queues}."),
+    Advice.IDLE_ARGUMENT: ("notice", "{name} does not work as configured", "{says} This argument is set on {queues}."),
     Advice.IDLE_POLICY: (
         "notice",
-        "The policy {name} has no effect",
-        "It matches {queues}. These have {says}, which goes before it. Only one policy applies to a queue.",
+        "Policy {name} has no effect",
+        "The policy matches {queues}. Only the highest-priority policy applies to a queue, and {says} takes precedence.",
     ),
     Advice.MIRRORED: (
         "notice",
-        "The policy {name} uses classic queue mirroring",
+        "Policy {name} uses classic queue mirroring",
         "RabbitMQ 4.0 and later ignore ha-mode and keep one replica. Move to quorum queues, then remove the key.",
     ),
     Advice.TRANSIENT: (
         "notice",
         "Transient non-exclusive queues are deprecated",
-        "RabbitMQ 4.3 refuses them by default. This vhost has {queues}. Declare them durable or exclusive.",
+        "RabbitMQ 4.3 rejects them by default. This affects {queues}. Declare them as durable or exclusive.",
     ),
     Advice.UNSUPPORTED: (
         "notice",
-        "RabbitMQ {name} has no community support",
-        "The RabbitMQ team publishes no more open source fixes for this series. Plan an upgrade.",
+        "RabbitMQ {name} is out of community support",
+        "This release series no longer receives open source fixes. Plan an upgrade.",
     ),
 }
 

@@ -42,7 +42,7 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker, form = broker_or_404(rights, broker_id), request.POST or request.GET
     vhost, queue = form.get("vhost"), form.get("queue", "").strip()
     if vhost is None:
-        raise Http404("This address names no vhost. Open the page from the topology.")
+        raise Http404("The URL has no vhost. Open this page from Topology.")
     check_vhost(rights, broker, vhost)
     waits, letters = form.get("waits", "5s, 30s, 5m"), form.get("letters", "").strip() or (f"{queue}.dlq")
     able = may(rights, OPERATIONS["policy.set"], broker_id, vhost)

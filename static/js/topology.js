@@ -2,8 +2,8 @@
 
 import { morph } from "./morph.js";
 
-const SMALLEST = 0.3;
-const READABLE = 0.7;
+const SMALLEST = 0.1;
+const READABLE = 0.75;
 const LARGEST = 2;
 const REFRESH_MS = 5000;
 // Until somebody zooms, a drawing fits the width as far as it stays readable.
@@ -14,7 +14,27 @@ function drawing() {
 }
 
 function zoomOf(svg) {
-  return chosenZoom ?? Math.min(1, Math.max(READABLE, svg.parentElement.clientWidth / svg.viewBox.baseVal.width));
+  return chosenZoom ?? Math.min(document.fullscreenElement ? LARGEST : 1, Math.max(READABLE, fittingZoom(svg)));
+}
+
+// The zoom at which the width fits. With `whole`, and in full screen, the height fits too.
+function fittingZoom(svg, whole = Boolean(document.fullscreenElement)) {
+  const view = svg.parentElement;
+  const { width, height } = svg.viewBox.baseVal;
+  const across = view.clientWidth / width;
+  return whole ? Math.min(across, parseFloat(getComputedStyle(view).maxHeight) / height) : across;
+}
+
+function fit() {
+  const svg = drawing();
+  if (!svg) return;
+  chosenZoom = Math.min(LARGEST, fittingZoom(svg, true));
+  scale();
+}
+
+function toggleFullScreen() {
+  if (document.fullscreenElement) document.exitFullscreen();
+  else document.getElementById("graph-card").requestFullscreen();
 }
 
 function scale() {
@@ -42,18 +62,31 @@ function zoomBy(factor) {
 document.addEventListener("click", (event) => {
   const button = event.target.closest("[data-zoom]");
   if (button) zoomBy(1.3 ** Number(button.dataset.zoom));
+  if (event.target.closest("[data-fit]")) fit();
+  if (event.target.closest("[data-full-screen]")) toggleFullScreen();
 });
+
+if (!document.fullscreenEnabled) document.querySelector("[data-full-screen]")?.remove();
+
+document.addEventListener("fullscreenchange", () => {
+  document.querySelector("[data-full-screen]").setAttribute("aria-pressed", Boolean(document.fullscreenElement));
+  chosenZoom = null;
+  scale();
+});
+
+addEventListener("resize", scale);
 
 document.addEventListener("pointermove", (event) => {
   if (event.pointerType !== "mouse" || event.buttons !== 1) return;
   event.target.closest(".graph > svg")?.parentElement.scrollBy(-event.movementX, -event.movementY);
 });
 
-// A drawing that doesn't fit opens at its worst queue, else at its first one, and not at an empty corner.
+// A drawing that doesn't fit opens at the traced route, or else at its worst or first queue.
 function showQueue() {
   const view = drawing()?.parentElement;
   if (!view || view.scrollTop || view.scrollLeft) return;
-  const queue = [".g-n--critical", ".g-n--warning", '[data-node]:has([href="#i-queue"])']
+  const anyQueue = '[data-node]:has([href="#i-queue"])';
+  const queue = [`${anyQueue}:has(.g-b--on)`, ".g-n--critical", ".g-n--warning", anyQueue]
     .map((selector) => view.querySelector(selector))
     .find(Boolean);
   if (!queue) return;
@@ -80,8 +113,9 @@ async function refresh(first) {
   const { scrollLeft, scrollTop } = drawing()?.parentElement ?? {};
   for (const id of ["graph", "advice", "topology-size"]) {
     const part = document.getElementById(id);
-    // Somebody may be typing a reason there.
-    if (!part.querySelector("details[open]")) morph(part, page.getElementById(id), () => false);
+    // The user may be typing a reason in the advice.
+    if (id === "advice" && part.querySelector("details[open]")) continue;
+    morph(part, page.getElementById(id), (element) => element.id === "route");
   }
   scale();
   drawing()?.parentElement.scrollTo(scrollLeft, scrollTop);

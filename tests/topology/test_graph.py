@@ -120,8 +120,8 @@ def test_a_publisher_leads_straight_to_an_exchange_only_where_the_broker_says_so
     graph = draw(topology([Queue(name="work")], exchanges, []), clients=clients)
     assert {(edge.source.name, edge.target.name) for edge in graph.edges if edge.way is Way.CLIENT} == {
         ("shop", "orders"),
-        ("app", "any of these"),
-        ("any of these", "orders"),
+        ("app", "Unknown"),
+        ("Unknown", "orders"),
         ("work", "app"),
     }
     assert '["shop"]' in mermaid(graph)

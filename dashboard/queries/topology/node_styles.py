@@ -71,22 +71,23 @@ class NodeStyles:
                 reverse("pages:broker_shovels", args=[self._id]),
             )
         if node.kind is Kind.UNREPORTED:
-            return NodeStyle("exchange unknown", "")
+            return NodeStyle("exchange", "")
         if node.kind in {Kind.PUBLISHER, Kind.CONSUMER}:
             return self._client(node)
         return {Kind.RETRY: self._retry, Kind.QUEUE: self._queue, Kind.EXCHANGE: self._exchange}[node.kind](node.name)
 
     def _client(self, node: Node) -> NodeStyle:
         client = self._clients[node.name]
-        detail = f"{formats.count(client.connections)} connection{'' if client.connections == 1 else 's'}"
+        connections = formats.count(client.connections)
+        detail = f"{connections} connection{'' if client.connections == 1 else 's'}"
         if node.kind is Kind.PUBLISHER and (rate := sum(client.publishes.values())) > 0:
-            detail += f", {formats.rate(rate)}/s"
+            detail = f"{connections} conn., {formats.rate(rate)}/s"
         query = urlencode({"vhost": self._vhost, "client": client.name})
         return NodeStyle(detail, f"{reverse('pages:broker_connections', args=[self._id])}?{query}")
 
     def _queue(self, name: str) -> NodeStyle:
         if name not in self._queues:
-            return NodeStyle("no figures yet", queue_url(self._id, self._vhost, name))
+            return NodeStyle("waiting for data", queue_url(self._id, self._vhost, name))
         has, readers, state = self._queues[name]
         saying = STATE_BADGES[state]
         detail = f"{formats.count(has)} ready"

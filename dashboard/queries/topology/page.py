@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import LetterError, table_from_json
 from brokers.rabbitmq.routing import amqp_exchange_name
-from brokers.topology.graph import Kind
+from brokers.topology.graph import Kind, binding_key
 from brokers.topology.inflow import inflow
 from brokers.topology.journey import follow
 from brokers.topology.reading import Topology
 from dashboard.queries.figures.facts import BrokerFacts
+from dashboard.queries.topology.picture import PathStep
 from dashboard.queries.topology.route import Route, Source, route, sources
 
 # Names that a field suggests.
@@ -43,8 +45,9 @@ class Answers:
 
 
 def question_of(query: Mapping[str, str]) -> RouteQuestion:
-    """Return what an address asks."""
-    exchange = amqp_exchange_name(query["exchange"]) if "exchange" in query else None
+    """Read the query string. No message is traced while its fields are all blank."""
+    is_traced = any(query.get(name) for name in ("exchange", "key", "headers"))
+    exchange = amqp_exchange_name(query.get("exchange", "")) if is_traced else None
     return RouteQuestion(exchange, query.get("key", ""), query.get("headers", ""), query.get("queue", ""))
 
 
@@ -78,18 +81,29 @@ def headers_from(text: str) -> Table:
         raise LetterError('Enter a JSON object, such as {"x-attempt": 3}.') from error
 
 
-def steps_of(message_route: Route | None) -> list[tuple[Kind, str, str]]:
-    """Return the steps of a message as a picture draws them bold."""
+def steps_of(topology: Topology, message_route: Route | None) -> list[PathStep]:
+    """Return the bindings that a traced message follows."""
     hops = message_route.journey.hops if message_route else ()
-    return [(Kind.QUEUE if hop.place.is_queue else Kind.EXCHANGE, hop.exchange, hop.place.name) for hop in hops]
+    return [
+        PathStep(
+            hop.exchange,
+            Kind.QUEUE if hop.place.is_queue else Kind.EXCHANGE,
+            hop.place.name,
+            binding_key(hop.place, topology.router.type_of(hop.exchange)),
+        )
+        for hop in hops
+    ]
+
+
+def vhosts_by_size(facts: BrokerFacts) -> list[str]:
+    """Return the vhosts that the user can see, starting with the one that has the most queues."""
+    rows = sorted(facts.vhosts, key=lambda row: (1 if math.isnan(row.queues) else -row.queues, row.name))
+    return [row.name for row in rows]
 
 
 def busiest_vhost(facts: BrokerFacts) -> str | None:
-    """Return the vhost with the most queues among those that the person sees, None where there is none."""
-    busiest = max(
-        facts.vhosts, key=lambda vhost: (vhost.queues if vhost.queues == vhost.queues else -1, vhost.name), default=None
-    )
-    return None if busiest is None else busiest.name
+    """Return the vhost with the most queues that the user can see, if any."""
+    return next(iter(vhosts_by_size(facts)), None)
 
 
 def suggested(topology: Topology) -> tuple[list[str], list[str]]:

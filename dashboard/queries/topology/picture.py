@@ -5,16 +5,19 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
+from typing import NamedTuple
 
 from brokers.topology.graph import Edge, Graph, Kind, Node, Way
 from brokers.topology.layout import Layout, Place, lay_out
 from dashboard import formats
 
-_ROW, _HEIGHT, _MARGIN = 60, 44, 20
-_LETTER, _SMALL_LETTER, _KEY_LETTER = 7.3, 5.9, 6.7
-_NARROWEST, _WIDEST = 150, 250
+_ROW, _HEIGHT, _MARGIN = 48, 40, 12
+_LETTER, _SMALL_LETTER, _KEY_LETTER = 7.1, 5.9, 6.7
+_NARROWEST, _WIDEST, _GAP = 100, 250, 30
+# What a box needs beside its text: the icon and the padding.
+_PADDING = 38
 _LONGEST_KEY = 22
 _ICONS = {
     Kind.QUEUE: "queue",
@@ -23,6 +26,15 @@ _ICONS = {
     Kind.PUBLISHER: "conn",
     Kind.CONSUMER: "conn",
 }
+
+
+class PathStep(NamedTuple):
+    """A binding that a traced message follows. `kind` is the kind of its target."""
+
+    exchange: str
+    kind: Kind
+    target: str
+    key: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,27 +66,27 @@ class Box:
     @property
     def text_x(self) -> int:
         """Where its texts begin."""
-        return self.x + 36
+        return self.x + 29
 
     @property
     def name_y(self) -> int:
         """The base line of its name."""
-        return self.y + 20
+        return self.y + 17
 
     @property
     def detail_y(self) -> int:
         """The base line of what stands below its name."""
-        return self.y + 34
+        return self.y + 31
 
     @property
     def icon_x(self) -> int:
         """Where its icon begins."""
-        return self.x + 13
+        return self.x + 8
 
     @property
     def icon_y(self) -> int:
         """Where its icon begins."""
-        return self.y + 14
+        return self.y + 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,11 +132,11 @@ class Picture:
 def picture(
     graph: Graph,
     look: Callable[[Node, tuple[str, ...]], NodeStyle],
-    path: Collection[tuple[Kind, str, str]] = (),
+    path: Collection[PathStep] = (),
     into: Callable[[str], float] = lambda _: math.nan,
     layout: Layout[Node] | None = None,
 ) -> Picture:
-    """Draw a graph. `path`: steps of a message as (kind of the target, exchange, target), which are drawn bold.
+    """Draw a graph. The edges of `path` are highlighted, and labeled with the keys that matched.
 
     `into` returns how many messages a second bindings bring into a queue. It stands on the line where there is one.
     """
@@ -133,28 +145,28 @@ def picture(
     layout = layout or lay_out(graph.nodes, onward_edges)
     names = {node: _name(node) for node in graph.nodes}
     columns = max((place.column for place in layout.places.values()), default=0) + 1
-    widths, gaps = [_NARROWEST] * columns, [60] * columns
+    widths, gaps = [_NARROWEST] * columns, [_GAP] * columns
     looks = {node: look(node, graph.members[node]) for node in graph.nodes}
     for node, place in layout.places.items():
         text_width = max(_LETTER * len(names[node]), _SMALL_LETTER * len(looks[node].detail))
-        widths[place.column] = max(widths[place.column], min(_WIDEST, 50 + round(text_width)))
+        widths[place.column] = max(widths[place.column], min(_WIDEST, _PADDING + math.ceil(text_width)))
     lines_in = Counter(edge.target for edge in graph.edges if edge.way in {Way.BINDING, Way.SHOVEL})
     keys = {
         edge: _with_rate(edge, _key(edge), into) if lines_in[edge.target] == 1 else _key(edge) for edge in graph.edges
     }
+    bold = _matched_keys(graph, path)
+    keys |= {edge: _key(replace(edge, keys=matched)) for edge, matched in bold.items()}
     left = _MARGIN
     for edge, (label, _) in keys.items():
         here, target_column = layout.places[edge.source].column, layout.places[edge.target].column
         column = target_column if here > target_column else target_column - 1
         if label and column >= 0:
-            room = 160 if edge.way is Way.RETRY else 56
-            gaps[column] = max(gaps[column], room + round(_KEY_LETTER * len(label)))
+            gaps[column] = max(gaps[column], _GAP + 14 + round(_KEY_LETTER * len(label)))
         elif label:
             left = max(left, _MARGIN + round(_KEY_LETTER * len(label)))
     lefts = [left]
     for width, gap in zip(widths, gaps, strict=True):
         lefts.append(lefts[-1] + width + gap)
-    bold = _bold(graph, path)
     onward: dict[Node, list[int]] = {}
     numbers = {node: number for number, node in enumerate(graph.nodes)}
     for edge in graph.edges:
@@ -170,7 +182,7 @@ def picture(
             _HEIGHT // 2 if node.kind is Kind.QUEUE else 6,
             _css(node, graph, on=any(node in (edge.source, edge.target) for edge in bold)),
             _ICONS.get(node.kind, "exchange"),
-            _cut(names[node], int((widths[place.column] - 46) / _LETTER)),
+            _cut(names[node], int((widths[place.column] - _PADDING + 1) / _LETTER)),
             names[node],
             looks[node],
             " ".join(map(str, onward.get(node, ()))),
@@ -181,6 +193,7 @@ def picture(
             boxes,
             [(lefts[at.column], widths[at.column], _y(at)) for at in layout.paths.get((edge.source, edge.target), ())],
             keys[edge],
+            alone=lines_in[edge.target] == 1,
             on=edge in bold,
             dead=edge.source in graph.dead,
         )
@@ -190,13 +203,18 @@ def picture(
     return Picture(lefts[-1] - gaps[-1] + _MARGIN, bottom, tuple(boxes.values()), tuple(lines), graph.hidden)
 
 
-def _bold(graph: Graph, path: Collection[tuple[Kind, str, str]]) -> frozenset[Edge]:
-    steps = set(path)
+def _matched_keys(graph: Graph, path: Collection[PathStep]) -> dict[Edge, tuple[str, ...]]:
+    """Return the edges on a path, each with those of its keys that the message matched."""
     node_of = {(node.kind, name): node for node, names in graph.members.items() for name in names}
-    ends = {(node_of.get((Kind.EXCHANGE, source)), node_of.get((kind, target))) for kind, source, target in steps}
-    return frozenset(
-        edge for edge in graph.edges if edge.way in {Way.BINDING, Way.ALTERNATE} and (edge.source, edge.target) in ends
-    )
+    matched: dict[tuple[Node | None, Node | None], set[str]] = {}
+    for step in path:
+        ends = node_of.get((Kind.EXCHANGE, step.exchange)), node_of.get((step.kind, step.target))
+        matched.setdefault(ends, set()).add(step.key)
+    return {
+        edge: tuple(key for key in edge.keys if key in matched[edge.source, edge.target])
+        for edge in graph.edges
+        if edge.way in {Way.BINDING, Way.ALTERNATE} and (edge.source, edge.target) in matched
+    }
 
 
 def _name(node: Node) -> str:
@@ -257,6 +275,7 @@ def _line(
     passed: list[tuple[int, int, int]],
     key: tuple[str, str],
     *,
+    alone: bool,
     on: bool,
     dead: bool,
 ) -> Line:
@@ -284,13 +303,16 @@ def _line(
             points += [(x, y + half), (x + width, y + half)]
         points.append((end[0] - 7, end[1]))
         path = f"M{start[0]} {start[1]}"
+        # A line that has its target to itself reaches the target's row early, and carries its label there.
+        straight = round(len(key[0]) * _KEY_LETTER) + 8 if key[0] and alone else 0
+        points[-1:] = [(end[0] - 7 - straight, end[1]), points[-1]]
         for number, ((x, y), (to_x, to_y)) in enumerate(pairwise(points)):
             middle = (x + to_x) // 2
             path += f"H{to_x}" if number % 2 else f"C{middle} {y} {middle} {to_y} {to_x} {to_y}"
         arrow = f"M{end[0] - 8} {end[1] - 4}l8 4-8 4z"
-        last = points[-2]
-        # Nearer to the target, where lines out of one exchange are apart.
-        place = (last[0] + round((end[0] - last[0]) * 0.56), last[1] + round((end[1] - last[1]) * 0.62))
+        last = points[-3]
+        halfway = (last[0] + end[0]) // 2, (last[1] + end[1]) // 2
+        place = (end[0] - 9 - straight // 2, end[1]) if alone else halfway
     label, tip = key
     return Line(
         path,

@@ -32,6 +32,11 @@ class ReachedQueue:
     steps: tuple[Step, ...]
     after: tuple[tuple[str, str], ...]
 
+    @property
+    def can_be_lost(self) -> bool:
+        """Whether broken dead-lettering would lose the message."""
+        return any(tone for tone, _ in self.after)
+
 
 @dataclass(frozen=True, slots=True)
 class MissedBinding:

@@ -46,38 +46,38 @@ def death(fate: Death, *, letter: bool) -> tuple[str, str]:
     """
     queue = fate.queue
     if fate.end is End.NEVER:
-        return "", f"{queue} is a stream: messages stay until its retention removes them."
+        return "", f"{queue} is a stream, so messages stay until the retention policy removes them."
     if fate.end is End.DROPPED and letter:
         if fate.ttl_ms is not None:
-            return "", f"{queue} keeps it for {_duration(fate.ttl_ms)} at most, and then drops it."
-        return "", f"It stays in {queue} until somebody deals with it."
+            return "", f"{queue} drops the message after {_duration(fate.ttl_ms)}."
+        return "", f"The message stays in {queue} until it is consumed or replayed."
     when = _when(fate)
     if fate.end is End.DROPPED:
-        return "", f"{when}, RabbitMQ drops it: the queue has no dead-letter exchange."
+        return "", f"{when}, it is dropped because the queue has no dead-letter exchange."
     via = f"{exchange_name(fate.exchange)} with the key {key_name(fate.onward_key)}"
     if fate.end is End.NO_EXCHANGE:
-        return "critical", f"{when}, it is lost: its dead-letter exchange {fate.exchange} does not exist."
+        return "critical", f"{when}, it is lost because the dead-letter exchange {fate.exchange} does not exist."
     if fate.end is End.NO_ROUTE:
-        return "critical", f"{when}, it is lost: {via} leads to no queue."
-    sentence = f"{when}, it goes to {names(fate.queues)} by {via}."
+        return "critical", f"{when}, it is lost because {via} does not route to any queue."
+    sentence = f"{when}, it goes to {names(fate.queues)} via {via}."
     if fate.again:
         sentence += (
-            f" It has been in {names(fate.again)} before, and is dropped there unless it was rejected on the way."
+            f" This is a cycle through {names(fate.again)}, so RabbitMQ drops the message unless it was rejected."
         )
     return "", sentence
 
 
 def _when(fate: Death) -> str:
-    ways = [f"rejected in {fate.queue}"]
+    ways = ["is rejected"]
     if fate.ttl_ms is not None:
-        ways.append(f"not consumed within {_duration(fate.ttl_ms)}")
+        ways.append(f"expires after {_duration(fate.ttl_ms)}")
     elif Reason.EXPIRED in fate.reasons:
-        ways.append("not consumed in time")
+        ways.append("expires")
     if Reason.DELIVERY_LIMIT in fate.reasons:
-        ways.append("returned too often")
+        ways.append("exceeds the delivery limit")
     if Reason.MAXLEN in fate.reasons:
-        ways.append("pushed out by newer ones")
-    return f"If it is {_either(ways)}"
+        ways.append("is pushed out by the length limit")
+    return f"If a message in {fate.queue} {_either(ways)}"
 
 
 def _either(ways: Sequence[str]) -> str:
@@ -91,4 +91,4 @@ def _duration(ms: int) -> str:
 def _value(value: Any) -> str:
     if isinstance(value, Mapping | list):
         return "…"
-    return "(there)" if value in {None, "undefined"} else str(value)
+    return "(present)" if value in {None, "undefined"} else str(value)
