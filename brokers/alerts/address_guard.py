@@ -51,14 +51,14 @@ def refusal(address: str, allowed: Sequence[Network] = ()) -> str:
     try:
         parsed = ip_address(address)
     except ValueError:
-        return f"{address} is no IP address."
+        return f"{address} is not an IP address."
     inner = _carried(parsed)
     if any(ip.version == network.version and ip in network for ip in {parsed, inner} for network in allowed):
         return ""
     if _is_public(inner) and not _is_in(parsed, _NEVER_PUBLIC):
         return ""
     return (
-        f"{address} is {_sort_of(inner)}. Notifications go there only where an administrator allows its network "
+        f"{address} is {_sort_of(inner)}. To send notifications there, an administrator must allow its network "
         f"in {SETTING}."
     )
 
@@ -83,9 +83,9 @@ def _is_in(address: Address, networks_: Sequence[Network]) -> bool:
 
 def _sort_of(address: Address) -> str:
     if address.is_loopback or address.is_unspecified:
-        return "an address of Warren's own machine"
+        return "an address of the machine that runs Warren"
     if address.is_link_local:
-        return "a link-local address, where clouds keep credentials of their machines"
+        return "a link-local address, which cloud providers use for instance credentials"
     if address.is_multicast:
         return "a multicast address"
-    return "an address in a private network"
+    return "a private network address"

@@ -90,7 +90,7 @@ class Courier:
         try:
             deliver_due(channel_id)
         except (OperationalError, InterfaceError) as error:
-            logger.warning("Notifications wait until the database can be used again: %s", error)
+            logger.warning("Notifications are on hold until the database is available: %s", error)
         finally:
             connections.close_all()
 
@@ -104,7 +104,7 @@ def deliver() -> int:
     try:
         return courier.look()
     except DatabaseError as error:
-        logger.warning("No notification can be delivered for now: %s. It is tried again by itself.", error)
+        logger.warning("Could not deliver notifications: %s. Retrying automatically.", error)
         return 0
 
 
@@ -152,7 +152,7 @@ def send_test(channel: Channel) -> Receipt:
         status=Notification.Kind.TEST.value,
         title="Test from Warren",
         at_ms=now,
-        lines=(f"The channel {channel.name} works: this is where its notifications arrive.",),
+        lines=(f"This is a test notification for the channel {channel.name}.",),
         severity="notice",
     )
     notification = Notification.objects.create(
@@ -197,8 +197,8 @@ def attempt(channel: Channel, message: Message, key: str) -> Receipt:
             again_ms=error.again_ms,
         )
     except Exception as error:
-        logger.exception("A notification to %s broke off.", channel.name)
-        return Receipt(f"It broke off: {type(error).__name__}. The log has the details.", is_delivered=False)
+        logger.exception("A notification to %s failed unexpectedly.", channel.name)
+        return Receipt(f"Unexpected error: {type(error).__name__}. See the log for details.", is_delivered=False)
 
 
 def _still_true(notification: Notification, message: Message) -> tuple[Message, bool]:

@@ -23,7 +23,7 @@ STATE_MEASURE = "consumer_state"
 
 def _plain(text: str) -> str:
     if any(letter in text for letter in "\x00\r\n") or any("\ud800" <= letter <= "\udfff" for letter in text):
-        raise ValueError("A line break or a character that can't be stored is in it.")
+        raise ValueError("Remove line breaks and control characters.")
     return text
 
 
@@ -38,7 +38,7 @@ def _lower(value: object) -> object:
 def _state(name: str) -> str:
     state = name.strip().lower().replace(" ", "_")
     if state not in STATES:
-        raise ValueError(f"There is no state {name!r}. These are possible: {', '.join(STATES)}.")
+        raise ValueError(f"Unknown state {name!r}. Use one of: {', '.join(STATES)}.")
     return state
 
 
@@ -81,12 +81,12 @@ class RuleDocument(BaseModel):
 
     name: Annotated[Line, Field(min_length=1, max_length=200, description="Unique.")]
     measure: Annotated[
-        str, BeforeValidator(_lower), Field(max_length=60, description="One of /measures, or staleness of a broker.")
+        str, BeforeValidator(_lower), Field(max_length=60, description="A metric from /measures, or staleness.")
     ]
     kind: Annotated[Kind, BeforeValidator(_lower)] = Kind.QUEUE
-    broker: Annotated[Line, Field(max_length=200, description="A pattern of brokers' names; empty: all.")] = ""
-    vhost: Annotated[Line, Field(max_length=NAME_LENGTH, description="A pattern as in grants; empty: all.")] = ""
-    object: Annotated[Line, Field(max_length=NAME_LENGTH, description="A pattern of names; empty: all.")] = ""
+    broker: Annotated[Line, Field(max_length=200, description="A broker name or pattern. Empty means all.")] = ""
+    vhost: Annotated[Line, Field(max_length=NAME_LENGTH, description="A vhost or pattern. Empty means all.")] = ""
+    object: Annotated[Line, Field(max_length=NAME_LENGTH, description="A name or pattern. Empty means all.")] = ""
     dead_letters: Annotated[bool, Field(description="Dead-letter queues only.")] = False
     above: Annotated[float | None, Field(allow_inf_nan=False), BeforeValidator(_not_boolean)] = None
     below: Annotated[float | None, Field(allow_inf_nan=False), BeforeValidator(_not_boolean)] = None
@@ -94,22 +94,22 @@ class RuleDocument(BaseModel):
         list[Annotated[str, AfterValidator(_state)]],
         BeforeValidator(_listed),
         AfterValidator(_in_order),
-        Field(alias="is", max_length=6, description=f"States of consumers: {', '.join(STATES)}."),
+        Field(alias="is", max_length=6, description=f"Consumer states: {', '.join(STATES)}."),
     ] = []
-    predict: Annotated[Duration, Field(description="Fire when the threshold will be reached so soon, like 24h.")] = 0
+    predict: Annotated[Duration, Field(description="Fire if the threshold will be reached within this time.")] = 0
     for_: Annotated[
         Duration, Field(alias="for", description="How long the condition must hold, like 90s, 5m or 2h.")
     ] = 0
     clear: Annotated[
         float | None,
-        Field(allow_inf_nan=False, description="The level at which it is over."),
+        Field(allow_inf_nan=False, description="The value at which the alert resolves."),
         BeforeValidator(_not_boolean),
     ] = None
     severity: Annotated[AlertSeverity, BeforeValidator(_lower)] = AlertSeverity.WARNING
     notify: Annotated[
         list[Annotated[Line, Field(max_length=200)]],
         BeforeValidator(_listed),
-        Field(max_length=50, description="Names of channels; none: the fallback channels."),
+        Field(max_length=50, description="Channel names. Empty means the fallback channels."),
     ] = []
     note: Annotated[str, Field(max_length=4000, description="What to do, or a link to a runbook.")] = ""
     enabled: bool = True
@@ -135,15 +135,15 @@ class RuleDocument(BaseModel):
         problems = [name for kind, name in PROBLEMS if kind is self.kind]
         names = [*names_of(self.kind), *problems, *([STALENESS] if self.kind is Kind.BROKER else [])]
         near = difflib.get_close_matches(self.measure, names, 3)
-        hint = f"Did you mean {' or '.join(near)}?" if near else f"These are possible: {', '.join(names)}."
-        return f"A {self.kind} has no measure {self.measure!r}. {hint}"
+        hint = f"Did you mean {' or '.join(near)}?" if near else f"Use one of: {', '.join(names)}."
+        return f"Unknown {self.kind} metric {self.measure!r}. {hint}"
 
     def _wrong_comparison(self) -> str:
         comparisons = [self.above is not None, self.below is not None, bool(self.is_)]
         if sum(comparisons) != 1:
-            return "Give one of above, below and is."
+            return "Set exactly one condition: a threshold (above or below) or consumer states (is)."
         if bool(self.is_) != (self.measure == STATE_MEASURE):
-            return f"{STATE_MEASURE} is compared by is, every other measure by above or below."
+            return f"Use 'is' for {STATE_MEASURE}, and 'above' or 'below' for all other metrics."
         definition = measure(self.kind, self.measure)
         is_flag = (self.kind, self.measure) in PROBLEMS or (definition is not None and definition.unit == "flag")
         if is_flag and not self._splits_flag():
@@ -151,11 +151,11 @@ class RuleDocument(BaseModel):
         if definition is not None and definition.unit == "ratio" and self.measure not in _MAY_EXCEED_ONE:
             too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
             if too_much is not None:
-                return f"{self.measure} is a share between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
+                return f"{self.measure} is a ratio between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
         if self.above is not None and self.clear is not None and self.clear > self.above:
-            return "clear must not be higher than above."
+            return "The resolve value (clear) must not be higher than the threshold."
         if self.below is not None and self.clear is not None and self.clear < self.below:
-            return "clear must not be lower than below."
+            return "The resolve value (clear) must not be lower than the threshold."
         return ""
 
     def _splits_flag(self) -> bool:
@@ -166,15 +166,15 @@ class RuleDocument(BaseModel):
 
     def _wrong_extras(self) -> str:
         if self.predict and (self.is_ or self.measure == STALENESS or (self.kind, self.measure) in PROBLEMS):
-            return "predict works with measures that have a trend, not with states or staleness."
+            return "'predict' requires a numeric metric. It does not work with states or staleness."
         if self.clear is not None and self.is_:
-            return "clear works with above or below."
+            return "'clear' requires 'above' or 'below'."
         if self.dead_letters and self.kind is not Kind.QUEUE:
-            return "dead_letters works with queues only."
+            return "'dead_letters' only applies to queues."
         if self.vhost and self.kind not in {Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST}:
-            return f"A {self.kind} is in no vhost."
+            return f"'vhost' does not apply to {self.kind}s."
         if self.object and self.kind is Kind.BROKER:
-            return "Choose brokers by broker, not by object."
+            return "To select brokers, use 'broker' instead of 'object'."
         return ""
 
 

@@ -24,12 +24,12 @@ def seconds_of(text: str | float) -> float:
                 try:
                     seconds, place = float(text), len(text)
                 except ValueError:
-                    raise ValueError("Write a duration like 90s, 5m, 2h or 7d.") from None
+                    raise ValueError("Enter a duration such as 90s, 5m, 2h or 7d.") from None
             else:
                 seconds += float(part[1]) * _UNITS[part[2][0].lower()]
                 place = part.end()
     if not 0 <= seconds <= LONGEST_S:
-        raise ValueError("A duration is between 0 and 366 days.")
+        raise ValueError("The duration must be between 0 and 366 days.")
     return seconds
 
 

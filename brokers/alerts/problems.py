@@ -16,11 +16,11 @@ from brokers.series.metrics import Kind
 # By kind and measure: the name in lists.
 PROBLEMS = {
     (Kind.QUEUE, "losing_messages"): "Full and losing messages",
-    (Kind.QUEUE, "down"): "Queue down, or without a majority",
+    (Kind.QUEUE, "down"): "Queue down or without quorum",
     (Kind.BROKER, "partitioned"): "Network partition",
-    (Kind.BROKER, "address_unreachable"): "Management address unreachable",
+    (Kind.BROKER, "address_unreachable"): "Management URL unreachable",
     (Kind.BROKER, "prometheus_unusable"): "Prometheus endpoint unusable",
-    (Kind.BROKER, "vhosts_closed"): "Vhosts that Warren can’t read",
+    (Kind.BROKER, "vhosts_closed"): "Unreadable vhosts",
 }
 _OF_A_BROKER = {
     "partitioned": Code.PARTITION,

@@ -94,7 +94,7 @@ class RuleReader:
         """Return the values that a rule compares. Raises UnknownMeasureError."""
         kind, name = rule.scope.kind, rule.measure
         if not has_measure(kind, name):
-            raise UnknownMeasureError(f"There is no measure {name!r} of a {kind}.")
+            raise UnknownMeasureError(f"Unknown {kind} metric {name!r}.")
         if not len(slots):
             # Alerts of objects that are gone end at the next poll.
             polled = [row.at_ms for row in rows_between(self.broker_id, self.after_ms + 1, self.until_ms)]

@@ -39,7 +39,7 @@ class _Loader(yaml.SafeLoader):
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         if self.check_event(yaml.AliasEvent):
             event: Any = self.peek_event()  # type: ignore[no-untyped-call]
-            raise yaml.MarkedYAMLError(problem="aliases (*name) are not read", problem_mark=event.start_mark)
+            raise yaml.MarkedYAMLError(problem="aliases (*name) are not supported", problem_mark=event.start_mark)
         node = super().compose_node(parent, index)
         if isinstance(node, yaml.MappingNode):
             _reject_duplicate_keys(node)
@@ -70,7 +70,7 @@ def read_rules(data: bytes) -> list[RuleDocument]:
         mark = error.problem_mark or error.context_mark
         where = f"Line {mark.line + 1}: " if mark else ""
         if "alias" in f"{error.context} {error.problem}":
-            sentence = 'aliases (*name) are not read. Put quotes round text that begins with *, as in "*.dlq".'
+            sentence = 'aliases (*name) are not supported. Put quotes around text that begins with *, as in "*.dlq".'
             raise RulesFileError([f"{where}{sentence}"]) from None
         place = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
         raise RulesFileError([f"Invalid YAML{place}: {error.problem or error.context}."]) from None
@@ -94,7 +94,7 @@ def _rules(text: str, nodes: Iterable[yaml.Node]) -> list[RuleDocument]:
     for node in nodes:
         line = node.start_mark.line + 1
         if not isinstance(node, yaml.MappingNode):
-            problems.append(f"Line {line}: A rule is a list of fields, such as `name: Orders wait`.")
+            problems.append(f"Line {line}: A rule must be a mapping of fields, such as `name: Order lag`.")
             continue
         try:
             fields = loader.construct_document(node)
@@ -108,7 +108,7 @@ def _rules(text: str, nodes: Iterable[yaml.Node]) -> list[RuleDocument]:
                 for name, sentence in by_field(error).items()
             ]
         except (ValueError, OverflowError) as error:  # a date that there is not, such as 2024-13-45
-            problems.append(f"Line {line}: A value can't be read: {error}. Put quotes round text.")
+            problems.append(f"Line {line}: Invalid value: {error}. Put quotes around text.")
         else:
             if document.name in by_name:
                 problems.append(f"Line {line}: There are two rules called {document.name!r}.")
@@ -132,14 +132,14 @@ def _sentence(error: Mapping[str, Any]) -> str:
     if kind == "value_error":
         return str(context.get("error") or error["msg"])
     if kind == "enum":
-        return f"One of these is possible: {context['expected']}."
+        return f"Use one of: {context['expected']}."
     return _SENTENCES.get(kind, f"{error['msg']}.")
 
 
 _SENTENCES = {
     "missing": "Required.",
-    "extra_forbidden": "There is no such field.",
-    "string_type": "Enter text; put quotes round it if it looks like a number.",
+    "extra_forbidden": "Unknown field.",
+    "string_type": "Enter text. Put quotes around text that looks like a number.",
     "float_parsing": "Enter a number.",
     "float_type": "Enter a number.",
     "finite_number": "Enter a finite number.",

@@ -42,14 +42,14 @@ def silence(
     now = now_ms()
     starts_ms = now if starts_ms is None else starts_ms
     problems = {
-        "reason": "" if 0 < len(reason.strip()) <= _REASON_MOST else "Say why, so that others know.",
-        "ends": "" if max(now, starts_ms) < ends_ms else "Enter an end that is still to come, and after the start.",
+        "reason": "" if 0 < len(reason.strip()) <= _REASON_MOST else "Enter a reason.",
+        "ends": "" if max(now, starts_ms) < ends_ms else "The end must be in the future and after the start.",
     }
     if not problems["ends"] and ends_ms - max(now, starts_ms) > LONGEST_MS:
-        problems["ends"] = "A silence lasts a year at most. To hear nothing of a rule for good, switch it off."
+        problems["ends"] = "A silence can last up to a year. To mute a rule permanently, disable it."
     for name, pattern in (("broker", broker), ("vhost", vhost), ("object", object_)):
         if len(pattern) > (200 if name == "broker" else NAME_LENGTH):
-            problems[name] = "This pattern is longer than any name."
+            problems[name] = "This pattern is too long."
     if any(problems.values()):
         raise SilenceError({name: sentence for name, sentence in problems.items() if sentence})
     return Silence.objects.create(

@@ -49,6 +49,6 @@ def _down(management: Management) -> list[str]:
 def _no_tls(broker: Broker) -> AnswerError:
     return AnswerError(
         ErrorKind.TLS_NOT_SPOKEN,
-        f"Warren knows no AMQP listener with TLS on {broker.name}.",
-        "Add a TLS listener on the broker, or enter its amqps address on the broker's settings page.",
+        f"No AMQP listener with TLS was found on {broker.name}.",
+        "Add a TLS listener on the broker, or enter its amqps URL in the broker's settings.",
     )

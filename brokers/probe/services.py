@@ -41,7 +41,7 @@ def probe(broker: Broker, request: Probe) -> list[ProbeRound]:
         result = replace(_unreached(error.sentence, error.remedy), not_set_up=flow.is_setup_error(error))
         rows = [_row(broker, at_ms, request, "", result)]
     else:
-        remedy = "Start the node, or check its network. Its log says why it stopped."
+        remedy = "Start the node or check its network connection. Check its log for the cause."
         rows = [
             _row(broker, at_ms, request, node, _unreached(f"The cluster reports {node} as down.", remedy))
             for node in down

@@ -35,8 +35,8 @@ def whole_definitions(broker: Broker) -> dict[str, Any]:
     definitions = export_definitions(acting_client(broker), None)
     if "users" not in definitions:
         raise ForbiddenError(
-            f"{broker.name} exports its users and permissions only to a user with the tag administrator.",
-            "Enter such a user in the broker's settings.",
+            f"{broker.name} requires the administrator tag to export users and permissions.",
+            "Enter a user with this tag in the broker's settings.",
             missing_tag="administrator",
         )
     return definitions
@@ -52,7 +52,7 @@ def copy_due() -> int:
                 keep(broker, whole_definitions(broker))
                 done += 1
             except BrokerError as error:
-                logger.info("The definitions of %s were not copied: %s", broker.name, error.sentence)
+                logger.info("Could not back up the definitions of %s: %s", broker.name, error.sentence)
     return done
 
 

@@ -48,7 +48,7 @@ def misses(
             elif kind == "topic":
                 lacks, why = _words(place.key, keys[0])
             else:
-                lacks, why = 1, f"The message's key is {keys[0] or 'empty'}."
+                lacks, why = 1, f"The routing key is {keys[0] or 'empty'}."
             candidates.append((lacks, why, Miss(exchange, place, why)))
     nearest = heapq.nsmallest(_COMPARED, candidates, key=lambda candidate: candidate[0])
     alike = SequenceMatcher(None, "", keys[0].lower(), autojunk=False)
@@ -82,7 +82,7 @@ def _headers(place: Destination, sent: Mapping[str, Any], *, old: bool) -> tuple
     """Say how many headers a message lacks for a binding of a headers exchange, and which is the first."""
     named = compared(place.arguments)
     if not named:
-        return 1000, "This binding names no header, and x-match any needs one."
+        return 1000, "This binding uses x-match any without any headers, so it never matches."
     lacking = [name for name, value in named.items() if name not in sent or not same(value, sent[name], old=old)]
     name = lacking[0]
     count = len(lacking) if requires_all(place.arguments) else 1

@@ -85,15 +85,15 @@ def plan_retry(
     """Return the retry of a queue that waits so long before each further try. Raises RetryRefusedError."""
     queue = _able(topology, name, len(waits_ms) - 1 if delayed else len(waits_ms), sets_limit=delayed)
     if not waits_ms or len(waits_ms) > MOST_STEPS or not all(0 < wait <= _DAY_MS for wait in waits_ms):
-        raise RetryRefusedError(f"Enter 1 to {MOST_STEPS} times to wait, each up to a day.")
+        raise RetryRefusedError(f"Enter 1 to {MOST_STEPS} delays of up to one day each.")
     if not letters or letters == name or letters.startswith(f"{name}.retry"):
-        raise RetryRefusedError("Enter the name of another queue for the messages that fail each time.")
+        raise RetryRefusedError("Enter a different queue as the dead-letter queue.")
     if max(len(f"{name}.retry.steps".encode()), len(letters.encode())) > LONGEST_NAME:
-        raise RetryRefusedError("The names of the queues for the retry would be longer than 255 bytes.")
+        raise RetryRefusedError("The delay queue names would be longer than 255 bytes.")
     if delayed:
         return _delayed(topology, vhost, queue, tuple(waits_ms), letters)
     if in_effect("overflow", queue.declared, topology.in_force(queue), queue.type) == "reject-publish":
-        raise RetryRefusedError(f"{name} refuses messages when it is full. Those that come back then would be lost.")
+        raise RetryRefusedError(f"{name} rejects messages when it is full, so retried messages could be lost.")
     kind = "quorum" if queue.type == "quorum" else "classic"
     entry, steps, first, back = (f"{name}.retry{end}" for end in ("", ".steps", ".first", ".back"))
     exchanges: dict[str, tuple[str, dict[str, Any]]] = {
@@ -150,13 +150,13 @@ def plan_retry(
 def _delayed(topology: Topology, vhost: str, queue: Queue, waits_ms: tuple[int, ...], letters: str) -> Retry:
     """Return RabbitMQ's own retry. Wait n is n times the minimum, up to the maximum [measured on 4.3]."""
     if topology.release < _DELAYED_SINCE or queue.type != "quorum":
-        raise RetryRefusedError("A delayed retry needs a quorum queue on RabbitMQ 4.3 or later. Choose delay queues.")
+        raise RetryRefusedError("Delayed retry requires a quorum queue on RabbitMQ 4.3 or later. Use delay queues.")
     if any(argument.startswith("x-delayed-retry-") for argument in queue.declared):
-        raise RetryRefusedError(f"{queue.name} was declared with a delayed retry of its own.")
+        raise RetryRefusedError(f"{queue.name} already has delayed retry set in its arguments.")
     if any(wait != min(number * waits_ms[0], waits_ms[-1]) for number, wait in enumerate(waits_ms, 1)):
         raise RetryRefusedError(
-            "In a delayed retry each wait grows by the first one, up to a maximum: 5s, 10s, 15s, 15s for example. "
-            "Choose delay queues for other waits."
+            "With delayed retry, delays grow linearly up to a maximum, such as 5s, 10s, 15s, 15s. "
+            "For other patterns, use delay queues."
         )
     keys = {
         "delayed-retry-type": "failed",
@@ -181,24 +181,24 @@ def _able(topology: Topology, name: str, tries: int, *, sets_limit: bool) -> Que
     if queue is None:
         raise RetryRefusedError(f"There is no queue {name}.")
     if topology.release < _SINCE:
-        raise RetryRefusedError("A retry needs RabbitMQ 3.10 or later.")
+        raise RetryRefusedError("Retries require RabbitMQ 3.10 or later.")
     if topology.release < _LAST_DEATH_SINCE and set(topology.dead_lettering[name].reasons) - {Reason.REJECTED}:
         raise RetryRefusedError(
-            f"{name} has a time to live, a length limit or a delivery limit. A retry for it needs RabbitMQ 4.0: "
-            "older versions would drop messages that run into the limit."
+            f"{name} has a TTL, length limit or delivery limit, so retries require RabbitMQ 4.0 or later. "
+            "Older versions would drop messages that reach the limit."
         )
     if queue.type == "stream":
-        raise RetryRefusedError(f"{name} is a stream, and nothing can be rejected there.")
+        raise RetryRefusedError(f"{name} is a stream, and streams don't support dead-lettering.")
     if queue.auto_delete or queue.exclusive:
-        raise RetryRefusedError(f"{name} is deleted with its consumers. Messages that wait then would be lost.")
+        raise RetryRefusedError(f"{name} is exclusive or auto-delete, so delayed messages could be lost.")
     argument = next((key for key in (f"x-{_DLX}", f"x-{_KEY}") if key in queue.declared), None)
     if argument is not None:
         raise RetryRefusedError(
-            f"{name} was declared with {argument}, which goes before a policy. Declare it without that argument first."
+            f"{name} was declared with {argument}, which overrides policies. Redeclare the queue without it."
         )
     in_force = topology.in_force(queue)
     if in_effect("dead-letter-strategy", queue.declared, in_force, queue.type) == "at-least-once":
-        raise RetryRefusedError(f"{name} dead-letters at least once. Messages that come back would block it.")
+        raise RetryRefusedError(f"{name} uses at-least-once dead-lettering, which retried messages would block.")
     if sets_limit:
         # The retry's policy takes the place of the present one, and of no operator policy.
         operator = matching(topology.operator_policies, queue.vhost, name, queue.type, version=topology.version)
@@ -206,7 +206,7 @@ def _able(topology: Topology, name: str, tries: int, *, sets_limit: bool) -> Que
     limit = in_effect("delivery-limit", queue.declared, in_force, queue.type, topology.version)
     if queue.type == "quorum" and isinstance(limit, int) and 0 <= limit <= tries:
         # 4.3 counts on while a message goes round.
-        raise RetryRefusedError(f"{name} gives a message up after {limit} returns. Set a delivery limit above {tries}.")
+        raise RetryRefusedError(f"{name} has a delivery limit of {limit}. Raise the limit above {tries}.")
     return queue
 
 
@@ -225,16 +225,16 @@ def _check_names(
     for name, (kind, arguments) in exchanges.items():
         existing = topology.exchanges.get(name)
         if existing is not None and (existing.type, existing.declared) != (kind, arguments):
-            raise RetryRefusedError(f"There is another exchange {name}. Delete it first if nothing uses it.")
+            raise RetryRefusedError(f"Exchange {name} already exists with other settings. Delete it if it is unused.")
         # A binding that is left from before would copy messages.
         needed = {way[:4] for way in ways}
         for place in topology.router.bound(name):
             if (name, "queue" if place.is_queue else "exchange", place.name, place.key) not in needed:
-                raise RetryRefusedError(f"The exchange {name} has another binding, to {place.name}. Unbind that first.")
+                raise RetryRefusedError(f"The exchange {name} is also bound to {place.name}. Remove that binding first.")
     for name, arguments in queues.items():
         same_name = topology.queues.get(name)
         if same_name is not None and same_name.declared != arguments:
-            raise RetryRefusedError(f"There is another queue {name}. Delete it first, once it is empty.")
+            raise RetryRefusedError(f"Queue {name} already exists with other settings. Empty and delete it first.")
 
 
 def _check_policies(topology: Topology, vhost: str, queues: Mapping[str, Mapping[str, Any]]) -> None:
@@ -250,7 +250,7 @@ def _check_policies(topology: Topology, vhost: str, queues: Mapping[str, Mapping
                 limits.append("message-ttl")
             if limits:
                 raise RetryRefusedError(
-                    f"The policy {policy.name} would apply to {name}, which could lose messages because of its "
+                    f"The policy {policy.name} would apply to {name}, which could lose messages because the policy sets "
                     f"{' and '.join(limits)}. Narrow the policy's pattern first."
                 )
 

@@ -62,7 +62,7 @@ def copy_of(retry: Retry, vhost: str) -> Retry:
     keys = (*policy.values["definition"], *(of_letters.keys if of_letters else ()))
     if any(key.startswith("federation-") for key in keys):
         raise RetryRefusedError(
-            "A policy would federate the test's queues. They could get real messages from upstream."
+            "A policy would federate the test queues, so they could receive real messages from upstream."
         )
     own = Step("queue.declare", {"vhost": vhost, "name": name, "arguments": arguments})
     return replace(copy, steps=(policy, own, *declared))
@@ -76,7 +76,7 @@ def run_trial(broker: Broker, vhost: str, copy: Retry) -> Trial:
             calls.send(calls.prepare(step))
             if step.operation in _REMOVED_BY:
                 cleanup.callback(_remove, calls, step)
-        with closing(connect(amqp_address(broker, vhost), "Warren: test of a retry")) as connection:
+        with closing(connect(amqp_address(broker, vhost), "Warren: retry test")) as connection:
             arrivals = tuple(_arrivals(connection, copy))
     promised = [False] * (len(copy.waits_ms) + 1) + [True]
     return Trial(arrivals, [arrival.dead for arrival in arrivals] == promised)

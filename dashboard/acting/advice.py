@@ -30,4 +30,4 @@ def show_again(actor: Actor, broker: Broker, vhost: str, key: str) -> None:
     """Show dismissed advice again. Takes the role operator on the vhost. Raises RefusedError."""
     with act(actor, "advice.show_again", needs=Role.OPERATOR, broker=broker, vhost=vhost) as done:
         DismissedAdvice.objects.filter(broker=broker, vhost=vhost, key=key).delete()
-        done.sentence = "It is shown again."
+        done.sentence = "Advice restored."

@@ -38,12 +38,12 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
     ) as done:
         same = Rule.objects.filter(name=document.name).exclude(pk=rule.pk if rule else 0)
         if same.exists():
-            raise ActRefusedError(f"There is a rule called {document.name!r} already.")
+            raise ActRefusedError(f"A rule named {document.name!r} already exists.")
         missing = rule_import.missing_channels([document])
         if missing:
             raise ActRefusedError(missing[document.name])
         stored = rule_storage.store(rule_of(document, rule), actor.who)
-        done.sentence = "It is evaluated at each poll." if stored.enabled else "It is off."
+        done.sentence = "The rule is enabled." if stored.enabled else "The rule is disabled."
     return stored
 
 
@@ -88,7 +88,7 @@ def acknowledge(actor: Actor, alerts: Sequence[Alert], comment: str = "") -> int
     places: dict[tuple[Broker, str], list[Alert]] = {}
     for alert in alerts:
         if not sees(actor.rights, alert):
-            raise Http404("There is no such alert, or none that you may see.")
+            raise Http404("This alert does not exist, or you don't have access to it.")
         places.setdefault((alert.broker, vhost_of(alert)), []).append(alert)
     count = 0
     for (broker, vhost), some in places.items():
@@ -130,7 +130,7 @@ def silence(actor: Actor, document: SilenceDocument) -> Silence:
     if document.rule_id is not None and rule is None:
         problems["rule_id"] = "There is no such rule."
     if document.vhost and broker is None:
-        problems["vhost"] = "Name the broker, too."
+        problems["vhost"] = "Select a broker to silence a vhost."
     if broker is not None and document.vhost:
         check_vhost(actor.rights, broker, document.vhost)
         unknown = "" if document.vhost_exists else unknown_vhost(actor.rights, broker, document.vhost)
@@ -167,7 +167,7 @@ def unknown_vhost(rights: Rights, broker: Broker, vhost: str) -> str:
     # Of a broker that was never polled no vhost is known. One that was made a moment ago is known to the broker alone.
     if matching or not vhosts or _is_new(broker, vhost):
         return ""
-    return f"{broker.name} has no vhost “{vhost}”. Enter the whole name of one; a pattern is not possible."
+    return f"{broker.name} has no vhost “{vhost}”. Enter an exact name, not a pattern."
 
 
 def _is_new(broker: Broker, vhost: str) -> bool:
@@ -212,7 +212,8 @@ def delete_channel(actor: Actor, channel: Channel) -> None:
     with act(actor, "channel.delete", needs=Role.ADMINISTRATOR, subject=channel.name):
         users = [rule.name for rule in Rule.objects.order_by("name") if channel.name in rule.notify]
         if users:
-            raise ActRefusedError(f"These rules notify it: {', '.join(users[:5])}{' …' if len(users) > 5 else ''}.")
+            more = " …" if len(users) > 5 else ""
+            raise ActRefusedError(f"Remove the channel from these rules first: {', '.join(users[:5])}{more}.")
         services.remove(channel)
 
 

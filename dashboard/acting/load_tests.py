@@ -27,7 +27,7 @@ def start(actor: Actor, broker: Broker, load: Load, typed: str, claim: Callable[
         if problems := load.problems():
             raise ActRefusedError(" ".join(problems.values()))
         if broker.production and typed != broker.name:
-            raise ActRefusedError(f"{broker.name} is marked as production. Confirm the load test with its name.")
+            raise ActRefusedError(f"{broker.name} is marked as production. Enter the broker's name to confirm.")
         try:
             with transaction.atomic():
                 job = runs.queue(broker, load, actor.who)
@@ -35,15 +35,17 @@ def start(actor: Actor, broker: Broker, load: Load, typed: str, claim: Callable[
                 if claim:
                     claim(job.pk)
         except jobs.BusyError as error:
-            raise ActRefusedError(f"Load test {error.job.pk} has not ended. Wait for it, or stop it.") from error
+            number = runs.LoadRun(error.job).number
+            raise ActRefusedError(f"Load test {number} is still running. Stop it or wait for it to finish.") from error
     return job
 
 
 def stop(actor: Actor, job: Job) -> None:
     """End a load test after its present second. Raises RefusedError and ActRefusedError."""
-    with act(actor, "load.stop", needs=Role.ADMINISTRATOR, broker=job.broker, subject=f"Load test {job.pk}") as done:
+    name = f"Load test {runs.LoadRun(job).number}"
+    with act(actor, "load.stop", needs=Role.ADMINISTRATOR, broker=job.broker, subject=name) as done:
         try:
             jobs.cancel(job.pk)
         except jobs.EndedError as error:
-            raise ActRefusedError(f"Load test {job.pk} has already ended.") from error
-        done.sentence = "The load test stops."
+            raise ActRefusedError(f"{name} has already ended.") from error
+        done.sentence = "Stopping the load test."

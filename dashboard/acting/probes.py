@@ -27,11 +27,11 @@ def probe(actor: Actor, broker: Broker, options: Probe) -> list[ProbeRound]:
         rounds = services.probe(broker, options)
         failed = [attempt for attempt in rounds if attempt.failed and not attempt.not_set_up]
         if failed:
-            done.sentence = f"It ended at the step {failed[0].failed}."
+            done.sentence = f"The probe failed at the {failed[0].failed} step."
         elif any(attempt.not_set_up for attempt in rounds):
             done.sentence = "Probe not set up."
         else:
-            done.sentence = "The message went all the way."
+            done.sentence = "The probe passed."
     return rounds
 
 
@@ -43,15 +43,15 @@ def plan(actor: Actor, broker: Broker, options: Probe) -> None:
     ) as done:
         _check(broker, options)
         services.plan(broker, options)
-        done.sentence = f"{broker.name} is probed every minute."
+        done.sentence = f"{broker.name} will be probed every minute."
 
 
 def unplan(actor: Actor, broker: Broker) -> None:
     """Probe a broker no more by itself. Takes the role administrator on the broker."""
     with act(actor, "probe.unplan", needs=Role.ADMINISTRATOR, broker=broker) as done:
         if not services.unplan(broker):
-            raise ActRefusedError(f"{broker.name} is not probed by itself.")
-        done.sentence = f"{broker.name} is no longer probed by itself."
+            raise ActRefusedError(f"{broker.name} has no scheduled probe.")
+        done.sentence = f"Stopped the scheduled probe on {broker.name}."
 
 
 def planned(broker: Broker) -> ProbePlan | None:
@@ -69,8 +69,8 @@ def protocols(broker: Broker) -> tuple[str, ...]:
 
 def _check(broker: Broker, options: Probe) -> None:
     if options.queue_type not in QUEUE_TYPES:
-        raise ActRefusedError(f"A probe goes through a quorum or a classic queue, not through “{options.queue_type}”.")
+        raise ActRefusedError(f"The queue type must be quorum or classic, not “{options.queue_type}”.")
     if options.protocol not in protocols(broker):
-        raise ActRefusedError("A probe uses AMQP 0-9-1, or AMQP 1.0 on RabbitMQ 4.0 and later.")
+        raise ActRefusedError("The probe supports AMQP 0-9-1, or AMQP 1.0 on RabbitMQ 4.0 and later.")
     if not options.vhost.isprintable() or not 0 < len(options.vhost.encode()) <= 255:
-        raise ActRefusedError("A vhost's name has 1 to 255 bytes of printable characters.")
+        raise ActRefusedError("A vhost name must be 1 to 255 bytes of printable characters.")

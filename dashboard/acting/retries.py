@@ -55,10 +55,10 @@ def _describe_undo(retry: Retry) -> str:
 def _what_stays(retry: Retry) -> str:
     """Say what an undo leaves on the broker."""
     if not retry.rooms:
-        return f"The queue {retry.letters} stays."
+        return f"The queue {retry.letters} is kept."
     return (
-        f"The queues and exchanges whose names begin with {retry.queue}.retry stay, so that waiting messages still "
-        f"come back. Delete them when those queues are empty. The queue {retry.letters} stays too."
+        f"The queues and exchanges named {retry.queue}.retry… are kept, so delayed messages are still "
+        f"retried. Delete them once the queues are empty. The queue {retry.letters} is also kept."
     )
 
 
@@ -70,7 +70,7 @@ def send_test_message(actor: Actor, broker: Broker, vhost: str, retry: Retry) ->
             actor, "retry.test", **right, broker=broker, vhost=vhost, subject=retry.queue, intent={"copy": copy.queue}
         ) as done:
             trial = run_trial(broker, vhost, copy)
-            done.sentence = f"The test message {'went' if trial.passed else 'did not go'} as planned."
+            done.sentence = f"The retry test {'passed' if trial.passed else 'failed'}."
     except BrokerError as error:
         raise ActRefusedError(explain(actor.rights, broker, error)) from error
     finally:

@@ -116,7 +116,7 @@ def _summary(run: LoadRun) -> dict[str, Any]:
         "state": run.job.state,
         "sentence": run.job.sentence,
         "warnings": warnings(run),
-        "settings": run.job.params,
+        "settings": asdict(run.load),
         "elapsed_s": run.elapsed_s,
         "total": run.total,
     }

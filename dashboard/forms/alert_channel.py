@@ -16,18 +16,18 @@ from dashboard.acting import alerts as acting
 from dashboard.forms import fields
 from dashboard.forms.base import Form
 
-_LEAST = {"notice": "everything", "warning": "warnings and critical alerts", "critical": "critical alerts only"}
+_LEAST = {"notice": "All alerts", "warning": "Warning and critical alerts", "critical": "Critical alerts only"}
 
 
 class ChannelForm(Form):
     """A setting's field is named `s-NAME`, so that it can't collide with the channel's own fields."""
 
-    name = fields.Name("Name", "Rules name the channel by it.", mono=False, attrs={"maxlength": 200})
+    name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
     least = fields.OpenChoice("Send", choices=_LEAST)
     fallback = fields.Checkbox(
-        "Fallback", "It gets the alerts of rules that name no channel, and failures of other channels."
+        "Use as a fallback channel", "Receives alerts from rules without a channel, and reports of failing channels."
     )
-    enabled = fields.Checkbox("On")
+    enabled = fields.Checkbox("Enabled")
 
     def __init__(self, kind: ChannelKind, channel: Channel | None, data: QueryDict | None = None) -> None:
         super().__init__(data)

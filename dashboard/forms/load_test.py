@@ -24,7 +24,7 @@ class LoadTestForm(Form):
             self.fields[name] = fields.WholeNumber(number.label, number.hint, required=True, error_messages=errors)
         self.fields["label"] = fields.Name("Label", "Optional.", mono=False, attrs={"maxlength": 80})
         self.fields["persistent"] = fields.Checkbox("Persistent messages")
-        self.fields["auto_ack"] = fields.Checkbox("Automatic acknowledgements")
+        self.fields["auto_ack"] = fields.Checkbox("Automatic acknowledgments")
 
     def clean(self) -> None:
         """Check the settings as the API and the command do."""

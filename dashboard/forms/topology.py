@@ -1,9 +1,11 @@
-"""The fields above the topology graph."""
+"""The forms of the topology pages."""
 
 from __future__ import annotations
 
 from dashboard.forms import fields
 from dashboard.forms.base import Form
+
+DEFAULT_DELAYS = "5s, 30s, 5m"
 
 
 class GraphForm(Form):
@@ -13,3 +15,22 @@ class GraphForm(Form):
     key = fields.Name("Routing key", attrs={"maxlength": 255})
     headers = fields.Text("Headers (JSON)", example='{"region": "eu"}', mono=True)
     around = fields.Text("Filter", example="Name", attrs={"maxlength": 255})
+
+
+class SourcesForm(Form):
+    """The queue whose message sources are listed."""
+
+    queue = fields.Name("Queue", attrs={"list": "queues", "maxlength": 255})
+
+
+class RetryForm(Form):
+    """The settings of a retry. `plan_retry` checks them against the topology."""
+
+    queue = fields.Name("Queue", attrs={"list": "queues"})
+    waits = fields.Text("Retry delays", "One delay per retry, such as 5s, 30s, 5m.", mono=True, initial=DEFAULT_DELAYS)
+    letters = fields.Name("Dead-letter queue", "Defaults to the queue name followed by .dlq.", attrs={"list": "queues"})
+    way = fields.OpenChoice(
+        "Method",
+        "Delayed retry requires a quorum queue on RabbitMQ 4.3 or later.",
+        choices={"queues": "Delay queues", "delayed": "Delayed retry (built into RabbitMQ)"},
+    )

@@ -29,10 +29,10 @@ def beat() -> bool:
             return False
         check(url, post(url, b"", {}))
     except DatabaseError as error:
-        logger.warning("No heartbeat is sent while the database can't be used: %s", error)
+        logger.warning("Skipped the heartbeat because the database is unavailable: %s", error)
         return False
     except DeliveryError as error:
-        logger.warning("The heartbeat did not arrive: %s", error.sentence)
+        logger.warning("Could not send the heartbeat: %s", error.sentence)
         return False
     return True
 

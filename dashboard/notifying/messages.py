@@ -60,7 +60,7 @@ def channel_fails(channel: Channel, waiting: Sequence[str], count: int, now_ms: 
         lines += ["", "Not delivered so far:", *_shortened(waiting, count)]
     return Message(
         status=Notification.Kind.CHANNEL.value,
-        title=f"The channel {channel.name} fails",
+        title=f"Notification channel {channel.name} is failing",
         at_ms=now_ms,
         lines=tuple(lines),
         severity=AlertSeverity.WARNING.value,
@@ -79,7 +79,7 @@ def _message(
     first, named, worst = alerts[0], alerts[:MOST_OBJECTS], _worst(alerts)
     lines = [line(alert) for alert in named]
     at = formats.time_of_day(now_ms, dt.UTC, now_ms)
-    others = [f"{_count(first, still)} still {'fires' if still == 1 else 'fire'}."] if still else []
+    others = [f"{_count(first, still)} {'is' if still == 1 else 'are'} still firing."] if still else []
     return Message(
         status=kind.value,
         title=clipped(title, 300),
@@ -189,10 +189,10 @@ def context_of(alerts: Sequence[Alert]) -> dict[int, str]:
 def _ready(count: float) -> str:
     if math.isnan(count):
         return ""
-    return "1 message waits" if count == 1 else f"{formats.count(count)} messages wait"
+    return "1 message ready" if count == 1 else f"{formats.count(count)} messages ready"
 
 
 def _consumers(count: float) -> str:
     if math.isnan(count):
         return ""
-    return "no consumer" if count == 0 else f"{formats.count(count)} consumer{'' if count == 1 else 's'}"
+    return "no consumers" if count == 0 else f"{formats.count(count)} consumer{'' if count == 1 else 's'}"

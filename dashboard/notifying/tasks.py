@@ -29,7 +29,7 @@ def notify() -> int:
     try:
         written = compose()
     except DatabaseError as error:
-        logger.warning("No notification can be written for now: %s. It is tried again by itself.", error)
+        logger.warning("Could not create notifications: %s. Retrying automatically.", error)
         return 0
     except ObjectDoesNotExist:
         return 0  # a rule or a broker was deleted meanwhile: the next look finds the others

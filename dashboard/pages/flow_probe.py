@@ -39,17 +39,17 @@ def flow_probe(request: HttpRequest, broker_id: int) -> HttpResponse:
     try:
         if request.POST.get("act") == "stop":
             acting.unplan(by_request(request), broker)
-            messages.success(request, f"{broker.name} is no longer probed every minute.")
-            return redirect(request.path)
+            messages.success(request, f"Stopped the scheduled probe on {broker.name}.")
+            return redirect(request.get_full_path())
         check_vhost(rights, broker, probe.vhost)
         if request.POST.get("act") == "plan":
             acting.plan(by_request(request), broker, probe)
-            messages.success(request, f"{broker.name} is probed every minute from now on.")
+            messages.success(request, f"{broker.name} will be probed every minute.")
         else:
             acting.probe(by_request(request), broker, probe)
     except ActRefusedError as error:
         return _page(request, broker, problem=str(error))
-    return redirect(request.path)
+    return redirect(request.get_full_path())
 
 
 def _page(request: HttpRequest, broker: Broker, problem: str = "") -> HttpResponse:
@@ -64,11 +64,10 @@ def _page(request: HttpRequest, broker: Broker, problem: str = "") -> HttpRespon
         "worst": min((row.verdict for row in rounds), key=lambda verdict: _ORDER.index(verdict[0]), default=None),
         "day": day(rights, broker, now_ms),
         "vhosts": vhosts,
-        "vhost": rounds[0].vhost if rounds else next(iter(vhosts), ""),
+        "vhost": request.GET.get("vhost") or (rounds[0].vhost if rounds else next(iter(vhosts), "")),
         "queue_type": rounds[0].queue_type if rounds else acting.QUEUE_TYPES[0],
         "queue_types": acting.QUEUE_TYPES,
         "protocols": acting.protocols(broker),
-        "sees_load_tests": rights.may(Role.VIEWER, broker.pk),
         "planned": planned if planned and planned.vhost in vhosts else None,
         "may_probe": any(rights.may(Role.OPERATOR, broker.pk, vhost) for vhost in vhosts),
         "may_plan": rights.may(Role.ADMINISTRATOR, broker.pk),

@@ -39,7 +39,11 @@ def load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = rights_for(request)
     broker = broker_for(rights, broker_id, Role.VIEWER)
     last = jobs_of(broker).defer("progress").first()
-    initial = request.GET.dict() if "vhost" in request.GET else last.params if last else asdict(_FIRST_LOAD)
+    initial = asdict(LoadRun(last).load if last else _FIRST_LOAD)
+    if "seconds" in request.GET:  # back from the confirmation
+        initial = request.GET.dict()
+    elif vhost := request.GET.get("vhost"):
+        initial["vhost"] = vhost
     return _list(request, broker, LoadTestForm(vhosts_seen(rights, broker), initial=initial))
 
 
@@ -76,7 +80,7 @@ def load_test(request: HttpRequest, broker_id: int, run_id: int) -> HttpResponse
             messages.warning(request, str(error))
         return redirect(request.path)
     if request.GET.get("format") == "csv":
-        headers = {"Content-Disposition": f'attachment; filename="load-test-{run_id}.csv"'}
+        headers = {"Content-Disposition": f'attachment; filename="load-test-{run.number}.csv"'}
         return HttpResponse(as_csv(run), content_type="text/csv", headers=headers)
     context = {
         "broker": broker,

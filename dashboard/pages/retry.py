@@ -26,6 +26,7 @@ from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import retries
 from dashboard.acting.failures import explain
+from dashboard.forms.topology import DEFAULT_DELAYS, RetryForm
 from dashboard.pages.operations import tell_done
 from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.queues.addresses import queue_url
@@ -41,10 +42,10 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = rights_for(request)
     broker, form = broker_or_404(rights, broker_id), request.POST or request.GET
     vhost, queue = form.get("vhost"), form.get("queue", "").strip()
-    if vhost is None:
+    if not vhost:
         raise Http404("The URL has no vhost. Open this page from Topology.")
     check_vhost(rights, broker, vhost)
-    waits, letters = form.get("waits", "5s, 30s, 5m"), form.get("letters", "").strip() or (f"{queue}.dlq")
+    waits, letters = form.get("waits", DEFAULT_DELAYS), form.get("letters", "").strip() or (f"{queue}.dlq")
     able = may(rights, OPERATIONS["policy.set"], broker_id, vhost)
     delayed = form.get("way") == "delayed"
     retry, trial, problem = None, None, ""
@@ -70,6 +71,7 @@ def retry_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "waits": waits,
         "letters": form.get("letters", ""),
         "delayed": delayed,
+        "form": RetryForm(initial=form.dict()),
         "retry": retry,
         "trial": trial,
         "problem": problem,

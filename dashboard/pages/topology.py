@@ -24,7 +24,7 @@ from dashboard import formats
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting.failures import explain
-from dashboard.forms.topology import GraphForm
+from dashboard.forms.topology import GraphForm, SourcesForm
 from dashboard.lists.shovels import links_of
 from dashboard.pages.advice import DAYS, notes_on
 from dashboard.queries.figures.facts import facts_of
@@ -87,6 +87,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         ),
         "mermaid_url": f"?{urlencode(address | {'format': 'mermaid'})}",
         "form": GraphForm(initial=address),
+        "sources_form": SourcesForm(initial=address),
         "around": address.get("around", ""),
         "clients_hidden": address.get("clients") == "hide",
         "clients_unknown": clients is None,

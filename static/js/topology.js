@@ -115,7 +115,7 @@ async function refresh(first) {
     const part = document.getElementById(id);
     // The user may be typing a reason in the advice.
     if (id === "advice" && part.querySelector("details[open]")) continue;
-    morph(part, page.getElementById(id), (element) => element.id === "route");
+    morph(part, page.getElementById(id));
   }
   scale();
   drawing()?.parentElement.scrollTo(scrollLeft, scrollTop);

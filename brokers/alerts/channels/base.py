@@ -14,8 +14,8 @@ from brokers.alerts.message import Message
 Authorities = Annotated[
     str,
     msgspec.Meta(
-        title="Authorities",
-        description="Certificates to trust, in PEM form. Empty: those that this machine trusts.",
+        title="CA certificates",
+        description="In PEM format. Leave blank to use the system's trusted certificates.",
         max_length=200_000,
         extra={"long": True},
     ),

@@ -14,14 +14,14 @@ _IN_A_URL = re.compile(r"[!-~]+")
 def url_problem(text: str) -> str:
     """Check an http or https address."""
     if not text:
-        return "Enter an address."
+        return "Enter a URL."
     parts = _split(text)
     if parts is None or parts.scheme not in {"http", "https"} or not parts.hostname:
-        return "Enter an address that begins with https:// or http://, as https://hooks.example.org/alerts."
+        return "Enter a URL that starts with https:// or http://, such as https://hooks.example.org/alerts."
     if not _IN_A_URL.fullmatch(text):
-        return "This address has a character that must be percent-encoded, such as a blank."
+        return "This URL contains a character that must be percent-encoded, such as a space."
     if "@" in parts.netloc:
-        return "Enter user and password in fields of their own, not within the address."
+        return "Remove the username and password from the URL, and enter them in their own fields."
     return ""
 
 
@@ -34,7 +34,7 @@ def authority_problem(pem: str) -> str:
             return ""
     except (ssl.SSLError, ValueError):
         pass  # the sentence below says so
-    return "This is no certificate in PEM form: paste it from -----BEGIN CERTIFICATE----- to its end."
+    return "Invalid PEM certificate. Paste the whole certificate, starting at -----BEGIN CERTIFICATE-----."
 
 
 def origin(url: str) -> str:

@@ -49,7 +49,7 @@ def enter(
     """
     fields = {field.name: field for field in fields_of(kind)}
     if unknown := [name for name in entered if name not in fields]:
-        raise FormError(dict.fromkeys(unknown, f"A channel of the kind {kind.name} has no such setting."))
+        raise FormError(dict.fromkeys(unknown, f"Unknown setting for {kind.name} channels."))
     # What `visible` shows of a secret is None: it stays as well.
     typed = {
         name: value for name, value in entered.items() if value not in ("", None) or fields[name].input != "secret"
@@ -60,7 +60,9 @@ def enter(
     typed |= {field.name: "" for field in removed}
     stored: dict[str, Any] = msgspec.to_builtins(before) if before is not None else {}
     values: dict[str, Any] = {**stored, **{name: _tidy(fields[name], value) for name, value in typed.items()}}
-    missing = {name: "Enter it." for name, field in fields.items() if field.required and not values.get(name)}
+    missing = {
+        name: "This field is required." for name, field in fields.items() if field.required and not values.get(name)
+    }
     try:
         settings = msgspec.convert({**dict.fromkeys(missing, ""), **values}, kind.settings, strict=False)
     except msgspec.ValidationError as error:
@@ -71,7 +73,7 @@ def enter(
         for field in kept:
             if field.name not in typed and values[field.name]:
                 problems[field.name] = (
-                    f"Enter the {field.label.lower()} again: the stored one is not sent to another place."
+                    f"Enter the {field.label.lower()} again. Stored secrets are never sent to a new destination."
                 )
     return settings, problems
 
@@ -131,12 +133,12 @@ def _explained(error: str, fields: Mapping[str, Field]) -> dict[str, str]:
     what, _, where = error.partition(" - at `$.")
     name = re.split(r"[.\[`]", where)[0]
     if name not in fields:
-        return {"settings": f"These settings can't be read: {error}."}
+        return {"settings": f"Invalid settings: {error}."}
     field = fields[name]
     if field.choices:
         return {name: f"Enter one of {', '.join(field.choices)}."}
     if longest := re.search(r"length <= (\d+)", what):
         return {name: f"Enter at most {int(longest[1]):,} characters."}
     if bound := re.search(r"(<=|>=) (\d+)", what):
-        return {name: f"Enter a number {'up to' if bound[1] == '<=' else 'from'} {bound[2]}."}
-    return {name: "Enter a whole number." if field.input == "number" else "Enter a text."}
+        return {name: f"Enter a number {'of at most' if bound[1] == '<=' else 'of at least'} {bound[2]}."}
+    return {name: "Enter a whole number." if field.input == "number" else "Enter text."}

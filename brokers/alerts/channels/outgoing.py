@@ -45,7 +45,7 @@ class _Answer(threading.local):
     def count(self, got: int) -> int:
         self.left -= got
         if self.left < 0:
-            raise DeliveryError(f"The receiver answers with more than {MOST_BYTES // 1024} kB.")
+            raise DeliveryError(f"The response is larger than {MOST_BYTES // 1024} kB.")
         return got
 
 
@@ -83,11 +83,11 @@ def open_socket(host: str, port: int) -> socket.socket:
     refusals = [refusal(str(address[0]), settings.WARREN_NOTIFY_NETWORKS) for _, address in addresses]
     allowed = [address for address, why in zip(addresses, refusals, strict=True) if not why]
     if not allowed:
-        raise DeliveryError(f"Nothing was sent to {host}: {next(iter(refusals), 'it has no address.')}", refused=True)
+        raise DeliveryError(f"Nothing was sent to {host}: {next(iter(refusals), 'the hostname does not resolve.')}", refused=True)
     try:
         return connect(allowed, CONNECT_S, _Socket)
     except TimeoutError:
-        raise DeliveryError(f"{host} does not accept a connection on port {port} in time.") from None
+        raise DeliveryError(f"The connection to {host} on port {port} timed out.") from None
 
 
 def context(ca_pem: str = "") -> ssl.SSLContext:
@@ -133,7 +133,7 @@ def check(url: str, answer: Answer) -> str:
     if answer.status < 400:
         target = urlsplit(answer.location)
         place = f" to {clipped(f'{target.scheme}://{target.netloc}', 100)}" if target.netloc else ""
-        raise DeliveryError(f"{summary}: it redirects{place}. Enter the address that it leads to.", refused=True)
+        raise DeliveryError(f"{summary}: the URL redirects{place}. Enter the final URL instead.", refused=True)
     sentence = f"{summary}{f': {answer.text}' if answer.text else '.'}"
     raise DeliveryError(sentence, refused=is_refusal(answer.status), again_ms=pause_ms(answer.retry_after))
 

@@ -42,8 +42,8 @@ def settings_of(channel: Channel, keys: Sequence[str] | None = None) -> Settings
         return msgspec.json.decode(fernet(keys).decrypt(bytes(channel.sealed)), type=_kind(channel).settings)
     except (InvalidToken, msgspec.DecodeError):
         raise DeliveryError(
-            f"The settings of the channel {channel.name} were stored under a key that is not in the key list any more. "
-            "Put the old key back behind the new one, or enter the settings again."
+            f"The settings of channel {channel.name} were encrypted with a key that is no longer in the key list. "
+            "Add the old key after the new one, or enter the settings again."
         ) from None
 
 
@@ -140,7 +140,7 @@ def _save(
     for name, value in columns.items():
         setattr(channel, name, value.strip() if isinstance(value, str) else value)
     if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
-        problems["name"] = f"A name is one line of at most {_NAME_MOST} characters."
+        problems["name"] = f"The name must be one line of at most {_NAME_MOST} characters."
     if channel.least not in AlertSeverity.values:
         problems["least"] = f"Enter one of {', '.join(AlertSeverity.values)}."
     if settings is not None:
@@ -167,5 +167,5 @@ def _save(
                 _give_up(channel)
             _try_now(channel)
     except IntegrityError:
-        raise FormError({"name": f"There is a channel {channel.name} already."}) from None
+        raise FormError({"name": f"A channel named {channel.name} already exists."}) from None
     return channel

@@ -95,7 +95,7 @@ class Consumer:
                 channel.ack(channel.deliveries[-1].tag, multiple=True)
             channel.deliveries.clear()
         if channel.cancelled:
-            tally.error = "The broker cancelled a consumer: the queue was deleted, or its node is down."
+            tally.error = "The broker canceled a consumer because the queue was deleted or its node is down."
 
 
 def _serve(parent: multiprocessing.connection.Connection) -> None:

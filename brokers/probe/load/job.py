@@ -11,8 +11,8 @@ from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.leases import now_ms
 from brokers.measures.read import read
 from brokers.probe.load import processes
-from brokers.probe.load.runs import INTERRUPTED
-from brokers.probe.load.settings import Load
+from brokers.probe.load.runs import INTERRUPTED, LoadRun
+from brokers.probe.load.settings import MAX_LENGTH, MAX_LENGTH_BYTES, Load
 from brokers.probe.load.tally import Tally
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import amqp_address, http_clients
@@ -30,11 +30,11 @@ def run(running: RunningJob) -> None:
     if job.interruptions or running.progress:
         raise JobFailedError(INTERRUPTED)
     if now_ms() - job.created_ms > _BEGINS_WITHIN_MS:
-        raise JobFailedError("No worker was free within a minute, so nothing was sent.")
+        raise JobFailedError("No worker became available within a minute, so nothing was sent.")
     if job.broker is None:
         raise JobFailedError("The broker was removed.")
     try:
-        _measure(running, job.broker, Load(**running.params))
+        _measure(running, job.broker, LoadRun(job).load)
     except processes.LoadError as error:
         raise JobFailedError(str(error)) from error
     except BrokerError as error:
@@ -57,7 +57,22 @@ def _measure(running: RunningJob, broker: Broker, load: Load) -> None:
                 progress={"seconds": seconds},
             )
             running.check()
-    running.sentence = f"{total.sent:,} messages were sent and {total.deliveries.total():,} received."
+    running.sentence = summarize(total, load)
+
+
+def summarize(total: Tally, load: Load) -> str:
+    """Account for every message that was sent, so that the difference doesn't look like message loss."""
+    received = total.deliveries.total()
+    parts = [f"Sent {total.sent:,} messages and received {received:,}."]
+    if total.nacked:
+        parts.append(f"The broker rejected {total.nacked:,}.")
+    if (rest := total.sent - received - total.nacked) > 0:
+        # Without confirms, a message that the full queue rejected looks like one that is still queued.
+        maybe_full = not load.window and (rest > MAX_LENGTH or rest * load.size > MAX_LENGTH_BYTES)
+        state = "still in flight" if load.consumers else "still queued"
+        ending = ", or had been rejected by the full queue." if maybe_full else "."
+        parts.append(f"{rest:,} {'was' if rest == 1 else 'were'} {state} when the test ended{ending}")
+    return " ".join(parts)
 
 
 def _broker_samples(broker: Broker, began_ms: int) -> list[dict[str, float]]:

@@ -53,7 +53,7 @@ def run(endpoint: Endpoint, url: str, load: Load) -> Generator[Tally]:
             for _ in range(load.seconds):
                 yield _gather(pipes)
         except (EOFError, ConnectionError) as error:
-            raise LoadError("The process of a client ended. Warren's log may say why.") from error
+            raise LoadError("A client process exited unexpectedly. See Warren's log.") from error
         deadline = time.monotonic() + _CLOSING_S
         for pipe in pipes:
             pipe.poll(max(0.0, deadline - time.monotonic()))
@@ -64,7 +64,7 @@ def _gather(pipes: Sequence[Pipe]) -> Tally:
     total, busiest_s = Tally(), 0.0
     for pipe in pipes:
         if not pipe.poll(_ANSWER_S):
-            raise LoadError(f"A client did not answer within {_ANSWER_S:.0f} s. Try fewer clients.")
+            raise LoadError(f"A client did not respond within {_ANSWER_S:.0f} s. Try fewer clients.")
         tally: Tally = pipe.recv()
         if tally.error:
             raise LoadError(tally.error)

@@ -16,7 +16,7 @@ from brokers.probe.load.tally import LoadFigures
 from brokers.registry.models import Broker
 
 KIND = "load.run"
-INTERRUPTED = "Warren stopped during the test. A load test is never resumed."
+INTERRUPTED = "Warren stopped during the test. Load tests are not resumed."
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,18 @@ class LoadRun:
     @property
     def load(self) -> Load:
         """Its settings."""
-        return Load(**self.job.params)
+        return Load(**{name: value for name, value in self.job.params.items() if name != "number"})
+
+    @property
+    def number(self) -> int:
+        """Its number on its broker, from 1. Runs of older versions keep the job ID by which they were known."""
+        return int(self.job.params.get("number", self.job.pk))
+
+    @property
+    def name(self) -> str:
+        """Its number and label: `Load test 3: quorum`."""
+        label = self.load.label
+        return f"Load test {self.number}{f': {label}' if label else ''}"
 
     @property
     def elapsed_s(self) -> int:
@@ -82,5 +93,7 @@ def queue(broker: Broker, load: Load, by_whom: str) -> Job:
         jobs.end(job, JobState.FAILED, INTERRUPTED)
         job.claim = ""
         job.save()
-    title, source = f"Load test of {broker.name}", f"{KIND} {broker.pk}"
-    return jobs.create(KIND, title=title, source=source, broker=broker, params=asdict(load), by_whom=by_whom)
+    last = jobs_of(broker).defer("progress").first()
+    params = asdict(load) | {"number": LoadRun(last).number + 1 if last else 1}
+    title, source = f"Load test on {broker.name}", f"{KIND} {broker.pk}"
+    return jobs.create(KIND, title=title, source=source, broker=broker, params=params, by_whom=by_whom)

@@ -27,12 +27,12 @@ class NumberSetting:
 
 
 NUMBERS = {
-    "producers": NumberSetting("Producers", ("-x", "--producers"), 1, 16, "Each is a process."),
-    "consumers": NumberSetting("Consumers", ("-y", "--consumers"), 0, 16, "Each is a process."),
-    "rate": NumberSetting("Rate", ("-r", "--rate"), 0, 1_000_000, "Messages a second per producer. 0: no limit."),
-    "size": NumberSetting("Size", ("-s", "--size"), 8, 1 << 20, "Bytes of a message."),
-    "window": NumberSetting("Confirms", ("-c", "--confirm"), 0, 100_000, "Most unconfirmed messages. 0: no confirms."),
-    "prefetch": NumberSetting("Prefetch", ("-q", "--qos"), 0, 65_535, "Messages per consumer. 0: no limit."),
+    "producers": NumberSetting("Producers", ("-x", "--producers"), 1, 16, "One process each."),
+    "consumers": NumberSetting("Consumers", ("-y", "--consumers"), 0, 16, "One process each."),
+    "rate": NumberSetting("Rate", ("-r", "--rate"), 0, 1_000_000, "Messages/s per producer. 0 = unlimited."),
+    "size": NumberSetting("Size", ("-s", "--size"), 8, 1 << 20, "Bytes per message."),
+    "window": NumberSetting("Confirms", ("-c", "--confirm"), 0, 100_000, "Max. unconfirmed messages. 0 = off."),
+    "prefetch": NumberSetting("Prefetch", ("-q", "--qos"), 0, 65_535, "Messages per consumer. 0 = unlimited."),
     "seconds": NumberSetting("Duration", ("-z", "--time"), 1, 600, "Seconds."),
 }
 
@@ -69,7 +69,7 @@ class Load:
         if self.queue_type not in QUEUE_TYPES:
             problems["queue_type"] = "The queue type must be classic or quorum."
         if not self.vhost.isprintable() or not 0 < len(self.vhost.encode()) <= 255:
-            problems["vhost"] = "A vhost's name has 1 to 255 bytes of printable characters."
+            problems["vhost"] = "A vhost name must be 1 to 255 bytes of printable characters."
         if not self.label.isprintable() or len(self.label) > _LONGEST_LABEL:
-            problems["label"] = f"A label is one line of at most {_LONGEST_LABEL} characters."
+            problems["label"] = f"The label must be one line of at most {_LONGEST_LABEL} characters."
         return problems

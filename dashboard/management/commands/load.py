@@ -57,7 +57,7 @@ class Command(WarrenCommand):
             unconfirmed = broker.production and options["production"] != broker.name
             raise CommandError(f"{error} Add --production NAME." if unconfirmed else str(error)) from error
         try:
-            self.stdout.write(f"Load test {job.pk}: {announcement(load)}")
+            self.stdout.write(f"Load test {LoadRun(job).number} (ID {job.pk}): {announcement(load)}")
             if options["queue"]:
                 self.stdout.write("--queue is ignored: the test never uses a queue of yours.")
             # Ctrl-C must hit the sleep: in Python 3.11 a thread whose join is interrupted counts as ended.

@@ -57,6 +57,7 @@ class Event:
     url: str
     where: str
     says: str
+    is_firing: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,10 +194,11 @@ def _event(
         url = queue_url(broker.pk, group.vhost, group.name) if group.kind is Kind.QUEUE else ""
     if fires:
         names = list(notified.get((group.rule_id, group.broker_id, group.told_ms or 0), ()))
-        says = f"notified {', '.join(names)}" if names else ""
+        says = f"Notified {', '.join(names)}" if names else ""
     else:
         lasted = formats.duration((group.ended_ms - group.began_ms) / 1000)
-        says = f"{words.ENDS.get(group.ended_by, 'over')} after {lasted}"
+        reason = words.ENDS.get(group.ended_by)
+        says = f"Lasted {lasted} ({reason})" if reason else f"Lasted {lasted}"
     return Event(
         at=dt.datetime.fromtimestamp(group.at_ms / 1000, zone),
         icon=rule.severity if fires else "ok",
@@ -206,4 +208,5 @@ def _event(
         url=url,
         where=on,
         says=says,
+        is_firing=fires,
     )

@@ -74,14 +74,14 @@ def rule_rows(now_ms: int) -> list[RuleRow]:
 def _standing(rule: Rule, counts: Mapping[str, int], *, knows: bool) -> tuple[str, str]:
     firing = sum(counts.get(state, 0) for state in FIRING)
     if not rule.enabled:
-        return "Off", "paused"
+        return "Disabled", "paused"
     if rule.error:
-        return "Can't be evaluated", "unknown"
+        return "Evaluation error", "unknown"
     if firing:
         return f"{formats.count(firing)} firing", rule.severity
     if pending := counts.get(AlertPhase.PENDING, 0):
         return f"{formats.count(pending)} pending", "queued"
-    return ("Quiet", "ok") if knows else ("No data", "unknown")
+    return ("Normal", "ok") if knows else ("No data", "unknown")
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ def silence_rows(rights: Rights, brokers: Mapping[int, Broker], zone: dt.tzinfo,
         state = "over" if silence.ends_ms <= now_ms else "coming" if silence.starts_ms > now_ms else "on"
         may = rights.may(Role.OPERATOR, broker_id, (vhost or None) if broker_id else None)
         starts, ends = (dt.datetime.fromtimestamp(at / 1000, zone) for at in (silence.starts_ms, silence.ends_ms))
-        listed.append(SilenceRow(silence, silenced(silence), starts, ends, state, may and state != "over"))
+        listed.append(SilenceRow(silence, describe_silence(silence), starts, ends, state, may and state != "over"))
     return listed
 
 
@@ -134,7 +134,7 @@ def _sees(rights: Rights, silence: Silence, broker_id: int | None) -> bool:
     return bool(silence.broker) and broker_id is not None and sees_place(rights, broker_id, vhost)
 
 
-def silenced(silence: Silence) -> str:
+def describe_silence(silence: Silence) -> str:
     """Say what a silence is about: `Lag above 120 s on payments.* in payments on shop-prod`, `everything`."""
     broker, vhost, name = (
         visible(_plain(pattern)) if pattern else "" for pattern in (silence.broker, silence.vhost, silence.object)
@@ -143,7 +143,7 @@ def silenced(silence: Silence) -> str:
     where = " on ".join(filter(None, [" in ".join(filter(None, places[:2])), places[2]]))
     if silence.rule is not None:
         return f"{silence.rule.name}{f' on {where}' if where else ''}"
-    return f"all alerts{f' of {where}' if where else ''}"
+    return f"All alerts {'in' if vhost and not name else 'on'} {where}" if where else "All alerts"
 
 
 def _plain(pattern: str) -> str:
@@ -178,13 +178,13 @@ def channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
 def _channel(channel: Channel, waiting: int, zone: dt.tzinfo, now_ms: int) -> ChannelRow:
     last = formats.time_of_day(channel.last_ms, zone, now_ms) if channel.last_ms else ""
     if not channel.enabled:
-        icon, says = "paused", "Off"
+        icon, says = "paused", "Disabled"
     elif channel.last_error:
         since = formats.time_of_day(channel.failing_since_ms, zone, now_ms) if channel.failing_since_ms else last
-        icon, says = "warning", f"Fails since {since}: {channel.last_error}"
+        icon, says = "warning", f"Failing since {since}: {channel.last_error}"
     elif last:
         icon, says = "ok", f"Last delivery {last}"
     else:
-        icon, says = "queued", "Nothing was sent yet"
+        icon, says = "queued", "Nothing sent yet"
     kind = KINDS[channel.kind].label if channel.kind in KINDS else channel.kind
     return ChannelRow(channel, kind, receiver(channel), icon, says, waiting)

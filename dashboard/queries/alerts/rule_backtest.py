@@ -28,7 +28,7 @@ from dashboard.queries.alerts.worst_object import chart_of, worst_of
 
 SPANS = {
     "1d": ("24 h", "the last 24 hours", 1),
-    "7d": ("7 d", "the last week", 7),
+    "7d": ("7 d", "the last 7 days", 7),
     "30d": ("30 d", "the last 30 days", 30),
 }
 _DAY_MS = 86_400_000
@@ -80,7 +80,7 @@ class BacktestSummary:
     def would(self) -> str:
         """Say it in a sentence."""
         fired = f"would have fired {self.says}" if self.times else "would not have fired"
-        return f"It {fired} in {self.period}."
+        return f"This rule {fired} in {self.period}."
 
 
 def times(number: int) -> str:
@@ -114,7 +114,7 @@ def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, 
     start_ms = now_ms - days * _DAY_MS
     first_ms = min((_watched_since_ms(broker) for broker, _ in directories), default=start_ms)
     if start_ms < first_ms < now_ms:
-        start_ms, period_words = first_ms, f"the {formats.duration((now_ms - first_ms) / 1000)} of history"
+        start_ms, period_words = first_ms, f"the last {formats.duration((now_ms - first_ms) / 1000)}"
     backtests = [(broker, backtest(compiled, broker, directory, start_ms, now_ms)) for broker, directory in directories]
     took_s, worked_s = time.perf_counter() - began, time.thread_time() - worked
     periods = [period for broker, episodes in backtests for period in _periods(broker, episodes, now_ms)]
@@ -127,7 +127,7 @@ def _summary(rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, 
         period=period_words,
         times=len(periods),
         fired=tuple(_fired(rule, broker, some, ends_ms, now_ms, zone) for broker, some, ends_ms in periods[:_LISTED]),
-        watched=plural(compiled.scope.kind, count),
+        watched=plural(compiled.scope.kind, count) if count > 1 else "",
         subject=subject,
         chart=chart,
         coverage=known_share,
@@ -175,8 +175,8 @@ def _fired(
     peak = value_text(rule, worst.peak) if measured else ""
     name = visible(worst.object)
     objects = len({episode.slot for episode in episodes})
-    what = name if objects == 1 else f"{plural(Kind(rule.kind), objects)}, the worst {name}"
-    extreme = "down to" if rule.below is not None else "up to"
+    what = name if objects == 1 else f"{plural(Kind(rule.kind), objects)}, led by {name}"
+    extreme = "lowest" if rule.below is not None else "peak"
     where = "" if rule.kind == Kind.BROKER else f" on {formats.isolated(broker.name)}"
     lasted = formats.duration((ends_ms - first.fired_ms) / 1000)
     still = any(episode.ended_ms is None for episode in episodes)

@@ -16,7 +16,7 @@ from brokers.series.metrics import Kind
 from dashboard.formats import visible
 from dashboard.queries.alerts.current_values import Matches, matches
 from dashboard.queries.alerts.firing import value_text
-from dashboard.queries.alerts.rule_words import fires_when, plural
+from dashboard.queries.alerts.rule_words import PLURALS, fires_when, plural
 from dashboard.queries.wording import and_more
 
 _NAMED = 3
@@ -35,30 +35,33 @@ class Preview:
 
     @property
     def watches(self) -> str:
-        """Say how many objects match: `7 queues match now: payments.capture, payments.refund and 5 more.`"""
+        """Say how many objects match: `Applies to 7 queues: payments.capture, payments.refund and 5 more.`"""
         if not self.count:
-            return f"No {plural(self.kind, 1).removeprefix('1 ')} matches now."
-        match = "matches" if self.count == 1 else "match"
-        return f"{plural(self.kind, self.count)} {match} now: {and_more(self.names, self.count)}."
+            return f"No matching {PLURALS[self.kind]}."
+        return f"Applies to {plural(self.kind, self.count)}: {and_more(self.names, self.count)}."
 
     @property
     def would(self) -> str:
         """Say in a sentence for which of them the condition holds."""
         if self.hit:
-            return f"The condition holds now for {self.says.replace(' now:', ':', 1)}."
-        return "The condition holds for none of them now." if self.count > self.unknown else ""
+            return f"The condition is currently met by {self._hits}."
+        return "The condition is not currently met." if self.count > self.unknown else ""
 
     @property
     def says(self) -> str:
         """Say briefly for which of them the condition holds."""
         if not self.count:
-            return "Nothing to watch now"
+            return f"No matching {PLURALS[self.kind]}"
         if self.unknown == self.count:
             return "No data"
         if not self.hit:
-            return "Nothing now"
+            return "Not met now"
+        return f"Met now by {self._hits}"
+
+    @property
+    def _hits(self) -> str:
         named = [f"{name} ({value})" if value else name for name, value in self.hits]
-        return f"{plural(self.kind, self.hit)} now: {and_more(named, self.hit)}"
+        return f"{plural(self.kind, self.hit)}: {and_more(named, self.hit)}"
 
 
 def preview(rule: Rule, brokers: Iterable[Broker], now_ms: int) -> Preview:
@@ -92,6 +95,12 @@ class Offer:
     fires: str
     severity: AlertSeverity
     preview: Preview
+    is_recommended: bool
+
+    @property
+    def group(self) -> str:
+        """The heading that it is listed under."""
+        return {Kind.QUEUE: "Queues", Kind.NODE: "Nodes"}.get(self.preview.kind, "Brokers and vhosts")
 
 
 def offers(brokers: Iterable[Broker], now_ms: int) -> list[Offer]:
@@ -103,5 +112,8 @@ def offers(brokers: Iterable[Broker], now_ms: int) -> list[Offer]:
         if document.name not in used:
             rule = rule_of(document)
             outlook = preview(rule, brokers, now_ms)
-            unused.append(Offer(number, document.name, template.why, fires_when(rule), document.severity, outlook))
-    return unused
+            fires = fires_when(rule)
+            unused.append(
+                Offer(number, document.name, template.why, fires, document.severity, outlook, template.is_problem)
+            )
+    return sorted(unused, key=lambda offer: offer.group, reverse=True)

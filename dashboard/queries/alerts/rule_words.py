@@ -35,9 +35,9 @@ def watched(rule: Rule) -> str:
     name = "dead-letter queues" if rule.dead_letters else PLURALS.get(kind, f"{kind.value}s")
     what = f"{name} {visible(rule.object)}" if rule.object else f"all {name}"
     if scope_of(rule).consumed:
-        what += " but dead-letter queues"
+        what += " except dead-letter queues"
     elif scope_of(rule).backlogs:
-        what += " but streams"
+        what += " except streams"
     vhost = f" in {visible(rule.vhost)}" if rule.vhost else ""
     return f"{what}{vhost}{f' on {visible(rule.broker)}' if rule.broker else ''}"
 
@@ -46,17 +46,17 @@ def in_full(rule: Rule) -> str:
     """Say all that people enter of a rule: `“Slow”: time lag above 300 s for 5 min, on all queues; warning; …`."""
     parts = [
         f"“{visible(rule.name)}”: {fires_when(rule)}, on {watched(rule)}",
-        f"ends at {words.value_text(rule, rule.clear)}" if rule.clear is not None else "",
+        f"resolves at {words.value_text(rule, rule.clear)}" if rule.clear is not None else "",
         rule.severity,
         f"notifies {', '.join(rule.notify)}" if rule.notify else "notifies the fallback channels",
         f"note “{rule.note}”" if rule.note else "no note",
-        "" if rule.enabled else "switched off",
+        "" if rule.enabled else "disabled",
     ]
     return "; ".join(filter(None, parts))
 
 
 def fires_when(rule: Rule) -> str:
-    """Say when a rule fires: `time lag above 300 s for 5 min`, `consumers stalled or stopped for 10 min`."""
+    """Say when a rule fires: `time lag above 300 s for 5 min`, `no consumers for 10 min`."""
     if rule.measure == STALENESS:
         return words.finding(rule, (rule.above or 0) + rule.for_ms / 1000)
     lasting = f" for {formats.duration(rule.for_ms / 1000)}" if rule.for_ms else ""
@@ -72,7 +72,7 @@ def meets(rule: Rule) -> str:
         phrases = {("running", False): "node down", ("running", True): "node running"}
         return phrases.get((rule.measure, rule.below is None), name if rule.below is None else f"no {name}")
     if rule.states:
-        return f"consumers {' or '.join(state.replace('_', ' ') for state in rule.states)}"
+        return " or ".join(words.STATES.get(state, state) for state in rule.states)
     within = f" within {formats.duration(rule.predict_ms / 1000)}" if rule.predict_ms else ""
     return f"{name} {words.condition(rule)}{within}"
 

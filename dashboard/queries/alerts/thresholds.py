@@ -83,7 +83,7 @@ def scale_of(kind: Kind, name: str) -> Scale:
 def label_of(kind: Kind, name: str) -> str:
     """Name a measure in a list."""
     spec = measure(kind, name)
-    return spec.label if spec else "No answer" if name == STALENESS else PROBLEMS.get((kind, name), name)
+    return spec.label if spec else "No response" if name == STALENESS else PROBLEMS.get((kind, name), name)
 
 
 def choices(chosen: tuple[Kind, str]) -> Iterator[tuple[str, list[tuple[str, str]]]]:
@@ -106,8 +106,8 @@ def choices(chosen: tuple[Kind, str]) -> Iterator[tuple[str, list[tuple[str, str
 
 def _words(kind: Kind, name: str) -> str:
     suffix = scale_of(kind, name).suffix
-    unit = {"/s": "a second", "/min": "a minute", "s": "in seconds", "%": "in %", "MiB": "in MiB"}.get(suffix, "")
-    return f"{label_of(kind, name)}{f', {unit}' if unit else ''}"
+    unit = {"/s": "per second", "/min": "per minute", "s": "seconds", "%": "%", "MiB": "MiB"}.get(suffix, "")
+    return f"{label_of(kind, name)}{f' ({unit})' if unit else ''}"
 
 
 _FACTORS = (1, 1.2, 1.5, 2, 3, 4, 5, 6, 8, 10)
@@ -129,7 +129,7 @@ def round_in_unit(kind: Kind, name: str, value: float) -> float:
     return round_up(value / unit) * unit
 
 
-_STATES = {0.0: "idle", 1.0: "ok", 2.0: "behind", 3.0: "starved", 4.0: "stalled", 5.0: "stopped"}
+_STATES = {0.0: "idle", 1.0: "ok", 2.0: "behind", 3.0: "starved", 4.0: "stalled", 5.0: "none"}
 _FLAGS = {0.0: "off", 1.0: "on"}
 
 

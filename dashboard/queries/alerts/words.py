@@ -12,33 +12,34 @@ from dashboard import formats
 
 # Larger values stand for *never*: no database keeps infinity.
 _NEVER = 1e299
-_STATES = {
-    ConsumerState.IDLE: "idle",
-    ConsumerState.OK: "ok",
-    ConsumerState.FALLING_BEHIND: "falling behind",
-    ConsumerState.STARVED: "starved by prefetch",
-    ConsumerState.STALLED: "stalled",
-    ConsumerState.STOPPED: "stopped",
+# Consumer states, by the names that rules store.
+STATES = {
+    "idle": "idle",
+    "ok": "keeping up",
+    "falling_behind": "falling behind",
+    "starved": "limited by prefetch",
+    "stalled": "consumers stalled",
+    "stopped": "no consumers",
 }
 # What a flag says while it is what a rule looks for: above or below one half.
 _FLAGS = {
     ("running", False): "the node is down",
-    ("running", True): "the node runs",
+    ("running", True): "the node is running",
     ("memory_alarm", True): "memory alarm, publishers are blocked",
     ("disk_alarm", True): "disk alarm, publishers are blocked",
-    ("probe_failed", True): "the flow probe’s message does not pass",
-    ("probe_failed", False): "the flow probe’s message passes",
-    ("losing_messages", True): "it is full and loses messages",
-    ("losing_messages", False): "it loses no messages",
-    ("down", True): "the queue is down, or has no majority",
+    ("probe_failed", True): "the flow probe is failing",
+    ("probe_failed", False): "the flow probe is passing",
+    ("losing_messages", True): "the queue is full and losing messages",
+    ("losing_messages", False): "the queue is not losing messages",
+    ("down", True): "the queue is down or has lost quorum",
     ("down", False): "the queue is up",
-    ("partitioned", True): "its nodes have lost contact with each other",
-    ("partitioned", False): "its nodes are in contact",
-    ("address_unreachable", True): "its management address does not answer, another node does",
-    ("address_unreachable", False): "its management address answers",
+    ("partitioned", True): "the cluster has a network partition",
+    ("partitioned", False): "the cluster has no network partition",
+    ("address_unreachable", True): "the management URL is unreachable, using a fallback node",
+    ("address_unreachable", False): "the management URL is reachable",
     ("prometheus_unusable", True): "a node has no usable Prometheus endpoint",
     ("prometheus_unusable", False): "every node has a usable Prometheus endpoint",
-    ("vhosts_closed", True): "it has vhosts that Warren can’t read",
+    ("vhosts_closed", True): "Warren can’t read some vhosts",
     ("vhosts_closed", False): "Warren can read all vhosts",
 }
 _NAME_MOST = 200
@@ -57,18 +58,18 @@ def where(alert: Alert) -> str:
 
 
 def finding(rule: Rule, value: float | None) -> str:
-    """Say what was measured: `time lag 794 s`, `consumers stopped`, `no answer for 3 min`."""
+    """Say what was measured: `time lag 794 s`, `no consumers`, `no response for 3 min`."""
     if rule.kind == Kind.BROKER and rule.measure == "staleness":
-        return f"no answer for {formats.duration(value)}" if value is not None else "no answer"
+        return f"no response for {formats.duration(value)}" if value is not None else "no response"
     if flag := _FLAGS.get((rule.measure, rule.below is None)):
         return flag
     if rule.measure == "consumer_state" and value is not None:
-        return f"consumers {_STATES.get(ConsumerState(int(value)), 'unknown')}"
+        return STATES.get(ConsumerState(int(value)).name.lower(), "consumer state unknown")
     name = label(rule)
     if value is None:
         return f"{name} unknown"
     if rule.predict_ms:
-        return f"{name} predicted {value_text(rule, value)} in {formats.duration(rule.predict_ms / 1000)}"
+        return f"{name} predicted to reach {value_text(rule, value)} in {formats.duration(rule.predict_ms / 1000)}"
     return f"{name} {value_text(rule, value)}"
 
 
@@ -93,7 +94,7 @@ def line(alert: Alert, now_ms: int) -> str:
     lasts = f"for {formats.duration(lasted_s)}"
     measured = f"{where(alert)}: {finding(rule, alert.value)}"
     compared = condition(rule)
-    return f"{measured}, {compared} {lasts}" if compared else f"{measured}, {lasts}"
+    return f"{measured}, {compared} {lasts}" if compared else f"{measured} {lasts}"
 
 
 def end_line(alert: Alert) -> str:
@@ -103,17 +104,17 @@ def end_line(alert: Alert) -> str:
         return f"{where(alert)}: {why}"
     rule = alert.rule
     if alert.peak is None or rule.states or rule.predict_ms or not condition(rule) or rule.measure == "staleness":
-        return f"{where(alert)}: over after {lasted}"
-    extreme = "down to" if rule.below is not None else "up to"
-    return f"{where(alert)}: over after {lasted}, {label(rule)} was {extreme} {value_text(rule, alert.peak)}"
+        return f"{where(alert)}: resolved after {lasted}"
+    extreme = "lowest" if rule.below is not None else "peak"
+    return f"{where(alert)}: resolved after {lasted}; {extreme} {label(rule)} {value_text(rule, alert.peak)}"
 
 
 # Why an alert ended, by its `ended_by`.
 ENDS = {
     "gone": "deleted",
-    "rule": "the rule no longer watches it",
-    "changed": "the rule was changed or switched off",
-    "broker": "the broker is no longer watched",
+    "rule": "no longer covered by the rule",
+    "changed": "the rule was changed or disabled",
+    "broker": "the broker is no longer monitored",
 }
 
 

@@ -20,7 +20,7 @@ def probe_cell(facts: BrokerFacts) -> Cell:
     url = reverse("pages:flow_probe", args=[facts.id])
     if failed:
         steps = [row.failed for row in newest_rounds(facts.id, facts.at_ms or 0) if row.failed]
-        return Cell(text=f"stops at {steps[0]}" if steps else "messages don’t pass", url=url)
+        return Cell(text=f"probe failed at {steps[0]}" if steps else "probe failed", url=url)
     took_ms = facts.total("probe_time") * 1000
     took = f"{took_ms:.0f} ms" if 1 <= took_ms < 1000 else milliseconds(took_ms)
-    return Cell(text=f"messages pass in {took}", url=url)
+    return Cell(text=f"probe passed in {took}", url=url)

@@ -10,6 +10,7 @@ from dashboard.charts.scale import ScaleLine
 from dashboard.queries.alerts.thresholds import round_up
 
 _WIDTH, _HEIGHT = 1000, 180
+_GRID = (0, 0.25, 0.5, 0.75, 1)
 Points = Sequence[tuple[float, float | None]]
 # Name, style and points.
 Line = tuple[str, str, Points]
@@ -37,7 +38,7 @@ def run_charts(run: LoadRun) -> list[LoadChart]:
     )
     latency = _lines(run, _clients, ("Median", "x-0", "p50_ms"), ("p95", "x-1", "p95_ms"), ("p99", "x-2", "p99_ms"))
     rates = _lines(run, _broker, ("Published", "publish", "publish_rate"), ("Delivered", "deliver", "deliver_rate"))
-    depth = _lines(run, _broker, ("Ready", "ready", "ready"), ("Unacknowledged", "unacked", "unacked"))
+    depth = _lines(run, _broker, ("Ready", "ready", "ready"), ("Unacked", "unacked", "unacked"))
     cpu = [("Busiest client", "x-0", _scaled(_clients(run, "client_cpu"), 100))]
     memory = [("All nodes", "x-0", _scaled(_broker(run, "memory_used"), 2**-20))]
     span_s = run.load.seconds
@@ -56,7 +57,7 @@ def comparison_charts(runs: Sequence[LoadRun]) -> list[LoadChart]:
     span_s = max(run.load.seconds for run in runs)
     return [
         _chart(
-            title, unit, span_s, [(f"Test {run.job.pk}", f"x-{n}", _clients(run, name)) for n, run in enumerate(runs)]
+            title, unit, span_s, [(f"Test {run.number}", f"x-{n}", _clients(run, name)) for n, run in enumerate(runs)]
         )
         for title, unit, name in (("Received", "messages/s", "received"), ("Latency p99", "ms", "p99_ms"))
     ]
@@ -80,12 +81,12 @@ def _scaled(points: Points, factor: float) -> Points:
 
 def _chart(title: str, unit: str, span_s: int, lines: Sequence[Line]) -> LoadChart:
     highest = max((value or 0 for _, _, points in lines for _, value in points), default=0)
-    top = 2 * round_up(highest / 2)
+    top = 4 * round_up(highest / 4)
     return LoadChart(
         title,
         unit,
         lines=[(name, style, path) for name, style, points in lines if (path := _path(points, span_s, top))],
-        ticks=[ScaleLine(_HEIGHT * (1 - share), _tick(top * share)) for share in (0, 0.5, 1)],
+        ticks=[ScaleLine(_HEIGHT * (1 - share), _tick(top * share)) for share in _GRID],
         times=[f"{span_s * share:g} s" for share in (0, 0.5, 1)],
     )
 

@@ -14,11 +14,11 @@ _RESULTS = ("Sent", "Received", "Median", "p95", "p99", "Confirm p99", "Client C
 
 def announcement(load: Load) -> str:
     """Say what a load test will do."""
-    pace = f"at {load.rate * load.producers:,} a second in all" if load.rate else "as fast as possible"
+    pace = f"at a total of {load.rate * load.producers:,}/s" if load.rate else "as fast as possible"
     return (
-        f"{_counted(load.producers, 'producer')} will publish messages of {formats.size(load.size)} {pace} for "
-        f"{load.seconds} s, to {_counted(load.consumers, 'consumer')}. They use a temporary {load.queue_type} queue in "
-        f"the vhost {load.vhost}. It holds at most {MAX_LENGTH:,} ready messages or {formats.size(MAX_LENGTH_BYTES)}."
+        f"{_counted(load.producers, 'producer')} will publish {formats.size(load.size)} messages {pace} for "
+        f"{load.seconds} s, with {_counted(load.consumers, 'consumer')}. The test uses a temporary {load.queue_type} "
+        f"queue in vhost {load.vhost}, limited to {MAX_LENGTH:,} messages or {formats.size(MAX_LENGTH_BYTES)}."
     )
 
 
@@ -38,7 +38,7 @@ def settings(load: Load) -> dict[str, str]:
         "Rate": f"{load.rate:,}/s per producer" if load.rate else "no limit",
         "Messages": f"{formats.size(load.size)}, {'persistent' if load.is_persistent else 'transient'}",
         "Confirms": f"up to {load.window:,} unconfirmed" if load.window else "off",
-        "Acknowledgements": "automatic" if load.auto_ack else "manual",
+        "Acknowledgments": "automatic" if load.auto_ack else "manual",
         "Prefetch": f"{load.prefetch:,}" if load.prefetch and not load.auto_ack else "no limit",
         "Duration": f"{load.seconds} s",
     }
@@ -65,14 +65,14 @@ def warnings(run: LoadRun) -> list[str]:
     if run.blocked:
         sentences.append(f"The broker blocked the producers: {run.blocked}.")
     if total.nacked:
-        sentences.append(f"The broker rejected {total.nacked:,} messages. A full queue does that.")
+        sentences.append(f"The broker rejected {total.nacked:,} messages. The queue may have been full.")
     if total.sent < _REACHED * load.rate * load.producers * run.elapsed_s:
-        sentences.append("The producers did not reach the rate. Latency leaves out the time they waited to publish.")
+        sentences.append("The producers missed the target rate. Latency excludes the time they waited to publish.")
     if load.consumers and total.received + load.producers < _REACHED * total.sent:
-        sentences.append(f"{total.sent - total.received:,} messages were not received. Latency leaves them out.")
+        sentences.append(f"{total.sent - total.received:,} messages were not received and are excluded from latency.")
     if total.client_cpu >= _BUSY_CPU:
         cpu = formats.percent(total.client_cpu)
-        sentences.append(f"A client took {cpu} of a core, so Warren may be the limit. Add producers and consumers.")
+        sentences.append(f"A client used {cpu} of a core and may be the bottleneck. Add producers and consumers.")
     return sentences
 
 

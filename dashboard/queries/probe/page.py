@@ -29,14 +29,14 @@ _ASKED = (("go", "M50 14H182M177 10.5L182 14L177 17.5"), ("back", "M182 24H50M55
 _TITLES = {step: step.value.capitalize() for step in Step}
 # What a broker does in a step, where that may take long.
 _WAITS = {
-    Step.CONNECT: "The network, or a node that has no time to accept connections.",
-    Step.OPEN: "Signing in asks the broker's users, or the service that knows them.",
-    Step.DECLARE: "The nodes agree on a declaration, and write it to disk.",
-    Step.BIND: "The nodes agree on a binding, and write it to disk.",
-    Step.DELIVER: "The queue hands out a message once its node has the time.",
+    Step.CONNECT: "The network may be slow, or the node may be too busy to accept connections.",
+    Step.OPEN: "This step includes authentication, which may depend on an external service such as LDAP.",
+    Step.DECLARE: "The cluster replicates the declaration and writes it to disk.",
+    Step.BIND: "The cluster replicates the binding and writes it to disk.",
+    Step.DELIVER: "The queue's node may be busy.",
 }
 _CONFIRMS = {
-    "quorum": "A quorum queue confirms once most of its members have the message on disk.",
+    "quorum": "A quorum queue confirms a message once a majority of its replicas have written it to disk.",
     "classic": "A classic queue confirms a persistent message once it is on disk.",
 }
 _BUCKET_MS = 900_000
@@ -84,7 +84,7 @@ class RoundDiagram:
             return "warning", "Probe not set up"
         wrong = next((step for step in self.steps if step.failed), None)
         if wrong:
-            return "critical", f"{wrong.title} fails"
+            return "critical", f"{wrong.title} failed"
         slow = max((step for step in self.steps if step.slow), key=lambda step: step.width, default=None)
         return ("warning", f"Slow {slow.title.lower()}") if slow else ("ok", "Passed")
 
@@ -145,7 +145,7 @@ def as_seen(rights: Rights, row: ProbeRound) -> ProbeRound:
     redacted = copy(row)
     redacted.address = ""
     if row.failed:
-        redacted.sentence, redacted.remedy = "This step failed.", "A person who sees the whole broker can read why."
+        redacted.sentence, redacted.remedy = "This step failed.", "Details require access to the whole broker."
     return redacted
 
 
@@ -206,7 +206,7 @@ def _step(step: Step, row: ProbeRound, place: tuple[float, float], took_ms: floa
     if slow and usual_ms:
         waits = _CONFIRMS[row.queue_type] if step is Step.CONFIRM else _WAITS.get(step, "")
         because = (
-            f"{formats.count(round(took_ms / usual_ms))} times its usual {milliseconds(usual_ms)}. {waits}".strip()
+            f"{formats.count(round(took_ms / usual_ms))} times slower than usual.  {waits}".strip()
         )
     return StepRow(
         title=_TITLES[step],

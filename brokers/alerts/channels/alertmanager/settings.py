@@ -14,8 +14,8 @@ from brokers.alerts.channels.checks import authority_problem, origin, url_proble
 class Alertmanager(Settings, frozen=True, kw_only=True):
     """Where Alertmanager is, and how to sign in there."""
 
-    url: Annotated[str, Meta(title="Address", description="As http://alertmanager.example.org:9093.", max_length=2000)]
-    username: Annotated[str, Meta(title="User", description="Empty: Warren does not sign in.", max_length=255)] = ""
+    url: Annotated[str, Meta(title="URL", description="Such as http://alertmanager.example.org:9093.", max_length=2000)]
+    username: Annotated[str, Meta(title="Username", description="Optional.", max_length=255)] = ""
     password: Annotated[str, Meta(title="Password", max_length=1000, extra={"secret": True})] = ""
     ca_pem: Authorities = ""
 
@@ -24,9 +24,9 @@ def problems(settings: Alertmanager) -> dict[str, str]:
     """Return a sentence for each field that can't be used."""
     errors = {
         "url": url_problem(settings.url)
-        or ("Enter the address without what stands behind the ?." if {"?", "#"} & {*settings.url} else ""),
-        "username": "A password needs its user." if settings.password and not settings.username else "",
-        "password": "Enter the user's password." if settings.username and not settings.password else "",
+        or ("Remove the query string or fragment from the URL." if {"?", "#"} & {*settings.url} else ""),
+        "username": "Enter the username." if settings.password and not settings.username else "",
+        "password": "Enter the password." if settings.username and not settings.password else "",
         "ca_pem": authority_problem(settings.ca_pem),
     }
     return {name: sentence for name, sentence in errors.items() if sentence}

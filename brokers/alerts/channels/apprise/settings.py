@@ -17,9 +17,9 @@ class Service(Settings, frozen=True, kw_only=True):
     url: Annotated[
         str,
         Meta(
-            title="Address",
-            description="The webhook address that Slack, Teams, Discord or Google Chat shows, or Apprise's for the "
-            "service: pagerduty://KEY, opsgenie://KEY, tgram://BOT/CHAT, pover://USER@TOKEN.",
+            title="URL",
+            description="The webhook URL from Slack, Teams, Discord or Google Chat, or an Apprise URL such "
+            "as pagerduty://KEY, opsgenie://KEY, tgram://BOT/CHAT, pover://USER@TOKEN.",
             max_length=4000,
             extra={"secret": True},
         ),
@@ -29,13 +29,13 @@ class Service(Settings, frozen=True, kw_only=True):
 def problems(service: Service) -> dict[str, str]:
     """Return a sentence where the address can't be used."""
     if not service.url:
-        return {"url": "Enter an address."}
+        return {"url": "Enter a URL."}
     scheme = service_of(service.url)
     if not scheme:
         names = ", ".join(service.name for service in SERVICES.values())
-        return {"url": f"This is no address of {names}. For a server of your own, use a webhook or e-mail."}
+        return {"url": f"Enter a URL for {names}. For your own server, use a webhook or email."}
     if open_service(service.url) is None:
-        return {"url": f"This address of {SERVICES[scheme].name} is not complete: copy it whole, with its tokens."}
+        return {"url": f"This {SERVICES[scheme].name} URL is incomplete. Copy the whole URL, including its tokens."}
     return {}
 
 

@@ -35,7 +35,7 @@ def send(service: Service, message: Message, _key: str) -> str:
     began = time.monotonic()
     for done, incident in enumerate(incidents):
         if done and time.monotonic() - began >= CLOSES_S:
-            sentence = f"{name} closed {done:,} of {len(incidents):,} incidents. The others follow."
+            sentence = f"{name} closed {done:,} of {len(incidents):,} incidents. The rest will be closed next."
             raise DeliveryError(sentence, missing=incidents[done:])
         try:
             _send(service, message, incident, name)
@@ -43,13 +43,13 @@ def send(service: Service, message: Message, _key: str) -> str:
             if not done:
                 raise
             raise DeliveryError(error.sentence, missing=incidents[done:]) from None
-    return f"{name} took the message." if incidents else f"{name} keeps the incident: other objects still fire."
+    return f"{name} accepted the message." if incidents else f"The {name} incident stays open for other alerts."
 
 
 def _send(service: Service, message: Message, incident: str, name: str) -> None:
     apprise = open_service(service.url, message, incident)
     if apprise is None:
-        raise DeliveryError(f"The address of {name} can't be read.", refused=True)
+        raise DeliveryError(f"The {name} URL is invalid.", refused=True)
     kind = "success" if message.is_over else _TYPES.get(message.severity, "info")
     title, text = _plain(message.title), _plain(message.text)
     plugin = apprise[0]
@@ -71,7 +71,7 @@ def _send(service: Service, message: Message, incident: str, name: str) -> None:
     log = " ".join(entry.message for entry in result.logs())
     code = re.search(r"error=(\d{3})", log)
     raise DeliveryError(
-        f"{name} did not take the message: {clipped(log, 400) or 'Apprise does not say why.'}",
+        f"{name} did not accept the message: {clipped(log, 400) or 'Apprise gave no reason.'}",
         refused=code is not None and is_refusal(int(code[1])),
     )
 
@@ -96,10 +96,10 @@ def _close_alert(opsgenie: Any, note: str) -> None:
             allow_redirects=False,
         )
     except requests.RequestException as error:
-        raise DeliveryError(f"Opsgenie can't be reached: {type(error).__name__}.") from None
+        raise DeliveryError(f"Could not reach Opsgenie: {type(error).__name__}.") from None
     if answer.status_code >= 300:
         raise DeliveryError(
-            f"Opsgenie did not close the alert: it answered {answer.status_code}.",
+            f"Opsgenie did not close the alert (HTTP {answer.status_code}).",
             refused=is_refusal(answer.status_code),
             again_ms=pause_ms(answer.headers.get("Retry-After", "")),
         )

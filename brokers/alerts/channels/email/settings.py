@@ -20,24 +20,24 @@ _HOST = re.compile(r"[A-Za-z0-9._:\[\]-]+|[^\x00-\x7f\s]+")
 class Email(Settings, frozen=True, kw_only=True):
     """An SMTP server, and who writes to whom."""
 
-    host: Annotated[str, Meta(title="SMTP server", description="Its name or address.", max_length=255)]
+    host: Annotated[str, Meta(title="SMTP server", description="Hostname or IP address.", max_length=255)]
     security: Annotated[
         Literal["starttls", "tls", "none"],
         Meta(
             title="Encryption",
-            description="tls encrypts from the start, starttls soon after. Choose none only in your own network.",
+            description="Use starttls or tls. Choose none only on a trusted network.",
         ),
     ] = "starttls"
     port: Annotated[
-        int, Meta(title="Port", description="0: the usual one (starttls 587, tls 465, none 25).", ge=0, le=65535)
+        int, Meta(title="Port", description="Use 0 for the default (starttls 587, tls 465, none 25).", ge=0, le=65535)
     ] = 0
-    username: Annotated[str, Meta(title="User", description="Empty: Warren does not sign in.", max_length=255)] = ""
+    username: Annotated[str, Meta(title="Username", description="Optional.", max_length=255)] = ""
     password: Annotated[str, Meta(title="Password", max_length=1000, extra={"secret": True, "of": "username"})] = ""
-    sender: Annotated[str, Meta(title="From", description="The address that it comes from.", max_length=320)] = field(
+    sender: Annotated[str, Meta(title="From", description="The sender's email address.", max_length=320)] = field(
         name="from"
     )
     recipients: Annotated[
-        tuple[str, ...], Meta(title="To", description="One or more addresses, with commas between them.")
+        tuple[str, ...], Meta(title="To", description="One or more email addresses, separated by commas.")
     ] = field(name="to")
     ca_pem: Authorities = ""
 
@@ -50,17 +50,17 @@ class Email(Settings, frozen=True, kw_only=True):
 def problems(email: Email) -> dict[str, str]:
     """Return a sentence for each field that can't be used."""
     errors = {
-        "host": "" if _HOST.fullmatch(email.host) else "Enter the name of the SMTP server, as smtp.example.org.",
+        "host": "" if _HOST.fullmatch(email.host) else "Enter the SMTP server's hostname, such as smtp.example.org.",
         "from": _address_problem(email.sender),
         "to": next(filter(None, map(_address_problem, email.recipients)), ""),
-        "username": "A password needs its user." if email.password and not email.username else "",
-        "password": "Enter the user's password." if email.username and not email.password else "",
+        "username": "Enter the username." if email.password and not email.username else "",
+        "password": "Enter the password." if email.username and not email.password else "",
         "ca_pem": authority_problem(email.ca_pem),
     }
     if not email.recipients:
         errors["to"] = "Enter at least one address."
     elif len(email.recipients) > MOST_RECIPIENTS:
-        errors["to"] = f"Enter at most {MOST_RECIPIENTS} addresses; a mailing list takes more."
+        errors["to"] = f"Enter at most {MOST_RECIPIENTS} addresses. For more, use a mailing list."
     return {name: sentence for name, sentence in errors.items() if sentence}
 
 
@@ -82,4 +82,4 @@ def _address_problem(text: str) -> str:
             return ""
     except (ValueError, IndexError):  # the parser raises either for text that is no address
         pass
-    return f"{text[:100] or 'Nothing'} is no e-mail address; enter one as ops@example.org."
+    return f"{f'{text[:100]} is not valid. ' if text else ''}Enter an email address, such as ops@example.org."

@@ -26,7 +26,7 @@ def send(email: Email, message: Message, key: str) -> str:
     where = f"{bracketed(email.host)}:{email.real_port}"
     to = tuple(address for address in email.recipients if not message.recipients or address in message.recipients)
     if not to:
-        return "Nobody who missed the message is to get it any more."
+        return "The recipients who missed this message have been removed from the channel."
     with call(f"smtp://{where}"):
         try:
             server = _server(email)
@@ -44,11 +44,11 @@ def send(email: Email, message: Message, key: str) -> str:
             raise explained from error
     if refused:
         names = ", ".join(f"{name} ({_reply(*reply)})" for name, reply in refused.items())
-        sentence = f"{where} took the message, but not for {clipped(names, 500)}."
+        sentence = f"{where} accepted the message, but not for {clipped(names, 500)}."
         if missing := tuple(name for name, (code, _) in refused.items() if code < 500):
             raise DeliveryError(sentence, missing=missing)
         return sentence
-    return f"{where} took the message."
+    return f"{where} accepted the message."
 
 
 def build_email(email: Email, message: Message, key: str) -> EmailMessage:
@@ -116,21 +116,21 @@ class _Secured(_Plain):
 def _explained(error: smtplib.SMTPException, where: str) -> DeliveryError:
     if isinstance(error, smtplib.SMTPAuthenticationError):
         # Somebody may set the password right there.
-        return DeliveryError(f"{where} does not accept user and password: {_reply(error.smtp_code, error.smtp_error)}")
+        return DeliveryError(f"{where} rejected the username or password: {_reply(error.smtp_code, error.smtp_error)}")
     if isinstance(error, smtplib.SMTPRecipientsRefused):
         name, refusal = next(iter(error.recipients.items()))
         refused = all(code >= 500 for code, _ in error.recipients.values())
-        return DeliveryError(f"{where} does not accept mail for {clipped(name)}: {_reply(*refusal)}", refused=refused)
+        return DeliveryError(f"{where} rejected mail for {clipped(name)}: {_reply(*refusal)}", refused=refused)
     if isinstance(error, smtplib.SMTPResponseException):
         reply = _reply(error.smtp_code, error.smtp_error)
         return DeliveryError(f"{where} refused the message: {reply}", refused=error.smtp_code >= 500)
     if isinstance(error, smtplib.SMTPNotSupportedError):
-        return DeliveryError(f"{where} does not offer what is asked of it: {clipped(str(error))}", refused=True)
+        return DeliveryError(f"{where} does not support a required feature: {clipped(str(error))}", refused=True)
     if isinstance(error, smtplib.SMTPServerDisconnected):
         if isinstance(error.__context__, TimeoutError):
-            return DeliveryError(f"{where} did not answer in time.")
-        return DeliveryError(f"{where} closed the connection without an answer.")
-    return DeliveryError(f"{where} did not take the message: {clipped(str(error))}")
+            return DeliveryError(f"{where} timed out.")
+        return DeliveryError(f"{where} closed the connection without responding.")
+    return DeliveryError(f"{where} did not accept the message: {clipped(str(error))}")
 
 
 def _reply(code: int, reply: bytes | str) -> str:

@@ -5,5 +5,5 @@ from brokers.alerts.channels.webhook.settings import Webhook, describe, place, p
 from brokers.alerts.channels.webhook.transport import send
 
 KIND = ChannelKind(
-    "webhook", "Webhook", "JSON by POST to an address of yours.", Webhook, problems, place, describe, send
+    "webhook", "Webhook", "Sends JSON to a URL with HTTP POST.", Webhook, problems, place, describe, send
 )

@@ -23,8 +23,8 @@ class Webhook(Settings, frozen=True, kw_only=True):
     url: Annotated[
         str,
         Meta(
-            title="Address",
-            description="http:// or https://. It may hold a secret, so only its host is shown later.",
+            title="URL",
+            description="The URL may contain a secret, so only its host is shown after you save.",
             max_length=2000,
             extra={"secret": True},
         ),
@@ -33,19 +33,19 @@ class Webhook(Settings, frozen=True, kw_only=True):
         str,
         Meta(
             title="Body",
-            description=f"JSON with fields in its texts: {', '.join(f'{{{{{name}}}}}' for name in FIELDS)}. "
-            "Empty: everything that is known.",
+            description=f"JSON template. Available variables: {', '.join(f'{{{{{name}}}}}' for name in FIELDS)}. "
+            "Leave blank for the default payload.",
             max_length=20_000,
             extra={"long": True},
         ),
     ] = ""
-    header: Annotated[str, Meta(title="Header", description="One more header, as Authorization.", max_length=100)] = ""
-    header_value: Annotated[str, Meta(title="Its value", max_length=4000, extra={"secret": True, "of": "header"})] = ""
+    header: Annotated[str, Meta(title="Header", description="Optional, such as Authorization.", max_length=100)] = ""
+    header_value: Annotated[str, Meta(title="Header value", max_length=4000, extra={"secret": True, "of": "header"})] = ""
     signing_secret: Annotated[
         str,
         Meta(
             title="Signing secret",
-            description="Each call then has a header Warren-Signature: t=SECONDS,v1=HMAC-SHA256 of SECONDS.BODY.",
+            description="Optional. Adds a Warren-Signature header with an HMAC-SHA256 of each request.",
             max_length=1000,
             extra={"secret": True},
         ),
@@ -62,9 +62,9 @@ def problems(webhook: Webhook) -> dict[str, str]:
         "ca_pem": authority_problem(webhook.ca_pem),
     }
     if not webhook.header_value.isprintable() or not webhook.header_value.isascii():
-        errors["header_value"] = "A header's value is one line of plain characters."
+        errors["header_value"] = "The header value must be one line of ASCII characters."
     elif webhook.header and not webhook.header_value:
-        errors["header_value"] = "Enter the header's value."
+        errors["header_value"] = "Enter the header value."
     return {name: sentence for name, sentence in errors.items() if sentence}
 
 
@@ -80,7 +80,7 @@ def describe(webhook: Webhook) -> str:
 
 def _header_problem(webhook: Webhook) -> str:
     if not webhook.header:
-        return "A value needs the name of its header." if webhook.header_value else ""
+        return "Enter the header name." if webhook.header_value else ""
     if not _HEADER.fullmatch(webhook.header):
-        return "Enter the name of one header, as Authorization or X-Api-Key."
+        return "Enter one header name, such as Authorization or X-Api-Key."
     return "Warren sets this header itself." if webhook.header.lower() in _OWN else ""

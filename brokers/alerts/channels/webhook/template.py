@@ -35,9 +35,9 @@ def body(template: str, message: Message, key: str) -> bytes:
     try:
         content = json.dumps(document, allow_nan=False).encode()
     except ValueError:
-        raise ValueError("The template has a number that JSON can't hold.") from None
+        raise ValueError("The template contains a number that is not valid in JSON.") from None
     if len(content) > _LONGEST:
-        raise ValueError(f"The template makes a body of more than {_LONGEST // 1024} kB.")
+        raise ValueError(f"The template produces a payload larger than {_LONGEST // 1024} kB.")
     return content
 
 
@@ -56,16 +56,16 @@ def _read(template: str) -> Any:
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
     except ValueError as error:
-        where = f" in line {error.lineno}, column {error.colno}" if isinstance(error, json.JSONDecodeError) else ""
+        where = f" at line {error.lineno}, column {error.colno}" if isinstance(error, json.JSONDecodeError) else ""
         raise ValueError(
-            f'This is not JSON{where}. Put quotation marks around fields, as in {{"text": "{{{{title}}}}"}}.'
+            f'Invalid JSON{where}. Put quotation marks around variables, as in {{"text": "{{{{title}}}}"}}.'
         ) from None
     if _depth(read) > _DEEPEST:
         raise ValueError(_TOO_DEEP)
     return read
 
 
-_TOO_DEEP = f"This JSON has more than {_DEEPEST} levels."
+_TOO_DEEP = f"The JSON is nested more than {_DEEPEST} levels deep."
 
 
 def _values(message: Message, key: str) -> dict[str, Value]:
@@ -112,7 +112,7 @@ def _text(text: str, values: Mapping[str, Value]) -> str:
 def _field(match: re.Match[str], values: Mapping[str, Value]) -> Value:
     name = match[1].strip()
     if name not in values:
-        raise ValueError(f"There is no field {{{{{name}}}}}. Fields are {', '.join(FIELDS)}.")
+        raise ValueError(f"Unknown variable {{{{{name}}}}}. Use one of: {', '.join(FIELDS)}.")
     return values[name]
 
 
