@@ -230,7 +230,9 @@ def _check_names(
         needed = {way[:4] for way in ways}
         for place in topology.router.bound(name):
             if (name, "queue" if place.is_queue else "exchange", place.name, place.key) not in needed:
-                raise RetryRefusedError(f"The exchange {name} is also bound to {place.name}. Remove that binding first.")
+                raise RetryRefusedError(
+                    f"The exchange {name} is also bound to {place.name}. Remove that binding first."
+                )
     for name, arguments in queues.items():
         same_name = topology.queues.get(name)
         if same_name is not None and same_name.declared != arguments:

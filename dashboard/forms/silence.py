@@ -26,7 +26,10 @@ class SilenceForm(Form):
 
     vhost = fields.Text("Vhost", "Leave blank for all vhosts.", strip=False, mono=True, attrs={"maxlength": 255})
     object = fields.Text(
-        "Queue, exchange or node", "A name or pattern, such as payments.*. Leave blank for all.", mono=True, attrs={"maxlength": 255}
+        "Queue, exchange or node",
+        "A name or pattern, such as payments.*. Leave blank for all.",
+        mono=True,
+        attrs={"maxlength": 255},
     )
     starts = fields.Moment("Start", "Leave blank to start now.")
     ends = fields.Moment("End", latest=True, attrs={"required": True})

@@ -53,7 +53,7 @@ def _show(request: HttpRequest, tab: Tab, *, status: int = 200, **more: Any) -> 
         "now_ms": now_ms,
         "may_change": rights.administers_all,
         "may_silence": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
-        }
+    }
     if reads and tab in {Tab.FIRING, Tab.RULES}:
         rows = rule_rows(now_ms)
         context["rules"] = rows[:_RULES_BESIDE] if tab is Tab.FIRING else rows

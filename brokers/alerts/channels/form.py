@@ -72,9 +72,7 @@ def enter(
         kept = [field for field in fields.values() if field.input == "secret" and stored.get(field.name)]
         for field in kept:
             if field.name not in typed and values[field.name]:
-                problems[field.name] = (
-                    f"Enter the {field.label.lower()} again. Stored secrets are never sent to a new destination."
-                )
+                problems[field.name] = "Enter this value again. Stored secrets are never sent to a new destination."
     return settings, problems
 
 

@@ -83,7 +83,9 @@ def open_socket(host: str, port: int) -> socket.socket:
     refusals = [refusal(str(address[0]), settings.WARREN_NOTIFY_NETWORKS) for _, address in addresses]
     allowed = [address for address, why in zip(addresses, refusals, strict=True) if not why]
     if not allowed:
-        raise DeliveryError(f"Nothing was sent to {host}: {next(iter(refusals), 'the hostname does not resolve.')}", refused=True)
+        raise DeliveryError(
+            f"Nothing was sent to {host}: {next(iter(refusals), 'the hostname does not resolve.')}", refused=True
+        )
     try:
         return connect(allowed, CONNECT_S, _Socket)
     except TimeoutError:
@@ -127,7 +129,7 @@ def post(url: str, body: bytes, headers: Mapping[str, str], ca_pem: str = "") ->
 
 def check(url: str, answer: Answer) -> str:
     """Return what a receiver that took a message said. Raises DeliveryError where it did not take it."""
-    summary = f"{address_of(url)} answered {f'{answer.status} {answer.reason}'.strip()}"
+    summary = f"{address_of(url)} returned {f'{answer.status} {answer.reason}'.strip()}"
     if answer.status < 300:
         return f"{summary}."
     if answer.status < 400:

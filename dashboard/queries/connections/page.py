@@ -34,9 +34,7 @@ class ChannelRow:
     @property
     def does(self) -> str:
         """Say how fast it publishes and gets messages."""
-        publishes = (
-            f"publishes {self.published}/s{' with confirms' if self.confirms else ''}" if self.published else ""
-        )
+        publishes = f"publishes {self.published}/s{' with confirms' if self.confirms else ''}" if self.published else ""
         gets = f"gets {self.delivered}/s" if self.delivered else ""
         return ", ".join(filter(None, (publishes, gets))) or "nothing yet"
 

@@ -205,9 +205,7 @@ def _step(step: Step, row: ProbeRound, place: tuple[float, float], took_ms: floa
     slow, because = is_slow(took_ms, usual_ms), ""
     if slow and usual_ms:
         waits = _CONFIRMS[row.queue_type] if step is Step.CONFIRM else _WAITS.get(step, "")
-        because = (
-            f"{formats.count(round(took_ms / usual_ms))} times slower than usual.  {waits}".strip()
-        )
+        because = f"{formats.count(round(took_ms / usual_ms))} times slower than usual.  {waits}".strip()
     return StepRow(
         title=_TITLES[step],
         detail=_detail(step, row),

@@ -40,7 +40,9 @@ class Webhook(Settings, frozen=True, kw_only=True):
         ),
     ] = ""
     header: Annotated[str, Meta(title="Header", description="Optional, such as Authorization.", max_length=100)] = ""
-    header_value: Annotated[str, Meta(title="Header value", max_length=4000, extra={"secret": True, "of": "header"})] = ""
+    header_value: Annotated[
+        str, Meta(title="Header value", max_length=4000, extra={"secret": True, "of": "header"})
+    ] = ""
     signing_secret: Annotated[
         str,
         Meta(
