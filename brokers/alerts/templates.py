@@ -48,7 +48,7 @@ TEMPLATES: tuple[Template, ...] = (
     _template(
         "The oldest message is over 30 minutes old.",
         name="Messages wait too long",
-        note="Check the queue page for missing or slow consumers. Add consumers, or find out what is slowing them down.",
+        note="Check the queue page for missing or slow consumers, and add more if needed.",
         measure="time_lag",
         **{"above": 1800, "for": "5m", "clear": 600},
     ),

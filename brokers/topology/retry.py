@@ -252,7 +252,7 @@ def _check_policies(topology: Topology, vhost: str, queues: Mapping[str, Mapping
                 limits.append("message-ttl")
             if limits:
                 raise RetryRefusedError(
-                    f"The policy {policy.name} would apply to {name}, which could lose messages because the policy sets "
+                    f"Policy {policy.name} would apply to {name} and could drop messages because it sets "
                     f"{' and '.join(limits)}. Narrow the policy's pattern first."
                 )
 

@@ -69,7 +69,7 @@ _WORDS = {
     Advice.IDLE_POLICY: (
         "notice",
         "Policy {name} has no effect",
-        "The policy matches {queues}. Only the highest-priority policy applies to a queue, and {says} takes precedence.",
+        "The policy matches {queues}. It is overridden by {says}, because only one policy applies to a queue.",
     ),
     Advice.MIRRORED: (
         "notice",

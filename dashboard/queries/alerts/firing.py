@@ -80,7 +80,7 @@ class FiringRow:
 
     @property
     def silence_label(self) -> str:
-        """What a silence with `fields` covers. For several objects that is the rule, in their vhost if they share one."""
+        """What a silence with `fields` covers. Several objects are silenced by their rule."""
         if self.count == 1:
             return f"This alert only ({self.first.name})"
         vhost = next(iter(self.vhosts)) if len(self.vhosts) == 1 else ""

@@ -162,6 +162,9 @@ def picture(
         column = target_column if here > target_column else target_column - 1
         if label and column >= 0:
             gaps[column] = max(gaps[column], _GAP + 14 + round(_KEY_LETTER * len(label)))
+        elif edge.way is Way.DEAD and column >= 0:
+            # Many of these lines lead to one exchange.
+            gaps[column] = max(gaps[column], _GAP + 16)
         elif label:
             left = max(left, _MARGIN + round(_KEY_LETTER * len(label)))
     lefts = [left]
