@@ -19,7 +19,7 @@ _UNBOUNDED_READY: Final = 10_000
 _BOUNDS: Final = ("max-length", "max-length-bytes", "message-ttl", "expires")
 _QUORUM_NODES: Final = 3
 # Older series have no community support (endoflife.date/rabbitmq).
-_OLDEST_SUPPORTED: Final = (4, 2)
+OLDEST_SUPPORTED: Final = (4, 2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,5 +73,5 @@ def _of_broker(topology: Topology, evidence: Evidence) -> Iterator[AdviceItem]:
     open_rate = evidence.connection_open_rate
     if open_rate >= 1 and open_rate / 2 <= evidence.publish_rate <= open_rate * 2:
         yield AdviceItem(Advice.CONNECTION_CHURN, (), figure=open_rate)
-    if evidence.nodes and (3,) <= topology.release < _OLDEST_SUPPORTED:
+    if evidence.nodes and (3,) <= topology.release < OLDEST_SUPPORTED:
         yield AdviceItem(Advice.UNSUPPORTED, (), topology.version)

@@ -19,20 +19,20 @@ from brokers.series.metrics import Kind
 from dashboard.formats import visible
 from dashboard.forms import fields
 from dashboard.forms.base import Form
+from dashboard.queries.alerts import words
 from dashboard.queries.alerts.rule_words import meets
-from dashboard.queries.alerts.thresholds import choices, scale_of, unit_of
+from dashboard.queries.alerts.thresholds import KINDS, choices, default_measure, scale_of, unit_of
 
 _MINUTE_MS = 60_000
-_PREDICT = {"": "is", "1h": "will be within 1 h", "6h": "will be within 6 h", "1d": "will be within a day"}
-_STATES = {name: name.replace("_", " ") for name in reversed(STATES)}
+_PREDICT = {"": "Current value", "1h": "Forecast in 1 h", "6h": "Forecast in 6 h", "1d": "Forecast in 1 day"}
+_STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
 # The document's fields that have another name in the form.
 _FORM_NAMES = {"above": "threshold", "below": "threshold", "is": "threshold", "kind": "measure"}
 # The form's fields that go into the document as they are.
 _PLAIN = ("name", "broker", "vhost", "object", "note", "severity", "notify", "dead_letters")
 _DECIMAL = {"inputmode": "decimal"}
-# Choosing a measure replaces the fields that depend on it.
+# Choosing an object type or a metric replaces the fields that depend on it.
 _MEASURE_ATTRS = {
-    "aria-label": "Measure",
     "hx-get": reverse_lazy("pages:alert_rule_compare"),
     "hx-include": "#rule-form",
     "hx-params": "not csrfmiddlewaretoken,note",
@@ -45,16 +45,19 @@ class RuleForm(Form):
     """The form of `data`, from a POST or a link, or else of the `stored` rule. `document` is None if it is invalid."""
 
     name = fields.Text("Name", attrs={"maxlength": 200, **fields.PROSE})
-    object = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 255})
+    object_type = fields.OpenChoice(
+        "Object type", choices=[(kind.value, kind.value.capitalize()) for kind in KINDS], attrs=_MEASURE_ATTRS
+    )
+    object = fields.Text(example="all, or orders.*", attrs={"class": "grow mono", "maxlength": 255})
     vhost = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 255})
-    broker = fields.Text(example="all brokers", attrs={"class": "grow mono", "maxlength": 200})
-    dead_letters = fields.Checkbox("dead-letter queues only")
+    broker = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 200})
+    dead_letters = fields.Checkbox("Dead-letter queues only")
     threshold = fields.Text(attrs={"aria-label": "Threshold", **_DECIMAL})
-    clear = fields.Text(example="same value", attrs=_DECIMAL)
+    clear = fields.Text(example="the threshold", attrs=_DECIMAL)
     severity = fields.OpenChoice(choices=AlertSeverity.choices, widget=forms.RadioSelect({"class": "vh"}))
     notify = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
     note = fields.Text(
-        "What to do, or the address of a runbook", rows=2, mono=False, attrs={"maxlength": 4000, **fields.PROSE}
+        "Instructions or runbook URL", rows=2, mono=False, attrs={"maxlength": 4000, **fields.PROSE}
     )
 
     def __init__(self, data: QueryDict | None = None, stored: Rule | None = None) -> None:
@@ -69,12 +72,14 @@ class RuleForm(Form):
         self.can_predict = self.compares == "number" and self.measure != STALENESS
         super().__init__(None if data is None else self._with_defaults(data), initial=stored and _initial(stored))
         predict = (self.data if self.is_bound else self.initial).get("predict", "")
-        sides = {"above": "on", "below": "off"} if self.compares == "flag" else {"above": "above", "below": "below"}
+        sides = {"above": "is above", "below": "is below"}
+        if self.compares == "flag":
+            sides = {"above": "true", "below": "false"}
         self.fields |= {
-            "measure": fields.OpenChoice(choices=list(choices((self.kind, self.measure))), attrs=_MEASURE_ATTRS),
+            "measure": fields.OpenChoice("Metric", choices=choices(self.kind, self.measure), attrs=_MEASURE_ATTRS),
             "compare": fields.OpenChoice(choices=sides, attrs={"class": "grow"}),
             "predict": fields.OpenChoice(
-                choices=_PREDICT | {predict: _PREDICT.get(predict, f"will be within {predict}")}
+                choices=_PREDICT | {predict: _PREDICT.get(predict, f"Forecast in {predict}")}
             ),
             "is": forms.Field(required=False, widget=forms.CheckboxSelectMultiple(choices=list(_STATES.items()))),
             "for": fields.Text(attrs=_DECIMAL),
@@ -91,7 +96,7 @@ class RuleForm(Form):
     def _with_defaults(self, params: QueryDict) -> QueryDict:
         """Fill in what a link leaves out. A link gives `above` or `below` in the measure's own unit."""
         data = params.copy()
-        data["measure"] = f"{self.kind.value}.{self.measure}"
+        data["measure"], data["object_type"] = f"{self.kind.value}.{self.measure}", self.kind.value
         if "compare" not in data and "is" not in data:
             data.setlist("is", ["stopped", "stalled"])
         for side in ("above", "below"):
@@ -129,7 +134,7 @@ class RuleForm(Form):
         text = fields.without_separators(self.cleaned_data[name].removesuffix(self.scale.suffix).strip())
         if not _is_number(text):
             raise forms.ValidationError(
-                "Enter a number, with a point for decimals: 1.5." if "," in text else "Enter a number."
+                "Use a period for decimals, such as 1.5." if "," in text else "Enter a number."
             )
         return float(text) / self.scale.factor
 
@@ -150,7 +155,7 @@ class RuleForm(Form):
         if self.kind is Kind.BROKER:
             values["object"] = ""
         try:
-            self.document = RuleDocument.model_validate(values | {"name": values["name"] or _name(values)})
+            self.document = RuleDocument.model_validate(values | {"name": values["name"] or _name(values, self.stored)})
         except pydantic.ValidationError as error:
             self.add_problems({_FORM_NAMES.get(name, name): message for name, message in by_field(error).items()})
 
@@ -169,6 +174,7 @@ def _initial(rule: Rule) -> dict[str, Any]:
     scale = scale_of(Kind(rule.kind), rule.measure)
     threshold = rule.above if rule.above is not None else rule.below
     return {name: getattr(rule, name) for name in _PLAIN} | {
+        "object_type": rule.kind,
         "measure": f"{rule.kind}.{rule.measure}",
         "compare": "below" if rule.below is not None else "above",
         "threshold": "" if threshold is None else scale.entered(threshold),
@@ -180,17 +186,18 @@ def _initial(rule: Rule) -> dict[str, Any]:
 
 
 def _measure(params: QueryDict) -> tuple[Kind, str]:
-    """Read `queue.time_lag`, or `time_lag` and its `kind`."""
+    """Read `queue.time_lag`, or `time_lag` and its `kind`. A newly chosen `object_type` takes precedence."""
     kind, dot, name = params.get("measure", "").rpartition(".")
     try:
-        subject = Kind(kind if dot else params.get("kind", "queue"))
+        subject = Kind(params.get("object_type") or (kind if dot else params.get("kind", "queue")))
     except ValueError:
         subject = Kind.QUEUE
-    return (subject, name) if has_measure(subject, name) else (Kind.QUEUE, "time_lag")
+    subject = subject if subject in KINDS else Kind.QUEUE
+    return subject, name if has_measure(subject, name) else default_measure(subject)
 
 
-def _name(values: Mapping[str, Any]) -> str:
-    """Name a rule after what it says: `Time lag above 300 s on orders`."""
+def _name(values: Mapping[str, Any], stored: Rule | None) -> str:
+    """Name a rule after its condition. Alerts add their object, so the scope is only added to tell two rules apart."""
     condition = meets(
         Rule(
             kind=values["kind"].value,
@@ -200,8 +207,10 @@ def _name(values: Mapping[str, Any]) -> str:
             states=values.get("is", []),
         )
     )
-    where = values["object"] or values["vhost"] or values["broker"]
-    name = f"{condition[:1].upper()}{condition[1:]}{f' on {visible(where)}' if where else ''}"
+    name = f"{condition[:1].upper()}{condition[1:]}"
+    scope = {field: values[field] for field in ("object", "vhost", "broker")}
+    if Rule.objects.filter(name=name).exclude(**scope).exclude(pk=stored.pk if stored else None).exists():
+        name += f" ({visible(next(filter(None, scope.values()), 'all'))})"
     return name if len(name) <= 200 else f"{name[:199]}…"
 
 

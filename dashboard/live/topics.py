@@ -27,7 +27,7 @@ from dashboard.lists.page import list_page
 from dashboard.lists.registry import LISTS
 from dashboard.live.refused import Refused, no_such_broker
 from dashboard.live.snapshot_watcher import JOBS
-from dashboard.queries.alerts.page import Tab, alerts_page
+from dashboard.queries.alerts.live import alerts_view
 from dashboard.queries.broker.charts import broker_live
 from dashboard.queries.broker.page import broker_page
 from dashboard.queries.charts.alert_marks import queue_marks
@@ -80,13 +80,13 @@ def _text(params: Params, key: str) -> str:
 
 def _alerts(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """What fires, or with `tab` *pending* what may."""
-    tab = Tab.PENDING if params.get("tab") == Tab.PENDING.value else Tab.FIRING
+    pending = params.get("tab") == "pending"
     newest = Change.objects.aggregate(newest=Max("id"))["newest"]
-    key = rights.scopes, tab, str(zone), newest
+    key = rights.scopes, pending, str(zone), newest
     until, view = _alert_views.get(key, (0.0, None))
     began = time.monotonic()
     if view is None or began >= until:
-        view = alerts_page(rights, tab, zone, now_ms).view()
+        view = alerts_view(rights, zone, now_ms, pending=pending)
         for old in [other for other, (ends, _) in _alert_views.items() if ends < began]:
             _alert_views.pop(old, None)
         _alert_views[key] = time.monotonic() + (time.monotonic() - began) / _ALERTS_SHARE, view

@@ -157,8 +157,9 @@ def _link(kind: Notification.Kind, alerts: Sequence[Alert]) -> str:
         return ""
     if kind == Notification.Kind.FIRING and len(alerts) == 1:
         return f"{settings.PUBLIC_URL}{object_url(alerts[0])}"
-    page = "pages:alerts" if kind == Notification.Kind.FIRING else "pages:alert_history"
-    return f"{settings.PUBLIC_URL}{reverse(page)}"
+    if kind == Notification.Kind.FIRING:
+        return f"{settings.PUBLIC_URL}{reverse('pages:broker_problems', args=[alerts[0].broker_id])}"
+    return f"{settings.PUBLIC_URL}{reverse('pages:alert_history')}"
 
 
 def context_of(alerts: Sequence[Alert]) -> dict[int, str]:
@@ -176,9 +177,10 @@ def context_of(alerts: Sequence[Alert]) -> dict[int, str]:
 
     def describe(alert: Alert) -> str:
         ready, consumers = (value_now(snapshot, Kind.QUEUE, alert.slot, name) for name in ("ready", "consumers"))
+        is_repeated = first.rule.measure == "consumer_state" and consumers == 0
         parts = (
             "" if first.rule.measure in {"ready", "total"} else _ready(ready),
-            "" if first.rule.dead_letters else _consumers(consumers),
+            "" if first.rule.dead_letters or is_repeated else _consumers(consumers),
         )
         return ", ".join(filter(None, parts))
 

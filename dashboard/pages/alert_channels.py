@@ -1,24 +1,43 @@
-"""The pages under /alerts/channels: where notifications go."""
+"""Settings › Notifications: the channels that deliver alerts."""
 
 from __future__ import annotations
 
+from django.conf import settings
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
+from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
-from django.views.decorators.http import require_http_methods, require_POST
+from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers import leases
 from brokers.alerts.channels.base import ChannelKind
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.models import Channel
 from dashboard.accounts.audit import ActRefusedError, by_request
-from dashboard.accounts.guards import administrators_only
+from dashboard.accounts.guards import administrators_only, require
+from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
 from dashboard.forms.alert_channel import ChannelForm
 from dashboard.pages.responses import go_to
+from dashboard.queries.alerts.lists import channel_rows
+
+
+@never_cache
+@require_safe
+def channels_page(request: HttpRequest) -> HttpResponse:
+    """List the channels."""
+    rights = rights_for(request)
+    require(rights, Role.VIEWER)
+    context = {
+        "channels": channel_rows(timezone.get_current_timezone(), leases.now_ms()),
+        "may_change": rights.administers_all,
+        "public_url": settings.PUBLIC_URL,
+    }
+    return render(request, "alerts/channels.html", context)
 
 
 @never_cache
@@ -48,9 +67,9 @@ def test_channel(request: HttpRequest, channel_id: int) -> HttpResponse:
     channel = _channel(channel_id)
     attempt = acting.test_channel(by_request(request), channel)
     if attempt.is_delivered:
-        messages.success(request, f"The test reached {channel.name}.")
+        messages.success(request, f"Sent a test notification to {channel.name}.")
     else:
-        messages.warning(request, f"The test did not reach {channel.name}: {attempt.sentence}")
+        messages.warning(request, f"Could not send a test to {channel.name}: {attempt.sentence}")
     return redirect("pages:alert_channels")
 
 
@@ -79,12 +98,14 @@ def _edit(request: HttpRequest, kind: ChannelKind, channel: Channel | None) -> H
     if form.is_valid() and form.save(by_request(request)):
         return go_to(request, reverse("pages:alert_channels"))
     context = {"form": form, "kind": kind, "kinds": KINDS.values(), "channel": channel}
+    context["public_url"] = settings.PUBLIC_URL
     return render(request, "alerts/channel.html", context, status=422 if form.errors else 200)
 
 
 urlpatterns: list[URLPattern] = [
-    path("alerts/channels/new", new_channel, name="alert_channel_new"),
-    path("alerts/channels/<id:channel_id>", edit_channel, name="alert_channel"),
-    path("alerts/channels/<id:channel_id>/test", test_channel, name="alert_channel_test"),
-    path("alerts/channels/<id:channel_id>/delete", delete_channel, name="alert_channel_delete"),
+    path("settings/notifications", channels_page, name="alert_channels"),
+    path("settings/notifications/new", new_channel, name="alert_channel_new"),
+    path("settings/notifications/<id:channel_id>", edit_channel, name="alert_channel"),
+    path("settings/notifications/<id:channel_id>/test", test_channel, name="alert_channel_test"),
+    path("settings/notifications/<id:channel_id>/delete", delete_channel, name="alert_channel_delete"),
 ]

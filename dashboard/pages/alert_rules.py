@@ -73,8 +73,8 @@ def _as_patterns(query: QueryDict) -> QueryDict:
 def _save(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpResponse:
     if rule is not None and _changed_meanwhile(request, form, rule):
         problem = (
-            f"{rule.changed_by or 'Somebody'} changed this rule while you edited it, so your changes are not saved. "
-            f"The rule is now {in_full(rule)}. To replace it with what you entered below, save again."
+            f"{rule.changed_by or 'Another user'} changed this rule while you were editing. Your changes were not saved.  "
+            f"The rule is now {in_full(rule)}. Save again to overwrite it with your version."
         )
         return _show(request, form, rule, status=422, problem=problem)
     if form.document is None:
@@ -137,7 +137,9 @@ def rule_compare(request: HttpRequest) -> HttpResponse:
     fields = request.GET.copy()
     for name in ("threshold", "clear", "compare", "predict", "is"):
         fields.pop(name, None)
-    answer = render(request, "alerts/rule_measure.html", {"form": RuleForm(fields), "swaps": True})
+    kind_changed = request.headers.get("HX-Trigger-Name") == "object_type"
+    context = {"form": RuleForm(fields), "swaps": True, "kind_changed": kind_changed}
+    answer = render(request, "alerts/rule_measure.html", context)
     return trigger_client_event(answer, "warren:compared", after="settle")
 
 

@@ -1,21 +1,20 @@
-"""The pages under /alerts: what fires, what may, silences, rules, channels and history, and what people do there."""
+"""The alert tabs of Problems (rules, silences, history), and the actions on alerts and rules."""
 
 from __future__ import annotations
 
-from typing import Any
-
 from django.contrib import messages
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
+from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers import leases
 from brokers.alerts import silences
-from brokers.alerts.models import Rule, Silence
+from brokers.alerts.models import Silence
 from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActRefusedError, by_request
@@ -25,49 +24,56 @@ from dashboard.acting import alerts as acting
 from dashboard.forms.silence import SilenceForm
 from dashboard.ids import number_of
 from dashboard.queries.alerts.history import history
-from dashboard.queries.alerts.lists import channel_rows, rule_rows, sees_silence, silence_rows
+from dashboard.queries.alerts.lists import last_evaluation, rule_rows, sees_silence, silence_rows
 from dashboard.queries.alerts.open_alerts import Standing, firing
-from dashboard.queries.alerts.page import Tab, alerts_page, brokers_seen
 from dashboard.queries.alerts.rule_preview import offers
-from dashboard.queries.alerts.visible_alerts import reads_rules, vhost_of
-
-_RULES_BESIDE = 8
+from dashboard.queries.alerts.visible_alerts import vhost_of, visible_brokers
 
 
 @never_cache
 @require_safe
-def alerts(request: HttpRequest, tab: str = "") -> HttpResponse:
-    """Show one tab; `before` (Unix ms) is where the history goes on."""
-    return _show(request, Tab(tab))
-
-
-def _show(request: HttpRequest, tab: Tab, *, status: int = 200, **more: Any) -> HttpResponse:
-    rights, zone, now_ms = rights_for(request), timezone.get_current_timezone(), leases.now_ms()
-    reads = reads_rules(rights)
-    if tab in {Tab.RULES, Tab.CHANNELS}:
-        require(rights, Role.VIEWER)
-    page = alerts_page(rights, tab, zone, now_ms)
-    context: dict[str, Any] = {
-        "page": page,
-        "live": page.cells,
-        "now_ms": now_ms,
+def rules_page(request: HttpRequest) -> HttpResponse:
+    """List the rules, and the built-in ones that are not in use yet."""
+    rights, now_ms = rights_for(request), leases.now_ms()
+    require(rights, Role.VIEWER)
+    context = {
+        "rules": rule_rows(now_ms),
+        "offers": offers(visible_brokers(rights).values(), now_ms),
+        "evaluated": last_evaluation(),
         "may_change": rights.administers_all,
-        "may_silence": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
     }
-    if reads and tab in {Tab.FIRING, Tab.RULES}:
-        rows = rule_rows(now_ms)
-        context["rules"] = rows[:_RULES_BESIDE] if tab is Tab.FIRING else rows
-        if tab is Tab.RULES or not rows:
-            context["offers"] = offers(brokers_seen(rights).values(), now_ms)
-    if reads and tab in {Tab.FIRING, Tab.CHANNELS}:
-        context["channels"] = channel_rows(zone, now_ms)
-    if tab is Tab.SILENCES:
-        context["silences"] = silence_rows(rights, brokers_seen(rights), zone, now_ms)
-        context["form"] = SilenceForm(rights)
-    if tab is Tab.HISTORY:
-        before_ms = number_of(request.GET.get("before"))
-        context["history"] = history(rights, brokers_seen(rights), zone, now_ms, before_ms=before_ms)
-    return render(request, "alerts/page.html", {**context, **more}, status=status)
+    return render(request, "alerts/rules.html", context)
+
+
+@never_cache
+@require_safe
+def silences_page(request: HttpRequest) -> HttpResponse:
+    """List the silences, with the form for a new one."""
+    return _render_silences(request, SilenceForm(rights_for(request)))
+
+
+def _render_silences(request: HttpRequest, form: SilenceForm) -> HttpResponse:
+    rights = rights_for(request)
+    rows = silence_rows(rights, visible_brokers(rights), timezone.get_current_timezone(), leases.now_ms())
+    status = 422 if form.is_bound else 200
+    return render(request, "alerts/silences.html", {"silences": rows, "form": form}, status=status)
+
+
+@never_cache
+@require_safe
+def history_page(request: HttpRequest) -> HttpResponse:
+    """List when alerts fired and resolved, up to `before` (Unix ms)."""
+    rights, zone = rights_for(request), timezone.get_current_timezone()
+    before_ms = number_of(request.GET.get("before"))
+    events = history(rights, visible_brokers(rights), zone, leases.now_ms(), before_ms=before_ms)
+    return render(request, "alerts/history.html", {"history": events})
+
+
+def _back_to_problems(request: HttpRequest) -> HttpResponse:
+    """Return to the page that showed the alert, which keeps its scope."""
+    referrer = request.headers.get("Referer", "")
+    is_own = url_has_allowed_host_and_scheme(referrer, {request.get_host()})
+    return HttpResponseRedirect(referrer if is_own else reverse("pages:problems"))
 
 
 @require_POST
@@ -98,8 +104,8 @@ def acknowledge(request: HttpRequest) -> HttpResponse:
     if chosen:
         acting.acknowledge(by_request(request), chosen, comment)
     else:
-        messages.info(request, "These alerts have ended, or are acknowledged, silenced or held back already.")
-    return redirect("pages:alerts")
+        messages.info(request, "These alerts are already resolved, acknowledged, silenced or suppressed.")
+    return _back_to_problems(request)
 
 
 @require_POST
@@ -107,8 +113,8 @@ def silence(request: HttpRequest) -> HttpResponse:
     """Create a silence."""
     form = SilenceForm(rights_for(request), request.POST)
     if form.is_valid() and form.save(by_request(request)):
-        return redirect("pages:alerts" if "what" in request.POST else "pages:alert_silences")
-    return _show(request, Tab.SILENCES, status=422, form=form)
+        return _back_to_problems(request) if "what" in request.POST else redirect("pages:alert_silences")
+    return _render_silences(request, form)
 
 
 @require_POST
@@ -116,14 +122,14 @@ def end_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
     """End a silence now."""
     row = Silence.objects.select_related("rule").filter(pk=silence_id).first()
     if row is None or not sees_silence(rights_for(request), row):
-        raise Http404("There is no such silence, or none that you may see.")
+        raise Http404("This silence does not exist, or you don't have access to it.")
     acting.end_silence(by_request(request), row)
     return redirect("pages:alert_silences")
 
 
 @require_POST
 def switch_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
-    """Switch a rule on or off, as `on` says."""
+    """Enable or disable a rule."""
     require(rights_for(request), Role.ADMINISTRATOR)
     rule = rule_or_404(rule_id)
     acting.switch_rule(by_request(request), rule, request.POST.get("on") == "yes")
@@ -131,20 +137,10 @@ def switch_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 
 
 @require_POST
-def take_templates(request: HttpRequest) -> HttpResponse:
-    """Make rules of the templates that are ticked (`template`: their numbers), or of all `problems`."""
+def enable_templates(request: HttpRequest) -> HttpResponse:
+    """Create the selected built-in rules."""
     require(rights_for(request), Role.ADMINISTRATOR)
     chosen = [number for text in request.POST.getlist("template") if (number := number_of(text)) is not None]
-    if "problems" in request.POST:
-        existing = set(Rule.objects.values_list("name", flat=True))
-        chosen = [
-            number
-            for number, template in enumerate(TEMPLATES)
-            if template.is_problem and template.document.name not in existing
-        ]
-        if not chosen:
-            messages.info(request, "There is a rule for everything under Problems already.")
-            return redirect("pages:alert_rules")
     actor = by_request(request)
     for number in chosen:
         if number < len(TEMPLATES):
@@ -153,16 +149,17 @@ def take_templates(request: HttpRequest) -> HttpResponse:
             except ActRefusedError as error:
                 messages.warning(request, str(error))
     if not chosen:
-        messages.info(request, "Tick the rules to switch on.")
+        messages.info(request, "Select at least one rule to enable.")
     return redirect("pages:alert_rules")
 
 
 urlpatterns: list[URLPattern] = [
-    path("alerts", alerts, name="alerts"),
-    *(path(f"alerts/{tab.value}", alerts, {"tab": tab.value}, name=f"alert_{tab.value}") for tab in Tab if tab.value),
+    path("alerts/rules", rules_page, name="alert_rules"),
+    path("alerts/silences", silences_page, name="alert_silences"),
+    path("alerts/history", history_page, name="alert_history"),
     path("alerts/acknowledge", acknowledge, name="alerts_acknowledge"),
     path("alerts/silence", silence, name="alerts_silence"),
     path("alerts/silences/<id:silence_id>/end", end_silence, name="alert_silence_end"),
     path("alerts/rules/<id:rule_id>/switch", switch_rule, name="alert_rule_switch"),
-    path("alerts/templates", take_templates, name="alert_templates"),
+    path("alerts/templates", enable_templates, name="alert_templates"),
 ]

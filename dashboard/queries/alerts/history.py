@@ -55,7 +55,7 @@ class Event:
     rule: Rule
     what: str
     url: str
-    where: str
+    where: Broker | None
     says: str
     is_firing: bool
 
@@ -184,11 +184,11 @@ def _event(
     zone: dt.tzinfo,
 ) -> Event:
     fires = group.after == AlertPhase.FIRING
-    on = formats.isolated(broker.name)
+    on: Broker | None = broker
     if group.count > 1:
         what, url = plural(group.kind, group.count), ""
     elif group.kind is Kind.BROKER:
-        what, url, on = on, "", ""
+        what, url, on = broker.name, "", None
     else:
         what = visible(group.name)
         url = queue_url(broker.pk, group.vhost, group.name) if group.kind is Kind.QUEUE else ""

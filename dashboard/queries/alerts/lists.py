@@ -114,12 +114,6 @@ def silence_rows(rights: Rights, brokers: Mapping[int, Broker], zone: dt.tzinfo,
     return listed
 
 
-def silence_count(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> int:
-    """Count the silences that are on, as far as the person sees them."""
-    ids = {broker.name: broker.pk for broker in brokers.values()}
-    return sum(_sees(rights, silence, ids.get(silences.named(silence.broker))) for silence in silences.in_force(now_ms))
-
-
 def sees_silence(rights: Rights, silence: Silence) -> bool:
     """Tell whether a person sees a silence."""
     name = silences.named(silence.broker)
@@ -188,3 +182,22 @@ def _channel(channel: Channel, waiting: int, zone: dt.tzinfo, now_ms: int) -> Ch
         icon, says = "queued", "Nothing sent yet"
     kind = KINDS[channel.kind].label if channel.kind in KINDS else channel.kind
     return ChannelRow(channel, kind, receiver(channel), icon, says, waiting)
+
+
+@dataclass(frozen=True, slots=True)
+class LastEvaluation:
+    """When the rules were last evaluated, on how many objects, and how long that took."""
+
+    at: dt.datetime
+    objects: int
+    took: str
+
+
+def last_evaluation() -> LastEvaluation | None:
+    """Return the latest evaluation, summed over all brokers."""
+    rows = list(Watch.objects.filter(at_ms__gt=0).values_list("at_ms", "objects_seen", "took_ms"))
+    if not rows:
+        return None
+    at_ms, objects, took_ms = zip(*rows, strict=True)
+    at = dt.datetime.fromtimestamp(max(at_ms) / 1000, dt.UTC)
+    return LastEvaluation(at, sum(objects), formats.seconds(sum(took_ms) / 1000))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 from brokers.alerts.compiled_rule import STALENESS
@@ -38,7 +37,7 @@ _FIRST: dict[Kind, tuple[str, ...]] = {
     ),
     Kind.VHOST: ("unroutable_rate", "confirm_gap"),
 }
-_KINDS = (Kind.QUEUE, Kind.NODE, Kind.BROKER, Kind.VHOST, Kind.EXCHANGE)
+KINDS = (Kind.QUEUE, Kind.NODE, Kind.BROKER, Kind.VHOST, Kind.EXCHANGE)
 _MIB = 2**20
 
 
@@ -86,22 +85,25 @@ def label_of(kind: Kind, name: str) -> str:
     return spec.label if spec else "No response" if name == STALENESS else PROBLEMS.get((kind, name), name)
 
 
-def choices(chosen: tuple[Kind, str]) -> Iterator[tuple[str, list[tuple[str, str]]]]:
-    """Yield for each kind of object its measures: values of the form's field, and words."""
-    for kind in _KINDS:
-        first = _FIRST.get(kind, ())
-        names = [
-            *first,
-            *(spec.name for spec in measures_of(kind) if spec.form is not Form.COUNTER and spec.name not in first),
-        ]
-        kept = [
-            name
-            for name in names
-            if (kind, name) == chosen or unit_of(kind, name) != "code" or name == "consumer_state"
-        ]
-        if chosen[0] is kind and chosen[1] not in kept:
-            kept.append(chosen[1])
-        yield f"{kind.value.capitalize()}s", [(f"{kind.value}.{name}", _words(kind, name)) for name in kept]
+def choices(kind: Kind, chosen: str) -> list[tuple[str, list[tuple[str, str]]]]:
+    """Return the metric select's option groups for one object type: the common metrics, then the others by label."""
+    common = _FIRST.get(kind, ())
+    others = ({chosen} | set(_comparable(kind))) - set(common)
+    groups = {"Common": common, "Other" if common else "All": sorted(others, key=lambda name: _words(kind, name))}
+    return [
+        (label, [(f"{kind.value}.{name}", _words(kind, name)) for name in names])
+        for label, names in groups.items()
+        if names
+    ]
+
+
+def default_measure(kind: Kind) -> str:
+    """Return the metric that the form starts with."""
+    return (_FIRST.get(kind) or _comparable(kind))[0]
+
+
+def _comparable(kind: Kind) -> list[str]:
+    return [spec.name for spec in measures_of(kind) if spec.form is not Form.COUNTER and spec.unit != "code"]
 
 
 def _words(kind: Kind, name: str) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from django.db.models import Case, F, QuerySet, When
 
 from brokers.alerts.models import Alert, AlertPhase
+from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
 
@@ -14,6 +15,11 @@ from dashboard.accounts.rights import Rights, Role
 FIRING = (AlertPhase.FIRING, AlertPhase.RECOVERING)
 # The vhost that an alert is about, in a query; empty for nodes and brokers.
 PLACE = Case(When(kind=Kind.VHOST.value, then=F("object")), default=F("vhost"))
+
+
+def visible_brokers(rights: Rights) -> dict[int, Broker]:
+    """Return the brokers that a user can see, by ID."""
+    return {broker.pk: broker for broker in Broker.objects.order_by("name") if rights.sees_broker(broker.pk)}
 
 
 def vhost_of(alert: Alert) -> str:
