@@ -71,7 +71,7 @@ def _declare(broker: brokers.TestBroker, vhost: str) -> None:
 
 def _measure(page: Page, url: str) -> None:
     # An address with `queue` makes Warren wait for the broker, as on the very first visit.
-    for what, query in (("the broker is asked first", "&queue="), ("from the last copy", "")):
+    for what, query in (("the broker is asked first", "&queue=x"), ("from the last copy", "")):
         seconds = []
         for _ in range(5):
             page.goto("about:blank")

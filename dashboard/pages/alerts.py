@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from django.contrib import messages
-from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
+from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path, reverse
+from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
@@ -23,6 +22,7 @@ from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import alerts as acting
 from dashboard.forms.silence import SilenceForm
 from dashboard.ids import number_of
+from dashboard.pages.responses import local_path
 from dashboard.queries.alerts.history import history
 from dashboard.queries.alerts.lists import last_evaluation, rule_rows, sees_silence, silence_rows
 from dashboard.queries.alerts.open_alerts import Standing, firing
@@ -71,9 +71,7 @@ def history_page(request: HttpRequest) -> HttpResponse:
 
 def _back_to_problems(request: HttpRequest) -> HttpResponse:
     """Return to the page that showed the alert, which keeps its scope."""
-    referrer = request.headers.get("Referer", "")
-    is_own = url_has_allowed_host_and_scheme(referrer, {request.get_host()})
-    return HttpResponseRedirect(referrer if is_own else reverse("pages:problems"))
+    return redirect(local_path(request.POST.get("back", "")) or "pages:problems")
 
 
 @require_POST

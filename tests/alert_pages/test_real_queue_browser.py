@@ -1,4 +1,4 @@
-"""A rule fires on the open page when a queue on a real broker fills, and the alert ends when it is empty again."""
+"""A rule fires on the open page when a queue on a real broker fills. test_story_browser.py covers resolving."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.promise, pytest.mark.timeout(400)
 SLOW_MS = 150_000
 
 
-def test_a_backlog_fires_and_ends(
+def test_a_backlog_fires(
     page: Page, shop_dashboard: DashboardServer, vhost: str, amqp: pika.BlockingConnection
 ) -> None:
     server = shop_dashboard
@@ -25,12 +25,9 @@ def test_a_backlog_fires_and_ends(
     assert made.status_code == 201, made.text
 
     sign_in_page(page, server)
-    page.goto(f"{server.url}/alerts")
-    card = page.get_by_role("region", name=f"{vhost} on shop")
-    expect(card).to_have_count(0)
+    page.goto(f"{server.url}/problems")
+    row = page.get_by_role("row").filter(has_text=rule["name"])
+    expect(row).to_have_count(0)
     for _ in range(9):
         channel.basic_publish("", "orders", b"x")
-    expect(card).to_contain_text("orders", timeout=SLOW_MS)
-    expect(card).to_contain_text("9")
-    channel.queue_purge("orders")
-    expect(card).to_have_count(0, timeout=SLOW_MS)
+    expect(row).to_contain_text("orders", timeout=SLOW_MS)

@@ -40,12 +40,12 @@ def test_a_queue_leads_to_a_rule_that_can_be_saved_at_once(shop, admin):
     link = f"/alerts/rules/new?exact=yes&amp;broker_id={shop.pk}&amp;vhost=v&amp;object=pay.in"
     assert link in page
     form = admin.get(link.replace("&amp;", "&"))
-    assert "1 queue matches now: pay.in." in words(form)
-    assert 'placeholder="Consumer lag above 5 min on pay.in"' in form.content.decode()
+    assert "Applies to 1 queue: pay.in." in words(form)
+    assert 'placeholder="Consumer lag above 5 min"' in form.content.decode()
     assert not form.context["form"]["clear"].value()
     assert admin.post("/alerts/rules/new", ASKED | {"threshold": "300", "vhost": "v"}).url == "/alerts/rules"
     rule = Rule.objects.get()
-    assert (rule.name, rule.above, rule.for_ms) == ("Consumer lag above 5 min on pay.*", 300, 0)
+    assert (rule.name, rule.above, rule.for_ms) == ("Consumer lag above 5 min", 300, 0)
     # What it has and the form has not stays.
     Rule.objects.update(enabled=False)
     admin.post(f"/alerts/rules/{rule.pk}", ASKED | {"name": "Slow", "for": "90s"})
@@ -62,17 +62,17 @@ def test_a_rule_for_a_queue_whose_name_ends_in_a_blank_watches_it(admin):
     address = f"/alerts/rules/new?exact=yes&broker_id={broker.pk}&vhost=v&object=orders%20"
     entered = dict(re.findall(r'<input[^>]*name="([a-z]+)"[^>]*value="([^"]*)"', admin.get(address).content.decode()))
     admin.post("/alerts/rules/new", ASKED | {"object": entered["object"]})
-    assert "1 queue matches now" in words(admin.get(f"/alerts/rules/{Rule.objects.get().pk}"))
+    assert "Applies to 1 queue" in words(admin.get(f"/alerts/rules/{Rule.objects.get().pk}"))
 
 
 def test_it_is_tested_on_what_was_stored(shop, admin):
     said = words(admin.get("/alerts/rules/past", ASKED | {"span": "1d"}))
     # It claims nothing of the 23 hours that it has no figures of.
-    assert "It would have fired once in the 1 h of history." in said
+    assert "This rule would have fired once in the last 1 h." in said
     assert "for 10 min" in said
-    assert "pay.in on shop, up to 11 min 40 s" in said
-    assert "It would not have fired" in words(admin.get("/alerts/rules/past", ASKED | {"threshold": "900"}))
-    assert "Nothing matches" in words(admin.get("/alerts/rules/past", ASKED | {"object": "none"}))
+    assert "pay.in on shop, peak 11 min 40 s" in said
+    assert "This rule would not have fired" in words(admin.get("/alerts/rules/past", ASKED | {"threshold": "900"}))
+    assert "No objects match" in words(admin.get("/alerts/rules/past", ASKED | {"object": "none"}))
     below = ASKED | {"measure": "queue.ready", "compare": "below", "threshold": "5", "object": ""}
     assert "still firing" in words(admin.get("/alerts/rules/past", below))
     for measure in ("queue.consumer_state", "node.running", "broker.staleness", "vhost.unroutable_rate"):
@@ -85,18 +85,31 @@ def test_it_is_tested_on_what_was_stored(shop, admin):
 def test_it_says_what_is_wrong_beside_the_field(shop, admin):
     for wrong, sentence in (
         ({"threshold": "many"}, "Enter a number."),
-        ({"threshold": "1,5"}, "Enter a number, with a point for decimals: 1.5."),
-        ({"threshold": "0,500"}, "Enter a number, with a point for decimals: 1.5."),
-        ({"clear": "0,5"}, "Enter a number, with a point for decimals: 1.5."),
-        ({"for": "soon"}, "Write a duration like 90s, 5m, 2h or 7d."),
-        ({"clear": "200"}, "clear must not be higher than above."),
+        ({"threshold": "1,5"}, "Use a period for decimals, such as 1.5."),
+        ({"threshold": "0,500"}, "Use a period for decimals, such as 1.5."),
+        ({"clear": "0,5"}, "Use a period for decimals, such as 1.5."),
+        ({"for": "soon"}, "Enter a duration such as 90s, 5m, 2h or 7d."),
+        ({"clear": "200"}, "(clear) must not be higher"),
         ({"notify": "nobody"}, "There is no channel 'nobody'."),
-        ({"measure": "queue.consumer_state", "compare": "is"}, "Give one of above, below and is."),
+        ({"measure": "queue.consumer_state", "compare": "is"}, "Set exactly one condition"),
     ):
         answer = admin.post("/alerts/rules/new", ASKED | wrong)
         assert answer.status_code == 422, wrong
         assert sentence in words(answer), wrong
     assert not Rule.objects.exists()
+
+
+def test_a_default_name_gets_its_scope_only_to_tell_rules_apart(admin):
+    statuses = [admin.post("/alerts/rules/new", ASKED | {"object": name}).status_code for name in ("a", "a", "b")]
+    assert statuses == [302, 422, 302]
+    assert sorted(rule.name for rule in Rule.objects.all()) == ["Consumer lag above 2 min", "Consumer lag above 2 min (b)"]
+
+
+def test_the_object_type_selects_the_metrics(admin):
+    for kind in ("node", "broker", "vhost", "exchange"):
+        asked = ASKED | {"object_type": kind}
+        answer = admin.get("/alerts/rules/compare", asked, headers={"HX-Trigger-Name": "object_type"})
+        assert set(re.findall(r'<option value="(\w+)\.', answer.text)) == {kind}
 
 
 def test_commas_separate_thousands(shop, admin):
@@ -106,7 +119,7 @@ def test_commas_separate_thousands(shop, admin):
 
 def test_who_reads_rules_may_try_one_and_not_save_it(shop):
     viewer = client_of(make_user("viewer", Role.VIEWER))
-    assert "An administrator of all brokers can save it." in words(viewer.get("/alerts/rules/new"))
+    assert "Saving requires the administrator role" in words(viewer.get("/alerts/rules/new"))
     assert "fired once" in words(viewer.get("/alerts/rules/past", ASKED))
     assert viewer.post("/alerts/rules/new", ASKED).status_code == 403
     assert viewer.post("/alerts/templates", {"template": "1"}).status_code == 403
@@ -126,7 +139,7 @@ def test_a_save_does_not_undo_what_somebody_else_saved_meanwhile(admin):
     for wrong in ({}, {"for": "soon"}):
         refused = admin.post(address, ASKED | opened | {"threshold": "300", "note": "Look here."} | wrong)
         assert refused.status_code == 422
-        assert "anna changed this rule while you edited it" in words(refused)
+        assert "anna changed this rule while you were editing" in words(refused)
         assert "The rule is now “Slow”: consumer lag above 2 min, on queues pay.*; warning;" in words(refused)
         assert "Look here." in words(refused)
         assert 'name="threshold" value="300"' in refused.content.decode()

@@ -44,7 +44,7 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     )
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min on payments.capture"))).to_contain_text(
-        "Quiet"
+        "Normal"
     )
 
     # The page follows without being loaded again.

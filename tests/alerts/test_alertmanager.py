@@ -92,4 +92,4 @@ def test_it_fires_and_resolves_in_alertmanager(alertmanager: str, receiver: Rece
     compose()
     deliver_due(channel.pk)
     wait_until(lambda: told() == {("resolved", "a"), ("resolved", "b")}, 30, "both are over")
-    assert send_test(channel).sentence == f"{alertmanager.removeprefix('http://')} answered 200 OK."
+    assert send_test(channel).sentence == f"{alertmanager.removeprefix('http://')} returned 200 OK."

@@ -82,7 +82,7 @@ def test_each_service_has_a_fixed_host(caught: Caught) -> None:
     for number, (address, host) in enumerate(ADDRESSES.items()):
         caught.clear()
         channel = services.create(f"c{number}", "apprise", {"url": address})
-        assert attempt(channel, MESSAGE, "k").sentence == f"{services.receiver(channel)} took the message."
+        assert attempt(channel, MESSAGE, "k").sentence == f"{services.receiver(channel)} accepted the message."
         assert {urlsplit(url).hostname for url, _ in caught} == {host}
         assert "@everyone" not in str(caught)
 
@@ -100,9 +100,9 @@ def test_each_service_has_a_fixed_host(caught: Caught) -> None:
     ],
 )
 def test_it_takes_no_service_whose_host_somebody_chooses(address: str) -> None:
-    with pytest.raises(FormError, match="This is no address of Slack, Microsoft Teams"):
+    with pytest.raises(FormError, match="Enter a URL for Slack, Microsoft Teams"):
         services.create("c", "apprise", {"url": address})
-    with pytest.raises(FormError, match="This address of Slack is not complete"):
+    with pytest.raises(FormError, match="This Slack URL is incomplete"):
         services.create("c", "apprise", {"url": "https://hooks.slack.com/services/T1"})
 
 
@@ -251,7 +251,7 @@ def test_it_says_why_a_service_took_nothing(caught: Caught) -> None:
     caught.status = 400
     tried = attempt(channel, MESSAGE, "k")
     assert tried.is_refused
-    assert tried.sentence.startswith("Slack did not take the message: ")
+    assert tried.sentence.startswith("Slack did not accept the message: ")
     assert "TIiajkdnlazkcOXrIdevi7FQ" not in tried.sentence
     caught.status = 503
     assert not attempt(channel, MESSAGE, "k").is_refused

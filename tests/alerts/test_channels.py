@@ -53,7 +53,7 @@ def test_a_webhook_gets_everything_signed_under_its_key() -> None:
         secrets = {"header": "Authorization", "header_value": "Bearer hush", "signing_secret": "shared"}
         channel = make_webhook(url=receiver.url, settings=secrets)
         tried = attempt(channel, MESSAGE, KEY)
-    assert (tried.is_delivered, tried.sentence) == (True, f"127.0.0.1:{receiver.port} answered 204 No Content.")
+    assert (tried.is_delivered, tried.sentence) == (True, f"127.0.0.1:{receiver.port} returned 204 No Content.")
     [found] = receiver.requests
     assert found.path == "/alerts?token=hush"
     assert (found.headers["Idempotency-Key"], found.headers["Authorization"]) == (KEY, "Bearer hush")
@@ -88,12 +88,12 @@ def test_a_template_keeps_its_form_whatever_the_names_are() -> None:
 @all_cases(
     ("template", "sentence"),
     [
-        ('{"text": {{title}}}', "This is not JSON in line 1, column 11. Put quotation marks around fields"),
-        ('{"text": "{{queue}}"}', "There is no field {{queue}}. Fields are title, text,"),
-        (f'"{"{{text}}" * 1000}"', "The template makes a body of more than 256 kB."),
-        ("[" * 5000 + "]" * 5000, "This JSON has more than 30 levels."),
-        ("[" * 31 + "]" * 31, "This JSON has more than 30 levels."),
-        ("[1e999]", "The template has a number that JSON can't hold."),
+        ('{"text": {{title}}}', "Invalid JSON at line 1, column 11. Put quotation marks around variables"),
+        ('{"text": "{{queue}}"}', "Unknown variable {{queue}}. Use one of: title, text,"),
+        (f'"{"{{text}}" * 1000}"', "The template produces a payload larger than 256 kB."),
+        ("[" * 5000 + "]" * 5000, "The JSON is nested more than 30 levels deep."),
+        ("[" * 31 + "]" * 31, "The JSON is nested more than 30 levels deep."),
+        ("[1e999]", "The template contains a number that is not valid in JSON."),
     ],
 )
 def test_it_says_what_is_wrong_with_a_template(template: str, sentence: str) -> None:
@@ -107,7 +107,7 @@ def test_it_does_not_wait_for_slow_receivers_nor_read_endless_answers(monkeypatc
     for behaviour, sentence in (
         (bad.never, "accepted the connection but did not finish responding within 0.4 s."),
         (bad.drips_its_head, "accepted the connection but did not finish responding within 0.4 s."),
-        (bad.floods(big, 500), "answered 500 Whatever"),
+        (bad.floods(big, 500), "returned 500 Whatever"),
         (bad.raw(b"HTTP/1.1 200 OK\r\n" + b"X: 1234567\r\n" * 90 + b"X: " + b"y" * 65000 + b"\r\n" * 9), "64 kB"),
         (bad.raw(b"What?\r\n"), "is not HTTP."),
         (bad.resets, "closed the connection without responding."),
@@ -132,8 +132,8 @@ def test_it_follows_no_redirect() -> None:
         tried = attempt(make_webhook(url=receiver.url), MESSAGE, KEY)
         assert other.requests == []
     assert tried.is_refused
-    where = f"127.0.0.1:{receiver.port} answered 302 Found: it redirects to http://127.0.0.1:{other.port}."
-    assert tried.sentence == f"{where} Enter the address that it leads to."
+    where = f"127.0.0.1:{receiver.port} returned 302 Found: the URL redirects to http://127.0.0.1:{other.port}."
+    assert tried.sentence == f"{where} Enter the final URL instead."
 
 
 @pytest.mark.parametrize("kind", ["webhook", "alertmanager", "email"])
@@ -143,7 +143,7 @@ def test_nothing_goes_to_a_private_network_that_is_not_allowed(kind: str, settin
         given = {**MAIL, "port": receiver.port} if kind == "email" else {"url": receiver.url.partition("?")[0]}
         tried = attempt(services.create("x", kind, given), MESSAGE, KEY)
     assert tried.is_refused
-    assert tried.sentence.startswith("Nothing was sent to 127.0.0.1: 127.0.0.1 is an address of Warren's own machine.")
+    assert tried.sentence.startswith("Nothing was sent to 127.0.0.1: 127.0.0.1 is an address of the machine that runs")
     assert receiver.requests == []
 
 
@@ -154,12 +154,12 @@ def test_mail_arrives_as_plain_text_under_the_same_id_each_time() -> None:
         channel = services.create("mail", "email", {**MAIL, **account, "port": str(box.port)})
         tried = attempt(channel, MESSAGE, KEY)
         assert tried.sentence == (
-            f"127.0.0.1:{box.port} took the message, but not for bob@example.org (550 Who is Bob?)."
+            f"127.0.0.1:{box.port} accepted the message, but not for bob@example.org (550 Who is Bob?)."
         )
         attempt(channel, MESSAGE, KEY)
         services.change(channel, {"password": "wrong"})
         failed = attempt(channel, MESSAGE, KEY)
-        assert failed.sentence.startswith(f"127.0.0.1:{box.port} does not accept user and password: 535")
+        assert failed.sentence.startswith(f"127.0.0.1:{box.port} rejected the username or password: 535")
         assert not failed.is_refused
     first, second = box.mails
     assert first.content == second.content
@@ -189,7 +189,7 @@ def test_an_smtp_server_that_never_ends_its_greeting_is_left(monkeypatch: pytest
     monkeypatch.setattr(outgoing, "TOTAL_S", 3.0)
     with bad.misbehaving(bad.never, hears=b"") as server:
         tried = attempt(services.create("mail", "email", {**MAIL, "port": server.port}), MESSAGE, KEY)
-        assert tried.sentence == f"127.0.0.1:{server.port} did not answer in time."
+        assert tried.sentence == f"127.0.0.1:{server.port} timed out."
 
 
 def test_alertmanager_gets_an_alert_an_object_with_labels_that_stay() -> None:
@@ -229,7 +229,7 @@ def test_settings_are_sealed_and_secrets_never_shown_again() -> None:
     with pytest.raises(FormError) as caught:
         services.change(channel, {"url": "https://other.example.org/"})
     assert caught.value.problems == {
-        "signing_secret": "Enter the signing secret again: the stored one is not sent to another place."
+        "signing_secret": "Enter this value again. Stored secrets are never sent to a new destination."
     }
     services.change(channel, {"url": "https://other.example.org/", "signing_secret": "new"})
 
@@ -237,22 +237,22 @@ def test_settings_are_sealed_and_secrets_never_shown_again() -> None:
 @all_cases(
     ("kind", "given", "problems"),
     [
-        ("webhook", {}, {"url": "Enter it."}),
-        ("webhook", {"url": "ftp://x"}, {"url": "Enter an address that begins with https:// or http://"}),
-        ("webhook", {"url": "http://a:b@x/"}, {"url": "Enter user and password in fields of their own"}),
+        ("webhook", {}, {"url": "This field is required."}),
+        ("webhook", {"url": "ftp://x"}, {"url": "Enter a URL that starts with https:// or http://"}),
+        ("webhook", {"url": "http://a:b@x/"}, {"url": "Remove the username and password from the URL"}),
         (
             "webhook",
             {"url": "http://x/", "header": "A B", "header_value": "x"},
-            {"header": "Enter the name of one header"},
+            {"header": "Enter one header name"},
         ),
-        ("webhook", {"url": "http://x/", "colour": "red"}, {"colour": "A channel of the kind webhook has no such"}),
+        ("webhook", {"url": "http://x/", "colour": "red"}, {"colour": "Unknown setting for webhook channels."}),
         ("email", {**MAIL, "port": "http"}, {"port": "Enter a whole number."}),
         ("email", {**MAIL, "port": 70000}, {"port": "Enter a number up to 65535."}),
         ("email", {**MAIL, "security": "ssl"}, {"security": "Enter one of starttls, tls, none."}),
-        ("email", {**MAIL, "to": "ann"}, {"to": "ann is no e-mail address; enter one as ops@example.org."}),
-        ("email", {**MAIL, "username": "ann"}, {"password": "Enter the user's password."}),
-        ("email", {**MAIL, "ca_pem": "x"}, {"ca_pem": "This is no certificate in PEM form"}),
-        ("alertmanager", {"url": "http://x/?a"}, {"url": "Enter the address without what stands behind the ?."}),
+        ("email", {**MAIL, "to": "ann"}, {"to": "ann is not valid. Enter an email address, such as ops@example.org."}),
+        ("email", {**MAIL, "username": "ann"}, {"password": "Enter the password."}),
+        ("email", {**MAIL, "ca_pem": "x"}, {"ca_pem": "Invalid PEM certificate."}),
+        ("alertmanager", {"url": "http://x/?a"}, {"url": "Remove the query string or fragment"}),
         ("pigeon", {}, {"kind": f"Enter one of {', '.join(KINDS)}."}),
     ],
 )
@@ -277,7 +277,7 @@ def test_a_new_key_opens_channels_too(settings: Any) -> None:
 def test_it_says_when_the_key_of_a_channel_is_lost(settings: Any) -> None:
     channel = make_webhook()
     settings.WARREN_SECRET_KEYS = ["x" * 43 + "="]
-    with pytest.raises(DeliveryError, match="stored under a key that is not in the key list any more"):
+    with pytest.raises(DeliveryError, match="encrypted with a key that is no longer in the key list"):
         services.settings_of(channel)
     assert not attempt(channel, MESSAGE, KEY).is_delivered
     services.change(channel, {"url": "http://127.0.0.1:10/"})

@@ -46,7 +46,7 @@ def test_it_tells_of_many_queues_once_and_of_their_end_once(settings: Any) -> No
     assert message["lines"][0] == "q0 on shop: consumer lag 13 min 14 s, above 2 min for 2 min 10 s (since 19:31 UTC)"
     assert message["lines"][10] == "and 490 more"
     assert (message["note"], len(message["objects"])) == ("See the runbook.", 100)
-    assert message["link"] == "https://warren.example.org/alerts"
+    assert message["link"] == f"https://warren.example.org/brokers/{Broker.objects.get().pk}/problems"
     assert compose(NOW + 20 * SECOND) == 0
 
     # Those that join are told together, and not at once.
@@ -76,7 +76,7 @@ def test_it_says_what_somebody_wants_to_know_at_night_and_leads_to_the_queue(set
     message = message_of(Notification.objects.get().message)
     since = formats.time_of_day(start, dt.UTC, start)
     assert message.lines[0] == (
-        f"orders in shop on shop: consumers stopped, for 1 min (since {since} UTC; 1,234 messages wait, no consumer)"
+        f"orders in shop on shop: no consumers for 1 min (since {since} UTC; 1,234 messages ready)"
     )
     assert message.text.endswith(
         f"Start its consumers.\nhttps://warren.example.org/brokers/{shop.pk}/queue?vhost=shop&name=orders"
@@ -113,8 +113,8 @@ def test_the_end_of_each_is_told_though_others_still_fire() -> None:
     assert [compose(NOW + minute * MINUTE) for minute in (21, 23, 24)] == [0, 1, 0]
     message = message_of(Notification.objects.latest("pk").message)
     assert message.lines[:2] == (
-        "orders on shop: over after 22 min, consumer lag was up to 13 min 14 s",
-        "2 queues still fire.",
+        "orders on shop: resolved after 22 min; peak consumer lag 13 min 14 s",
+        "2 queues are still firing.",
     )
     # A pager keeps the incident of both until the other one is over, too.
     assert incidents_of("pagerduty://key@token", message) == ()
@@ -217,8 +217,8 @@ def test_it_tells_the_end_of_what_is_deleted_with_its_rule_or_broker() -> None:
     rule.delete()
     shop.delete()
     assert [one.message["lines"][0] for one in Notification.objects.filter(kind="resolved")] == [
-        "a on shop: the rule no longer watches it",
-        "c on shop: the broker is no longer watched",
+        "a on shop: no longer covered by the rule",
+        "c on shop: the broker is no longer monitored",
     ]
 
 
@@ -306,7 +306,7 @@ def test_a_broker_that_does_not_answer_is_one_message_and_one_when_it_is_over() 
     assert [one.message["rule"] for one in Notification.objects.order_by("pk")] == ["Elsewhere"]
     Alert.objects.filter(pk=away[0].pk).update(state=AlertPhase.FIRING, fired_ms=NOW + MINUTE, value=60)
     compose(NOW + 2 * MINUTE)
-    assert Notification.objects.last().message["lines"][0] == "shop: no answer for 3 min (since 19:32 UTC)"
+    assert Notification.objects.last().message["lines"][0] == "shop: no response for 3 min (since 19:32 UTC)"
     end_alerts(*away, at_ms=NOW + 9 * MINUTE)
     end_alerts(*queues[1:], at_ms=NOW + 9 * MINUTE)
     compose(NOW + 9 * MINUTE)

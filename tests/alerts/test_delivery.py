@@ -113,7 +113,7 @@ def test_it_waits_longer_after_each_failure_and_keeps_the_key(clock: Clock, rece
     assert one.outcome == Outcome.GIVEN_UP
     assert {found.headers["Idempotency-Key"] for found in receiver.requests} == {one.key}
     assert one.attempts.count() == len(tried_at) == one.tries
-    assert one.attempts.first().error == f"127.0.0.1:{receiver.port} answered 503 Service Unavailable: Starting"
+    assert one.attempts.first().error == f"127.0.0.1:{receiver.port} returned 503 Service Unavailable: Starting"
 
 
 @pytest.mark.django_db
@@ -247,7 +247,7 @@ def test_mail_is_tried_again_for_the_recipients_that_missed_it(clock: Clock, mai
     compose(clock.now)
     assert deliver_by_mail(channel, mailbox) == [("Warning", ["ann@a"])]
     channel.refresh_from_db()
-    assert channel.last_error.endswith("took the message, but not for bob@b (450 Greylisted).")
+    assert channel.last_error.endswith("accepted the message, but not for bob@b (450 Greylisted).")
     clock.now += 10 * SECOND
     assert deliver_by_mail(channel, mailbox) == []
     mailbox.refuse.clear()
@@ -344,10 +344,10 @@ def test_a_channel_that_is_switched_off_sends_nothing_later(clock: Clock, receiv
 def test_a_test_says_what_came_back(receiver: Receiver) -> None:
     channel = make_webhook(url=receiver.url)
     found = send_test(channel)
-    assert (found.is_delivered, found.sentence) == (True, f"127.0.0.1:{receiver.port} answered 204 No Content.")
+    assert (found.is_delivered, found.sentence) == (True, f"127.0.0.1:{receiver.port} returned 204 No Content.")
     assert titles(receiver) == ["Test from Warren"]
     receiver.answer = status(500)
-    assert send_test(channel).sentence == f"127.0.0.1:{receiver.port} answered 500 Internal Server Error."
+    assert send_test(channel).sentence == f"127.0.0.1:{receiver.port} returned 500 Internal Server Error."
     # A person waits for it: it is not tried again.
     assert Notification.objects.last().outcome == Outcome.GIVEN_UP
     assert not due().exists()

@@ -202,7 +202,7 @@ def test_a_rule_without_any_figure_has_no_data() -> None:
     for place in range(3):
         poll(broker, place, ready=[200])
         evaluate(broker.id)
-    for after_ms, said in ((60_000, ["Quiet"] * 3), (1_505_000, ["Quiet", "No data", "No data"])):
+    for after_ms, said in ((60_000, ["Normal"] * 3), (1_505_000, ["Normal", "No data", "No data"])):
         assert [row.word for row in rule_rows(START + after_ms)] == said
 
 

@@ -41,4 +41,4 @@ def test_it_names_a_network_that_is_none(text: str) -> None:
 
 
 def test_it_refuses_what_is_no_address() -> None:
-    assert refusal("example.org") == "example.org is no IP address."
+    assert refusal("example.org") == "example.org is not an IP address."

@@ -39,18 +39,18 @@ def alert(kind: str, measure: str, value: float | None, name: str = "q", vhost: 
             alert("queue", "ready", 12_345, vhost="pay", above=1000),
             "q in pay on shop: ready 12,345 messages, above 1,000 messages for 2 min",
         ),
-        (alert("queue", "consumer_state", 5, states=["stopped"]), "q on shop: consumers stopped, for 2 min"),
+        (alert("queue", "consumer_state", 5, states=["stopped"]), "q on shop: no consumers for 2 min"),
         (alert("queue", "drain_time", 1e300, above=3600), "q on shop: drain time never, above 1 h for 2 min"),
         (
             alert("node", "disk_free", 5e9, "rabbit@a", "", below=2e10, predict_ms=24 * 60 * MINUTE),
-            "rabbit@a on shop: disk free predicted 4.7 GiB in 24 h, below 19 GiB for 2 min",
+            "rabbit@a on shop: disk free predicted to reach 4.7 GiB in 24 h, below 19 GiB for 2 min",
         ),
         (alert("node", "running", 0, "rabbit@a", "", below=1), "rabbit@a on shop: the node is down, for 2 min"),
         (
             alert("node", "disk_alarm", 1, "rabbit@a", "", above=0),
             "rabbit@a on shop: disk alarm, publishers are blocked, for 2 min",
         ),
-        (alert("broker", "staleness", 62, "shop", "", above=60), "shop: no answer for 3 min"),
+        (alert("broker", "staleness", 62, "shop", "", above=60), "shop: no response for 3 min"),
         (
             alert("exchange", "unroutable_rate", 4.2, "", "pay", above=0),
             "the default exchange in pay on shop: unroutable 4.2/s, above 0/s for 2 min",
@@ -64,18 +64,18 @@ def test_it_says_in_a_line_what_fires(found: Alert, line: str) -> None:
 
 def test_it_says_in_a_line_what_is_over() -> None:
     found = alert("queue", "time_lag", 1204, above=120)
-    assert words.end_line(found) == "q on shop: over after 5 min, consumer lag was up to 20 min 4 s"
+    assert words.end_line(found) == "q on shop: resolved after 5 min; peak consumer lag 20 min 4 s"
     found.ended_by = "gone"
     assert words.end_line(found) == "q on shop: deleted"
     found.ended_by = "changed"
-    assert words.end_line(found) == "q on shop: the rule was changed or switched off"
+    assert words.end_line(found) == "q on shop: the rule was changed or disabled"
     # What was predicted never was.
     found = alert("node", "disk_margin", -0.4, "rabbit@a", "", below=1, predict_ms=24 * 60 * MINUTE)
-    assert words.end_line(found) == "rabbit@a on shop: over after 5 min"
+    assert words.end_line(found) == "rabbit@a on shop: resolved after 5 min"
 
 
 def test_a_rule_on_silence_says_after_how_long_it_fires() -> None:
-    assert fires_when(Rule(kind="broker", measure="staleness", above=60, for_ms=MINUTE)) == "no answer for 2 min"
+    assert fires_when(Rule(kind="broker", measure="staleness", above=60, for_ms=MINUTE)) == "no response for 2 min"
 
 
 @all_cases("kind", list(Kind))

@@ -42,8 +42,8 @@ def test_the_slowest_node_counts_and_one_that_fails_is_a_failure():
 @pytest.mark.parametrize(
     ("failed", "figures", "said"),
     [
-        ("", {"probe_failed": 0, "probe_time": 0.0031}, "messages pass in 3 ms"),
-        ("confirm", {"probe_failed": 1}, "stops at confirm"),
+        ("", {"probe_failed": 0, "probe_time": 0.0031}, "probe passed in 3 ms"),
+        ("confirm", {"probe_failed": 1}, "probe failed at confirm"),
     ],
 )
 def test_the_fleet_says_whether_messages_pass(client: Client, failed, figures, said):

@@ -95,7 +95,7 @@ def test_a_consumer_says_that_its_queue_was_deleted(start: Start, amqp: pika.Blo
     assert consumer.poll(60)
     channel.queue_delete("load")
     total, _ = count_until(consumer, lambda total: total.error)
-    assert total.error.startswith("The broker cancelled a consumer")
+    assert total.error.startswith("The broker canceled a consumer")
 
 
 def test_a_client_says_why_it_cannot_begin(start: Start) -> None:

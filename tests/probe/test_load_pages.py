@@ -10,6 +10,7 @@ from django.core.management import CommandError, call_command
 from brokers.jobs.models import Job
 from brokers.jobs.worker import Worker
 from brokers.probe.load import runs
+from brokers.probe.load.job import summarize
 from brokers.probe.load.settings import Load
 from brokers.probe.load.tally import Tally, buckets
 from brokers.registry.models import Broker
@@ -39,14 +40,30 @@ def ended(broker, **settings):
 def test_production_is_refused_until_its_name_is_typed(client, shop):
     Broker.objects.update(production=True)
     path, api = f"/brokers/{shop.pk}/probe/load/new?{FORM}", api_of(make_user("bot", Role.ADMINISTRATOR))
-    assert "at 20 a second in all for 5 s" in client.get(path).text
+    assert "at a total of 20/s for 5 s" in client.get(path).text
     assert client.post(path, {"typed": "shoe"}).status_code == 409
     assert api.status(f"/brokers/{shop.pk}/load-tests", "POST", {"rate": 1}) == 409
     with pytest.raises(CommandError, match="--production"):
         call_command("load", "shop")
     assert AuditEntry.objects.filter(action="load.run", outcome="refused").count() == 3
     assert not Job.objects.exists()
-    assert "waits for a worker" in client.post(path, {"typed": "shop"}, follow=True).text
+    assert "Waiting for a worker" in client.post(path, {"typed": "shop"}, follow=True).text
+
+
+def test_runs_are_numbered_per_broker_and_keep_their_number(client, shop):
+    ended(make_broker("other"))
+    first, second = ended(shop), ended(shop, label="tuned")
+    assert "Load test 1" in client.get(f"/brokers/{shop.pk}/probe/load/{first}").text
+    Job.objects.filter(pk=first).delete()
+    assert "Load test 2: tuned" in client.get(f"/brokers/{shop.pk}/probe/load/{second}").text
+
+
+def test_the_summary_accounts_for_every_message():
+    tally = Tally(sent=1000, nacked=3, deliveries=Counter({1: 985}))
+    assert summarize(tally, Load(window=10)) == (
+        "Sent 1,000 messages and received 985. The broker rejected 3. 12 were still in flight when the test ended."
+    )
+    assert "rejected by the full queue" in summarize(Tally(sent=2_000_000), Load(consumers=0))
 
 
 def test_settings_are_bounded(client, shop):
@@ -67,7 +84,7 @@ def test_one_runs_at_a_time_and_a_killed_one_makes_room(client, shop):
 
 @pytest.mark.django_db(transaction=True)
 def test_it_is_neither_resumed_nor_started_late(shop):
-    for change, sentence in (({"state": "running"}, "never resumed"), ({"created_ms": 1}, "nothing was sent")):
+    for change, sentence in (({"state": "running"}, "not resumed"), ({"created_ms": 1}, "nothing was sent")):
         jobs, worker = Job.objects.filter(pk=runs.queue(shop, Load(), "root").pk), Worker()
         jobs.update(**change)
         worker.look()

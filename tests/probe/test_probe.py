@@ -72,7 +72,7 @@ def test_the_page_probes_and_shows_each_step(any_broker, vhost):
     append_snapshot(row, {Kind.VHOST: [Seen("", vhost, {"ready": 0}, VhostDetail())]})
     client, address = Client(), f"/brokers/{row.pk}/probe"
     client.force_login(make_user("root", Role.ADMINISTRATOR))
-    assert "Nothing was probed" in words(client.get(address))
+    assert "No probes in the last" in words(client.get(address))
     assert client.post(address, {"act": "now", "vhost": vhost, "queue_type": "classic"}).status_code == 302
     said = words(client.get(address))
     assert "Passed" in said

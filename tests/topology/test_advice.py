@@ -50,7 +50,7 @@ def test_it_names_what_has_no_effect_and_what_never_ends() -> None:
         (Advice.IDLE_ARGUMENT, "old", "x-max-retries"),
         (Advice.IDLE_POLICY, "old", "second"),
     ]
-    assert note(found[1]).title == "The retry of work has no end"
+    assert note(found[1]).title == "work retries messages indefinitely"
     assert all(note(one).reason.endswith(".") for one in found)
 
 

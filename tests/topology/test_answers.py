@@ -36,8 +36,8 @@ def test_page_api_and_command_say_where_a_message_goes(shop: Broker, vhost: str)
     client = Client()
     client.force_login(person)
     page = client.get(f"/brokers/{shop.pk}/topology?{asked}&queue=work").content.decode()
-    assert "It reaches 1 queue." in page
-    assert "its dead-letter exchange gone does not exist" in page
+    assert "Routed to 1 queue." in page
+    assert "the dead-letter exchange gone does not exist" in page
     told = api_of(person).get(f"/brokers/{shop.pk}/route?{asked}")
     assert told["queues"] == ["work"]
     assert [(one["queue"], one["end"]) for one in told["deaths"]] == [("work", "no_exchange")]
@@ -52,7 +52,7 @@ def test_nowhere_is_named_with_the_nearest_binding(shop: Broker, vhost: str) -> 
     client = Client()
     client.force_login(make_user("viewer", Role.VIEWER))
     page = client.get(f"/brokers/{shop.pk}/topology?{urlencode({'vhost': vhost, 'exchange': 'orders', 'key': 'oder'})}")
-    assert "It reaches no queue." in page.content.decode()
+    assert "Not routed to any queue." in page.content.decode()
     assert "The first word is oder, not order." in page.content.decode()
     with pytest.raises(SystemExit):
         call_command("route", "shop", vhost, "orders", "oder", stdout=StringIO())

@@ -60,8 +60,8 @@ def test_it_follows_a_message_to_its_end() -> None:
         ("orders", "order.eu.payed", {}, "work", "The third word is payed, not paid."),
         ("orders", "order.eu", {"region": "us"}, "lost", "The header region is us, not eu."),
         ("orders", "order", {}, "regions", "The key has 1 word, and the pattern needs 2 or more."),
-        ("dlx", "Order.eu.paid", {}, "dead", "The message's key is Order.eu.paid."),
-        ("", "deadd", {}, "dead", "The message's key is deadd."),
+        ("dlx", "Order.eu.paid", {}, "dead", "The routing key is Order.eu.paid."),
+        ("", "deadd", {}, "dead", "The routing key is deadd."),
     ],
 )
 def test_it_names_the_binding_that_a_message_missed_by_least(

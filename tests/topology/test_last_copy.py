@@ -37,4 +37,4 @@ def test_only_a_large_picture_is_old_and_says_so(any_broker, vhost, monkeypatch,
     page = client.get(address + query, headers=headers)
 
     assert set(page.context["topology"].queues) == ({"old"} if from_copy else {"old", "new"})
-    assert ("Queues and bindings were read 10 min" in page.content.decode()) == from_copy
+    assert ("Queues and bindings were fetched 10 min" in page.content.decode()) == from_copy

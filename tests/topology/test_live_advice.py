@@ -87,7 +87,7 @@ def test_a_careless_client_is_drawn_and_advised_in_its_vhost_only(
         page: Any = browser.get(address, {"vhost": name}).context
         return [shown.title for shown in page["notes"]], sum(box.icon == "conn" for box in page["picture"].boxes)
 
-    titles = ["loses messages and can't notice", "consumes without a prefetch limit"]
+    titles = ["is silently losing messages", "has no prefetch limit"]
     deadline = time.monotonic() + 120
     while (seen := shown(vhost)) != ([f"{broker.username} {title}" for title in titles], 2):
         assert time.monotonic() < deadline, seen

@@ -64,7 +64,7 @@ def test_each_node_has_its_figures_and_leads_to_its_page(shop: Broker, vhost: st
     exchanges = [Seen(vhost, "orders", {"published": 0}, ExchangeDetail(type="topic"))]
     append_snapshot(shop, {Kind.QUEUE: queues, Kind.EXCHANGE: exchanges}, cadence_ms=SELDOM_MS)
     page = topology(shop, vhost)
-    assert {"mails, 0 ready, 2 consumers", "log, stream", "new, no figures yet"} <= page.links.keys()
+    assert {"mails, 0 ready, 2 consumers", "log, stream", "new, waiting for data"} <= page.links.keys()
     assert page.links["stuck, 1,200 ready, stopped"].endswith("name=stuck")
     assert "Leads to 4" in page.follow("orders, topic").text
 
@@ -91,8 +91,8 @@ def test_a_retry_is_one_node_with_what_waits_in_it(shop: Broker, vhost: str, cha
     channel.queue_bind("wait", "later")
     append_snapshot(shop, {Kind.QUEUE: [seen_queue(vhost, "wait", ready=7, consumers=0)]}, cadence_ms=SELDOM_MS)
     page = topology(shop, vhost, exchange="orders", key="order.paid")
-    assert "not consumed within 5 s, it goes to work by orders with the key order.paid." in page.text
-    assert "It has been in work before" in page.text
+    assert "expires after 5 s, it goes to work via orders with the key order.paid." in page.text
+    assert "This is a cycle through work" in page.text
     assert "later, fanout" in page.follow("later, 1 step, 7 waiting").links
 
 
@@ -105,13 +105,13 @@ def test_it_says_what_becomes_of_a_message_that_dies(shop: Broker, vhost: str, c
     declare(channel, "poison", "poison", **limited, dead_letter_exchange="", dead_letter_routing_key="brief")
     declare(channel, "leaky", "leaky", dead_letter_exchange="amq.direct")
     fates = {
-        "log": ["log is a stream: messages stay until its retention removes them."],
+        "log": ["log is a stream, so messages stay until the retention policy removes them."],
         "full": [
-            "or pushed out by newer ones, it goes to dead by the default exchange with the key dead.",
-            "It stays in dead until somebody deals with it.",
+            "or is pushed out by the length limit, it goes to dead via the default exchange with the key dead.",
+            "The message stays in dead until it is consumed or replayed.",
         ],
-        "poison": ["or returned too often, it goes to brief", "brief keeps it for 500 ms at most, and then drops it."],
-        "leaky": ["it is lost: amq.direct with the key leaky leads to no queue."],
+        "poison": ["or exceeds the delivery limit, it goes to brief", "brief drops the message after 500 ms."],
+        "leaky": ["it is lost because amq.direct with the key leaky does not route to any queue."],
     }
     for key, sentences in fates.items():
         text = topology(shop, vhost, exchange="orders", key=key).text
@@ -130,10 +130,24 @@ def test_a_binding_of_a_headers_exchange_is_named_by_its_headers(
         declare(channel, name)
         channel.queue_bind(name, "amq.headers", "", arguments)
     text = topology(shop, vhost, exchange="amq.headers", headers='{"region": "eu", "tier": 1}').text
-    assert "It reaches 2 queues." in text
-    assert "both by all of region=eu, tier=1" in text
-    assert "either by any of region=eu, tier=2" in text
-    assert "not other by region=us" in text
+    assert "Routed to 2 queues." in text
+    assert "both via amq.headers all of region=eu, tier=1" in text
+    assert "either via amq.headers any of region=eu, tier=2" in text
+    assert "Not routed to other via amq.headers region=us" in text
+
+
+def test_a_traced_line_is_labeled_with_the_key_that_matched(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
+    declare(channel, "invoice", "order.*.cancelled")
+    channel.queue_bind("invoice", "orders", "order.*.paid")
+    append_snapshot(shop, {Kind.VHOST: [Seen("", "zz", {"queues": 0}), Seen("", vhost, {"queues": 1})]})
+    # With all vhosts selected, the page shows the largest. Blank fields trace nothing.
+    untraced = topology(shop, "", exchange="", key="")
+    assert "order.*.cancelled +1" in untraced.text
+    assert "outed to" not in untraced.text
+    assert untraced.links["zz"].endswith("vhost=zz")
+    traced = topology(shop, vhost, exchange="orders", key="order.eu.paid").text
+    assert "invoice via orders order.*.paid" in traced
+    assert "order.*.cancelled" not in traced
 
 
 def test_the_api_and_mermaid_have_the_graph(shop: Broker, vhost: str, channel: BlockingChannel) -> None:

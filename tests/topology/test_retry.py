@@ -36,12 +36,12 @@ def shop(queue: Queue, version: str = "4.3.6", policy: dict[str, Any] | None = N
 @all_cases(
     ("queue", "version", "reason"),
     [
-        (Queue(name="work", arguments={"x-message-ttl": 9}), "3.13.7", "needs RabbitMQ 4.0"),
+        (Queue(name="work", arguments={"x-message-ttl": 9}), "3.13.7", "require RabbitMQ 4.0"),
         (Queue(name="work", arguments={"x-overflow": "reject-publish"}), "4.3.6", "when it is full"),
         (Queue(name="work", type="stream"), "4.3.6", "is a stream"),
-        (Queue(name="work", auto_delete=True), "4.3.6", "deleted with its consumers"),
+        (Queue(name="work", auto_delete=True), "4.3.6", "exclusive or auto-delete"),
         (Queue(name="work", arguments={"x-dead-letter-exchange": "dlx"}), "4.3.6", "x-dead-letter-exchange"),
-        (Queue(name="work", type="quorum", arguments={"x-delivery-limit": 2}), "4.3.6", "delivery limit above 2"),
+        (Queue(name="work", type="quorum", arguments={"x-delivery-limit": 2}), "4.3.6", "limit above 2"),
     ],
 )
 def test_it_refuses_what_would_lose_messages(queue: Queue, version: str, reason: str) -> None:
@@ -88,10 +88,10 @@ def test_a_federated_queue_gets_no_test_message() -> None:
 @all_cases(
     ("kind", "version", "waits", "reason"),
     [
-        ("classic", "4.3.6", [5], "needs a quorum queue"),
-        ("quorum", "4.2.0", [5], "needs a quorum queue"),
-        ("quorum", "4.3.6", [5, 30], "grows by the first"),
-        ("quorum", "4.3.6", [5, 2], "grows by the first"),
+        ("classic", "4.3.6", [5], "requires a quorum queue"),
+        ("quorum", "4.2.0", [5], "requires a quorum queue"),
+        ("quorum", "4.3.6", [5, 30], "grow linearly"),
+        ("quorum", "4.3.6", [5, 2], "grow linearly"),
     ],
 )
 def test_it_refuses_a_delayed_retry_that_rabbitmq_lacks(kind: str, version: str, waits: list[int], reason: str) -> None:
@@ -110,7 +110,7 @@ def test_a_test_message_walks_a_copy_and_leaves_nothing(broker: TestBroker, vhos
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     for way in ("queues", "delayed") if broker.release >= (4, 3) else ("queues",):
         page = client.post(address, {**fields, "way": way})
-        assert "went as planned" in page.content.decode(), (page.context["problem"], page.context["trial"])
+        assert "Test passed" in page.content.decode(), (page.context["problem"], page.context["trial"])
     for kind in ("queues", "exchanges", "policies"):
         assert not [left for left in broker.api("GET", f"{kind}/{vhost}") if ".test-" in left["name"]]
     assert AuditEntry.objects.filter(action="retry.test", outcome="done").exists()
@@ -194,7 +194,7 @@ def test_a_message_that_fails_is_tried_again_and_then_rests_once(
         time.sleep(0.05)
     assert _drained(channel, "work.dlq") == ["expired"]
     undone = undo(by_command(), row, made.entry_id, UNCHECKED)
-    assert ("work.dlq stays" if delayed else "work.retry stay") in undone.sentence
+    assert ("work.dlq is kept" if delayed else "work.retry… are kept") in undone.sentence
     assert "rejected messages are dropped from now on" in undone.sentence
     assert broker.api("GET", f"policies/{vhost}") == []
 

@@ -94,7 +94,9 @@ def line(alert: Alert, now_ms: int) -> str:
     lasts = f"for {formats.duration(lasted_s)}"
     measured = f"{where(alert)}: {finding(rule, alert.value)}"
     compared = condition(rule)
-    return f"{measured}, {compared} {lasts}" if compared else f"{measured} {lasts}"
+    if rule.states:
+        return f"{measured} {lasts}"
+    return f"{measured}, {compared} {lasts}" if compared else f"{measured}, {lasts}"
 
 
 def end_line(alert: Alert) -> str:
