@@ -238,7 +238,7 @@ def alerts() -> str:
     lines += [
         f"- {alert['severity']}: {alert['rule']}. {alert['says']} Since {alert['fired_at']}." for alert in body["items"]
     ]
-    return as_data([*lines, asker.link(reverse("pages:alerts"))])
+    return as_data([*lines, asker.link(reverse("pages:problems"))])
 
 
 def route(broker: str, vhost: str, exchange: str, key: str = "", headers: dict[str, Any] | None = None) -> str:

@@ -10,6 +10,7 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
+from django.views.generic import RedirectView
 
 from brokers import leases
 from brokers.alerts import silences
@@ -152,6 +153,7 @@ def enable_templates(request: HttpRequest) -> HttpResponse:
 
 
 urlpatterns: list[URLPattern] = [
+    path("alerts", RedirectView.as_view(pattern_name="pages:problems"), name="alerts"),
     path("alerts/rules", rules_page, name="alert_rules"),
     path("alerts/silences", silences_page, name="alert_silences"),
     path("alerts/history", history_page, name="alert_history"),

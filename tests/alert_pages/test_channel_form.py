@@ -23,13 +23,13 @@ EMAIL = {
 
 def test_a_secret_is_kept_but_never_rendered(client):
     client.force_login(make_user("mara", Role.ADMINISTRATOR))
-    refused = client.post("/alerts/channels/new?kind=email", EMAIL | {"s-port": "many"})
+    refused = client.post("/settings/notifications/new?kind=email", EMAIL | {"s-port": "many"})
     assert refused.status_code == 422
     assert re.findall(r'class="err" id="f-([\w-]+)-e"', refused.text) == ["s-port"]
     assert "s3cret" not in refused.text
-    assert client.post("/alerts/channels/new?kind=email", EMAIL).status_code == 302
+    assert client.post("/settings/notifications/new?kind=email", EMAIL).status_code == 302
 
-    url = f"/alerts/channels/{Channel.objects.get().pk}"
+    url = f"/settings/notifications/{Channel.objects.get().pk}"
     page = client.get(url).text
     assert "s3cret" not in page
     assert "leave blank to keep it" in page

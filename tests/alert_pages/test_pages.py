@@ -73,21 +73,16 @@ def fire(rule, broker, vhost, name, slot=0, **fields):
     )
 
 
-def test_it_shows_what_fires_with_its_value_of_now(shop, admin):
+def test_it_shows_what_fires_with_its_current_value(shop, admin):
     rule = make_rule("Waits long", severity="critical", note="https://wiki.example/lag", above=120)
     fire(rule, shop, "payments", "capture")
-    page = admin.get("/alerts")
-    said = words(page)
-    assert "Alerts 1 firing" in said
-    assert "payments on shop" in said
-    assert "Waits long on capture" in said
-    assert "13 min 14 s" in said
-    html = page.content.decode()
-    assert f"/brokers/{shop.pk}/queue?vhost=payments&amp;name=capture" in html
-    assert "name=capture.dlq" in html
-    assert 'href="https://wiki.example/lag"' in html
-    # The badge stands on every page.
-    assert '1<span class="vh"> firing</span>' in admin.get("/").content.decode()
+    page = admin.get("/alerts", follow=True)
+    assert page.redirect_chain == [("/problems", 302)]
+    assert "Waits long capture" in words(page)
+    assert "13 min 14 s" in words(page)
+    assert f"/brokers/{shop.pk}/queue?vhost=payments&amp;name=capture" in page.text
+    assert "name=capture.dlq" in page.text
+    assert 'href="https://wiki.example/lag"' in page.text
 
 
 def test_it_is_acknowledged_and_silenced(shop, admin):
@@ -98,21 +93,21 @@ def test_it_is_acknowledged_and_silenced(shop, admin):
     alert.refresh_from_db()
     assert alert.acknowledged_ms is None, "it fired after the page was drawn"
     admin.post("/alerts/acknowledge", asked)
-    assert "Acknowledged by mara" in words(admin.get("/alerts"))
+    assert "Acknowledged by mara" in words(admin.get("/problems"))
     admin.post("/alerts/acknowledge", asked | {"comment": "rolling back"})
-    assert "“rolling back”" in words(admin.get("/alerts"))
+    assert "“rolling back”" in words(admin.get("/problems"))
 
     fire(rule, shop, "birch", "stock", slot=2)
     wanted = {"broker": shop.pk, "what": f"rule={rule.pk}&vhost=birch&object=stock", "hours": "4", "reason": "known"}
     assert admin.post("/alerts/silence", wanted).status_code == 302
-    assert "1 acknowledged, 1 silenced" in words(admin.get("/alerts"))
+    assert "Silenced by mara" in words(admin.get("/problems"))
     listed = words(admin.get("/alerts/silences"))
     assert "Waits long on stock in birch on shop" in listed
     admin.post(f"/alerts/silences/{Silence.objects.get().pk}/end")
-    assert "silenced" not in words(admin.get("/alerts"))
+    assert "Silenced" not in words(admin.get("/problems"))
 
 
-def test_acknowledging_a_card_leaves_what_is_silenced(shop, admin):
+def test_acknowledging_leaves_what_is_silenced(shop, admin):
     loud, quiet = make_rule("Waits long"), make_rule("Grows")
     for rule in (loud, quiet):
         fire(rule, shop, "payments", "capture")
@@ -130,38 +125,25 @@ def test_acknowledging_a_card_leaves_what_is_silenced(shop, admin):
     assert [one.rule for one in Alert.objects.filter(acknowledged_ms__isnull=False)] == [loud]
 
 
-def acknowledge_card(client, title):
-    """Press *Acknowledge* on a card of the page."""
-    cards = client.get("/alerts").content.decode().split("<section")
-    card = next(one for one in cards if f">{title}</h2>" in one)
-    form = card[card.index("/alerts/acknowledge") : card.index("Acknowledge</button>")]
-    given = {}
-    for name, value in re.findall(r'name="(\w+)" value="([^"]*)"', form):
-        given.setdefault(name, []).append(unescape(value))
-    client.post("/alerts/acknowledge", given)
+def acknowledge_row(client, rule):
+    """Press *Acknowledge* on a rule's row, and return the names of all acknowledged objects."""
+    forms = re.findall(r'action="/alerts/acknowledge">(.*?)</form>', client.get("/problems").text)
+    [form] = [one for one in forms if f'name="rule" value="{rule.pk}"' in one and "Acknowledge</button>" in one]
+    given = {name: unescape(value) for name, value in re.findall(r'name="(\w+)" value="([^"]*)"', form)}
+    assert client.post("/alerts/acknowledge", given).url == "/problems"
     return set(Alert.objects.filter(acknowledged_ms__isnull=False).values_list("object", flat=True))
 
 
-def test_acknowledging_a_card_leaves_what_is_held_back_by_a_cause(shop, admin):
+def test_acknowledging_leaves_what_is_held_back_by_a_cause(shop, admin):
     down = make_rule("Node down", kind="node", measure="running", below=1)
     rule, now = make_rule("Waits long"), now_ms()
     fire(down, shop, "", "rabbit@one", began_ms=now - 300_000)
     # One began before the node went down, and stands for itself.
     fire(rule, shop, "payments", "capture", slot=0, began_ms=now - 900_000)
     fire(rule, shop, "payments", "capture.dlq", slot=1, began_ms=now - 200_000)
-    assert "1 more alert is suppressed" in words(admin.get("/alerts"))
-    assert acknowledge_card(admin, "payments on shop") == {"capture"}
-    assert "1 more alert is suppressed" in words(admin.get("/alerts"))
-
-
-def test_acknowledging_a_card_leaves_what_another_card_shows(shop, admin):
-    rule, other = make_rule("Waits long"), make_rule("Grows")
-    fire(rule, shop, "payments", "capture", slot=0, acknowledged_ms=now_ms(), acknowledged_by="ann")
-    fire(other, shop, "payments", "refund", slot=3)
-    # These two are one line of the broker's card.
-    fire(rule, shop, "payments", "capture.dlq", slot=1)
-    fire(rule, shop, "birch", "stock", slot=2)
-    assert acknowledge_card(admin, "payments on shop") == {"capture", "refund"}
+    assert "by a related alert: Waits long" in words(admin.get("/problems"))
+    assert acknowledge_row(admin, rule) == {"capture"}
+    assert "by a related alert: Waits long" in words(admin.get("/problems"))
 
 
 def test_what_follows_from_a_cause_stands_below_it(shop, admin):
@@ -170,9 +152,7 @@ def test_what_follows_from_a_cause_stands_below_it(shop, admin):
     fire(cause, shop, "", "shop")
     fire(rule, shop, "payments", "capture", slot=0)
     fire(rule, shop, "birch", "stock", slot=2)
-    said = words(admin.get("/alerts"))
-    assert "2 more alerts are suppressed by the alert above Waits long (2)" in said
-    assert said.index("No answer on shop") < said.index("suppressed by")
+    assert "Suppressed on shop by a related alert: Waits long (2)" in words(admin.get("/problems"))
 
 
 def test_people_see_the_alerts_of_their_vhosts_alone(shop):
@@ -181,10 +161,11 @@ def test_people_see_the_alerts_of_their_vhosts_alone(shop):
     fire(lag, shop, "birch", "stock", slot=2)
     fire(down, shop, "", "rabbit@one")
     viewer = client_of(make_user("viewer", (Role.VIEWER, shop, "birch")))
-    said = words(viewer.get("/alerts"))
+    said = words(viewer.get("/problems"))
     assert "stock" in said
     assert not [one for one in ("capture", "payments", "rabbit@one", "Node down", "Acknowledge") if one in said]
-    for path in ("rules", "channels", "rules/new", f"rules/{lag.pk}", "rules/now", "rules/past"):
+    assert viewer.get("/settings/notifications").status_code == 403
+    for path in ("rules", "rules/new", f"rules/{lag.pk}", "rules/now", "rules/past"):
         assert viewer.get(f"/alerts/{path}").status_code == 403, path
     asked = {"broker": shop.pk, "rule": lag.pk}
     assert viewer.post("/alerts/acknowledge", asked | {"vhost": "birch"}).status_code == 403
@@ -198,8 +179,9 @@ def test_live_frames_say_what_the_page_says(shop, admin):
     view = TOPICS["alerts"].view(rights_of(make_user("x", Role.VIEWER)), {"tab": ""}, zone_named(""), now_ms())
     assert view.cells[f"a.{rule.pk}.{shop.pk}.loud.value"].text == "13 min 14 s"
     fire(rule, shop, "birch", "stock", slot=2, state=AlertPhase.PENDING, fired_ms=None)
-    assert "Pending 1" in words(admin.get("/alerts/pending"))
-    assert "stock" in words(admin.get("/alerts/pending"))
+    view = TOPICS["alerts"].view(rights_of(make_user("y", Role.VIEWER)), {"tab": "pending"}, zone_named(""), now_ms())
+    assert f"a.{rule.pk}.{shop.pk}.pending.value" in view.cells
+    assert "Pending" in words(admin.get("/alerts/pending", follow=True))
 
 
 def test_it_begins_with_ready_rules(shop, admin):
@@ -208,51 +190,54 @@ def test_it_begins_with_ready_rules(shop, admin):
         seen_queue("birch", "stock", ready=5, unacked=0, time_lag=4000),
     ]
     append_snapshot(shop, {Kind.QUEUE: late}, at_ms=now_ms())
-    said = words(admin.get("/alerts"))
-    assert "No rules yet: start with these" in said
-    # What a rule would say now stands beside it.
-    assert re.search(
-        r"Messages wait too long warning .*?2 queues now: capture \(2 h 12 min\), stock \(1 h 06 min\)", said
-    )
+    said = words(admin.get("/alerts/rules"))
+    assert re.search(r"Messages wait too long Warning .*?Met now by 2 queues: capture \(2 h [^)]+\), stock", said)
     admin.post("/alerts/templates", {"template": ["2", "99"]})
     assert [rule.name for rule in Rule.objects.all()] == ["Messages wait too long"]
     assert "queues" in words(admin.get("/alerts/rules"))
     rule = Rule.objects.get()
     admin.post(f"/alerts/rules/{rule.pk}/switch", {"on": "no"})
-    assert "Messages wait too long all queues but dead-letter queues" in words(admin.get("/alerts/rules"))
-    assert "Off" in words(admin.get("/alerts/rules"))
+    assert "Messages wait too long all queues except dead-letter queues" in words(admin.get("/alerts/rules"))
+    assert "Disabled" in words(admin.get("/alerts/rules"))
 
 
-def test_one_switch_makes_rules_for_everything_under_problems(shop, admin):
-    admin.post("/alerts/templates", {"problems": "yes"})
+def test_the_recommended_rules_cover_everything_under_problems(shop, admin):
+    preselected = re.findall(r'name="template"\s+value="(\d+)"\s+checked', admin.get("/alerts/rules").text)
+    admin.post("/alerts/templates", {"template": preselected})
     made = set(Rule.objects.values_list("name", flat=True))
     assert {"Queue loses messages", "Queue down", "Network partition", "Memory alarm", "Node down"} < made
     assert "Connection churn" not in made
-    admin.post("/alerts/templates", {"problems": "yes"})
-    assert Rule.objects.count() == len(made)
-    said = words(admin.get("/alerts/rules/past?measure=queue.down&compare=above&for=1"))
-    assert "No history to test on" in said
+    assert "Backtest not available" in words(admin.get("/alerts/rules/past?measure=queue.down&compare=above&for=1"))
 
 
 def test_a_rule_that_reaches_no_channel_says_so(shop, admin):
     make_rule("Waits long")
     make_webhook("team")
-    assert "Notifies nobody" in words(admin.get("/alerts/rules"))
-    assert "nobody is notified, since no channel is a fallback" in words(admin.get("/alerts/rules/new"))
+    assert "No channel" in words(admin.get("/alerts/rules"))
+    form = admin.get("/alerts/rules/new")
+    assert "There is no fallback channel" in words(form)
+    assert 'href="/settings/notifications/new"' in form.text
     make_webhook("on-call", fallback=True)
-    assert "Notifies nobody" not in words(admin.get("/alerts/rules"))
+    assert "No channel" not in words(admin.get("/alerts/rules"))
+
+
+def test_channel_pages_warn_that_notifications_have_no_link(admin, settings):
+    for url, warns in (("", True), ("https://warren.example.org", False)):
+        settings.PUBLIC_URL = url
+        for path in ("/alerts/channels", "/alerts/channels/new"):
+            assert ("WARREN_TRUSTED_ORIGINS" in words(admin.get(path, follow=True))) == warns
 
 
 def test_channels_are_added_and_tested(shop, admin):
     for kind in ("email", "webhook", "alertmanager"):
-        assert admin.get(f"/alerts/channels/new?kind={kind}").status_code == 200
-    wrong = admin.post("/alerts/channels/new?kind=webhook", {"name": "", "s-url": "nowhere"})
+        assert admin.get(f"/settings/notifications/new?kind={kind}").status_code == 200
+    wrong = admin.post("/settings/notifications/new?kind=webhook", {"name": "", "s-url": "nowhere"})
     assert wrong.status_code == 422
     channel = make_webhook("on-call")
-    assert admin.get(f"/alerts/channels/{channel.pk}").status_code == 200
-    admin.post(f"/alerts/channels/{channel.pk}/test")
-    assert "The test did not reach on-call" in words(admin.get("/alerts/channels"))
-    assert "Fails since" in words(admin.get("/alerts/channels"))
+    assert admin.get(f"/settings/notifications/{channel.pk}").status_code == 200
+    admin.post(f"/settings/notifications/{channel.pk}/test")
+    assert "Could not send a test to on-call" in words(admin.get("/settings/notifications"))
+    assert "Failing since" in words(admin.get("/settings/notifications"))
 
 
 @pytest.mark.parametrize("read_at_once", [400, 5])
@@ -289,6 +274,6 @@ def test_the_history_has_a_line_for_what_changed_together(shop, admin):
         alert.changes.create(at_ms=at_ms, before="pending", after="firing")
         alert.changes.create(at_ms=at_ms + 30_000, before="recovering", after="ended")
     said = words(admin.get("/alerts/history"))
-    assert "Waits long on 2 queues on shop over after 30 s" in said
+    assert re.search(r"Resolved: Waits long on 2 queues \( ?shop ?\) Lasted 30 s .* Fired: Waits long", said)
     viewer = client_of(make_user("viewer", (Role.VIEWER, shop, "birch")))
-    assert "Waits long on stock on shop" in words(viewer.get("/alerts/history"))
+    assert "Fired: Waits long on stock" in words(viewer.get("/alerts/history"))

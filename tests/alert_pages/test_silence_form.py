@@ -48,7 +48,7 @@ def test_it_refuses_a_vhost_that_the_broker_does_not_have(admin):
 def test_a_silence_from_an_alert_covers_its_object_alone(admin, name):
     shop, rule = make_broker("shop"), make_rule("Waits long")
     alert = fire(rule, shop, "payments", name)
-    page = admin.get("/alerts").content.decode()
+    page = admin.get("/problems").content.decode()
     what = unescape(re.search(r'name="what" value="([^"]*)" checked', page)[1])
     admin.post("/alerts/silence", {"broker": shop.pk, "what": what, "hours": "1", "reason": "known"})
     silence = Silence.objects.get()

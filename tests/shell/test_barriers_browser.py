@@ -35,7 +35,7 @@ PAGES = (
     "/alerts",
     "/alerts/rules",
     "/alerts/rules/new",
-    "/alerts/channels",
+    "/settings/notifications",
     "/access",
     "/access?operation=queue.purge&name=dead",
     "/find?q=dead",

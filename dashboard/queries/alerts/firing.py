@@ -1,4 +1,4 @@
-"""What fires, as the page of alerts shows it: a card a place, and in it what each rule found there."""
+"""Open alerts for display: one card per vhost or broker, with one row per rule."""
 
 from __future__ import annotations
 
@@ -104,12 +104,6 @@ class Card:
     may_operate: bool
 
     @property
-    def title(self) -> str:
-        """Name the place: `payments on shop-prod`."""
-        name = formats.isolated(self.broker.name)
-        return name if self.vhost is None else f"{formats.isolated(visible(self.vhost))} on {name}"
-
-    @property
     def key(self) -> str:
         """What tells it from the page's other cards; it can be an id in the page."""
         return f"{self.broker.pk}" if self.vhost is None else f"{self.broker.pk}-{shape_of(self.vhost)}"
@@ -120,17 +114,14 @@ class Card:
         return any(row.standing is Standing.LOUD for row in self.rows)
 
     @property
-    def is_acknowledged(self) -> bool:
-        """Somebody looks after something in it."""
-        return any(row.standing is Standing.ACKNOWLEDGED for row in self.rows)
-
-    @property
     def scope(self) -> str:
         """The whole card, as the field `what` of a silence has it; empty where that would be the whole broker."""
         return "" if self.vhost is None else urlencode({"vhost": self.vhost})
 
 
-def cards(rights: Rights, judged: Sequence[OpenAlert], zone: dt.tzinfo, now_ms: int) -> tuple[tuple[Card, ...], Cells]:
+def cards(
+    rights: Rights, judged: Sequence[OpenAlert], zone: dt.tzinfo, now_ms: int, *, sparklines: bool = False
+) -> tuple[tuple[Card, ...], Cells]:
     """Return the cards of what fires, the gravest first, and their live cells."""
     groups: dict[tuple[int, int, Standing], list[OpenAlert]] = {}
     held_back: dict[int, list[Alert]] = {}
@@ -148,7 +139,7 @@ def cards(rights: Rights, judged: Sequence[OpenAlert], zone: dt.tzinfo, now_ms: 
         broker_id = group[0].alert.broker_id
         snapshot = snapshots[broker_id]
         row, alerts = _row(group, snapshot, letters[broker_id], zone, now_ms)
-        cells |= _cells(row, alerts, snapshot, draws=place < _DRAWN)
+        cells |= _cells(row, alerts, snapshot, draws=sparklines and place < _DRAWN)
         vhost = next(iter(row.vhosts)) if len(row.vhosts) == 1 and "" not in row.vhosts else None
         places.setdefault((broker_id, vhost), []).append(row)
     unsorted = []

@@ -20,6 +20,6 @@ def alerts_view(rights: Rights, zone: dt.tzinfo, now_ms: int, *, pending: bool) 
         alerts = [OpenAlert(alert, Standing.PENDING) for alert in read(rows, brokers) if sees(rights, alert)]
     else:
         alerts = firing(rights, brokers, now_ms)
-    places, cells = cards(rights, alerts, zone, now_ms)
+    places, cells = cards(rights, alerts, zone, now_ms, sparklines=True)
     texts = [(card.key, card.held, [(row.several, row.says) for row in card.rows]) for card in places]
     return View(cells=cells, shape=shape_of(texts, sorted(cells)))

@@ -53,11 +53,6 @@ def firing_count(rights: Rights, broker_ids: Iterable[int]) -> int:
     return _count(rights, broker_ids, FIRING)
 
 
-def pending_count(rights: Rights, broker_ids: Iterable[int]) -> int:
-    """Count what may fire soon, as `firing_count` does."""
-    return _count(rights, broker_ids, (AlertPhase.PENDING,))
-
-
 def _count(rights: Rights, broker_ids: Iterable[int], states: Iterable[AlertPhase]) -> int:
     ids = [broker_id for broker_id in broker_ids if rights.sees_broker(broker_id)]
     if not ids:
