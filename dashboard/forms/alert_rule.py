@@ -56,9 +56,7 @@ class RuleForm(Form):
     clear = fields.Text(example="the threshold", attrs=_DECIMAL)
     severity = fields.OpenChoice(choices=AlertSeverity.choices, widget=forms.RadioSelect({"class": "vh"}))
     notify = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
-    note = fields.Text(
-        "Instructions or runbook URL", rows=2, mono=False, attrs={"maxlength": 4000, **fields.PROSE}
-    )
+    note = fields.Text("Instructions or runbook URL", rows=2, mono=False, attrs={"maxlength": 4000, **fields.PROSE})
 
     def __init__(self, data: QueryDict | None = None, stored: Rule | None = None) -> None:
         self.stored = stored
@@ -78,9 +76,7 @@ class RuleForm(Form):
         self.fields |= {
             "measure": fields.OpenChoice("Metric", choices=choices(self.kind, self.measure), attrs=_MEASURE_ATTRS),
             "compare": fields.OpenChoice(choices=sides, attrs={"class": "grow"}),
-            "predict": fields.OpenChoice(
-                choices=_PREDICT | {predict: _PREDICT.get(predict, f"Forecast in {predict}")}
-            ),
+            "predict": fields.OpenChoice(choices=_PREDICT | {predict: _PREDICT.get(predict, f"Forecast in {predict}")}),
             "is": forms.Field(required=False, widget=forms.CheckboxSelectMultiple(choices=list(_STATES.items()))),
             "for": fields.Text(attrs=_DECIMAL),
         }
@@ -133,9 +129,7 @@ class RuleForm(Form):
                     return exact
         text = fields.without_separators(self.cleaned_data[name].removesuffix(self.scale.suffix).strip())
         if not _is_number(text):
-            raise forms.ValidationError(
-                "Use a period for decimals, such as 1.5." if "," in text else "Enter a number."
-            )
+            raise forms.ValidationError("Use a period for decimals, such as 1.5." if "," in text else "Enter a number.")
         return float(text) / self.scale.factor
 
     def _is_unchanged(self, name: str) -> bool:

@@ -24,7 +24,7 @@ _WORDS = {
         "warning",
         "{name} is silently losing messages",
         (
-            "This client publishes without confirms, and RabbitMQ dropped {figure} of its messages as unroutable. "
+            "This client publishes without confirms, and RabbitMQ dropped {count} of its messages as unroutable. "
             "Use publisher confirms and the mandatory flag, or set an alternate exchange."
         ),
     ),
@@ -32,7 +32,7 @@ _WORDS = {
         "warning",
         "{name} has no prefetch limit",
         (
-            "One of its channels has {figure} unacked messages, which use memory and are unavailable to other "
+            "One of its channels has {count} unacked messages, which use memory and are unavailable to other "
             "consumers. Set a prefetch count such as 100 in the client (basic.qos)."
         ),
     ),
@@ -40,7 +40,7 @@ _WORDS = {
         "warning",
         "{queue} can grow without a limit",
         (
-            "The queue has {figure} messages and no consumers, length limit or TTL. If the disk fills up, RabbitMQ "
+            "The queue has {count} messages and no consumers, length limit or TTL. If the disk fills up, RabbitMQ "
             "blocks all publishers. With a length limit and reject-publish, only this queue rejects new messages."
         ),
     ),
@@ -48,20 +48,20 @@ _WORDS = {
         "warning",
         "Clients are opening a connection per message",
         (
-            "In the last 5 minutes, clients opened about {figure} connections per second and published about as many "
+            "In the last 5 minutes, clients opened about {count} connections per second and published about as many "
             "messages. Opening a connection is expensive, so reuse connections."
         ),
     ),
     Advice.EVAPORATES: (
         "notice",
         "Dead letters in {queue} will expire",
-        "{fault} The queue has {figure} messages. Replay them before they expire, or remove the TTL.",
+        "{fault} The queue has {count} messages. Replay them before they expire, or remove the TTL.",
     ),
     Advice.UNREPLICATED: (
         "notice",
         "{queue} is not replicated",
         (
-            "This classic queue has {figure} messages, which are unavailable while its node is down. Consider "
+            "This classic queue has {count} messages, which are unavailable while its node is down. Consider "
             "migrating to a quorum queue."
         ),
     ),
@@ -106,7 +106,7 @@ def note(advised: AdviceItem, links: tuple[tuple[str, str], ...] = ()) -> Note:
     values = {
         "name": advised.name,
         "says": advised.says,
-        "figure": formats.count(advised.figure),
+        "count": formats.count(advised.figure),
         "fault": of_queue(advised.fault, "") if advised.fault else "",
         "queue": queues[0],
         "others": names(queues[1:] or queues),

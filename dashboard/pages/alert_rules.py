@@ -73,7 +73,7 @@ def _as_patterns(query: QueryDict) -> QueryDict:
 def _save(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpResponse:
     if rule is not None and _changed_meanwhile(request, form, rule):
         problem = (
-            f"{rule.changed_by or 'Another user'} changed this rule while you were editing. Your changes were not saved.  "
+            f"{rule.changed_by or 'Another user'} changed this rule while you were editing, so nothing was saved. "
             f"The rule is now {in_full(rule)}. Save again to overwrite it with your version."
         )
         return _show(request, form, rule, status=422, problem=problem)

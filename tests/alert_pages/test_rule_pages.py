@@ -102,7 +102,10 @@ def test_it_says_what_is_wrong_beside_the_field(shop, admin):
 def test_a_default_name_gets_its_scope_only_to_tell_rules_apart(admin):
     statuses = [admin.post("/alerts/rules/new", ASKED | {"object": name}).status_code for name in ("a", "a", "b")]
     assert statuses == [302, 422, 302]
-    assert sorted(rule.name for rule in Rule.objects.all()) == ["Consumer lag above 2 min", "Consumer lag above 2 min (b)"]
+    assert sorted(rule.name for rule in Rule.objects.all()) == [
+        "Consumer lag above 2 min",
+        "Consumer lag above 2 min (b)",
+    ]
 
 
 def test_the_object_type_selects_the_metrics(admin):

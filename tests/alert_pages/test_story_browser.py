@@ -42,9 +42,7 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
         "consumer lag above 2 min, on queues payments.capture in payments"
     )
     page.get_by_role("button", name="Save").click()
-    expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min"))).to_contain_text(
-        "Normal"
-    )
+    expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min"))).to_contain_text("Normal")
 
     # The page updates without a reload.
     page.goto(f"{server.url}/problems")

@@ -98,7 +98,7 @@ def test_built_in_rules_fire_on_a_real_cluster(
     post("channels", {"name": "on-call", "kind": "webhook", "settings": {"url": receiver.url}, "fallback": True})
     for name in MADE:
         post("rules", RULES[name])
-    
+
     def told(status: str) -> set[str]:
         return {one.json["rule"] for one in receiver.requests if one.json["status"] == status}
 

@@ -75,9 +75,7 @@ def test_it_refuses_a_silence_for_a_vhost_that_the_broker_does_not_have() -> Non
         for vhost in ("shop", "new"):
             sent(operator, "POST", "/alerts/silences", {**wanted, "vhost": vhost}, 201)
         refused = sent(operator, "POST", "/alerts/silences", {**wanted, "vhost": "shpo"}, 422)
-    assert refused["errors"] == {
-        "vhost": "prod has no vhost “shpo”. Enter an exact name, not a pattern."
-    }
+    assert refused["errors"] == {"vhost": "prod has no vhost “shpo”. Enter an exact name, not a pattern."}
     assert operator.get("/alerts/silences")["total"] == 3
 
 
