@@ -247,7 +247,7 @@ def test_settings_are_sealed_and_secrets_never_shown_again() -> None:
         ),
         ("webhook", {"url": "http://x/", "colour": "red"}, {"colour": "Unknown setting for webhook channels."}),
         ("email", {**MAIL, "port": "http"}, {"port": "Enter a whole number."}),
-        ("email", {**MAIL, "port": 70000}, {"port": "Enter a number up to 65535."}),
+        ("email", {**MAIL, "port": 70000}, {"port": "Enter a number of at most 65535."}),
         ("email", {**MAIL, "security": "ssl"}, {"security": "Enter one of starttls, tls, none."}),
         ("email", {**MAIL, "to": "ann"}, {"to": "ann is not valid. Enter an email address, such as ops@example.org."}),
         ("email", {**MAIL, "username": "ann"}, {"password": "Enter the password."}),

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from brokers.health.judge import level
 from brokers.health.nodes import NodeFigures, uneven_leaders
-from brokers.topology.live_advice import _OLDEST_SUPPORTED
+from brokers.topology.live_advice import OLDEST_SUPPORTED
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.queries.figures import cell_of
@@ -132,7 +132,7 @@ def _versions(nodes: Sequence[NodeFigures]) -> HealthLine:
     erlang = sorted({node.erlang_version for node in nodes if node.erlang_version})
     if not versions:
         return HealthLine("unknown", "Version unknown", "The management API does not report the version.")
-    if (3,) <= tuple(int(part) for part in versions[0].split(".")[:2] if part.isdigit()) < _OLDEST_SUPPORTED:
+    if (3,) <= tuple(int(part) for part in versions[0].split(".")[:2] if part.isdigit()) < OLDEST_SUPPORTED:
         return HealthLine("warning", f"RabbitMQ {versions[0]}", "This release series is out of community support.")
     return HealthLine("ok", f"RabbitMQ {versions[0]}", f"Erlang {', '.join(erlang)}." if erlang else "")
 
