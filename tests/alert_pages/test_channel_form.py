@@ -36,7 +36,7 @@ def test_a_secret_is_kept_but_never_rendered(client):
     assert 'value="ann@example.org, bob@example.org"' in page
     assert client.post(url, EMAIL | {"s-password": "", "least": "critical"}).status_code == 302
     moved = client.post(url, EMAIL | {"s-password": "", "s-host": "other.example.org"})
-    assert "Enter the password again" in moved.text
+    assert "Enter this value again" in moved.text
 
     channel = Channel.objects.get()
     assert (channel.least, channel.enabled, channel.fallback) == ("critical", True, False)
