@@ -55,7 +55,7 @@ def test_it_refuses_if_a_policy_would_limit_the_new_queues(key: str) -> None:
     as_operator = replace(topology, policies={}, operator_policies=tuple(topology.policies.values()))
     for limited in (topology, as_operator):
         for delayed in (False, True):
-            with pytest.raises(RetryRefusedError, match=f"policy p would apply .* its {key}\\."):
+            with pytest.raises(RetryRefusedError, match=f"Policy p would apply .* sets {key}\\."):
                 plan_retry(limited, "", "work", [100], "work.dlq", delayed=delayed)
 
 
