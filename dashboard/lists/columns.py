@@ -30,12 +30,13 @@ class Tag:
 
 @dataclass(frozen=True, slots=True)
 class Plain:
-    """A cell that only a redrawn row changes: a text, which may lead somewhere, or tags. `sub` stands under it."""
+    """A cell that is not live: a text, a link, or tags. `sub` is a second line. `production` adds that mark."""
 
     text: str = ""
     url: str = ""
     tags: tuple[Tag, ...] = ()
     sub: str = ""
+    production: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -17,7 +17,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, Plain, Tag
-from dashboard.lists.listing import BrokerLine, Listing, Row
+from dashboard.lists.listing import BrokerLine, Listing, Row, broker_column
 from dashboard.lists.query import LONGEST, Chip, ListQuery, flag, text
 from dashboard.lists.selection import Selection, in_order, ranks_of
 from dashboard.queries.exchange.delayed import DELAYED_TYPE, ONE_NODE_ONLY, format_delayed, is_single_node
@@ -75,18 +75,17 @@ Lines = list[ExchangeLine]
 class ExchangesQuery(ListQuery):
     """Which exchanges, in what order."""
 
-    name: str = text("Part of an exchange's name, whatever its case.", "Any name", longest=LONGEST)
-    vhost: str = text("The whole name of a vhost.", "All vhosts")
-    type: str = text("direct, fanout, topic, headers, or a type that a plugin adds.", "All types")
+    name: str = text("Part of the exchange name, case-insensitive.", "Any name", longest=LONGEST)
+    type: str = text("direct, fanout, topic, headers, or a plugin's exchange type.", "All types")
     own: bool = flag(
-        "Only exchanges that somebody declared, without those that every vhost has.",
-        "With RabbitMQ’s own",
-        Chip(True, "Declared", "Without those that every vhost has"),
+        "Exclude the built-in `amq.*` exchanges.",
+        "Include built-in exchanges",
+        Chip(True, "Declared", "Hide the built-in amq.* exchanges"),
     )
     lost: bool = flag(
-        "Only exchanges with messages that reach no queue.",
-        "With or without unroutable messages",
-        Chip(True, "Unroutable", "Some messages reach no queue.", "warning", "warning"),
+        "Only exchanges with unroutable messages.",
+        "Not only unroutable",
+        Chip(True, "Unroutable", "Some messages are not routed to any queue.", "warning", "warning"),
     )
     sort: str = "name"
 
@@ -126,11 +125,11 @@ def _delayed(line: ExchangeLine) -> Cell:
 def _features(line: ExchangeLine) -> Plain:
     tags = []
     if line.detail.durable is False:
-        tags.append(Tag("transient", "It is gone after a restart."))
+        tags.append(Tag("transient", "Deleted when the broker restarts."))
     if line.detail.auto_delete:
-        tags.append(Tag("auto-delete", "It is deleted with its last binding."))
+        tags.append(Tag("auto-delete", "Deleted when its last binding is removed."))
     if line.detail.internal:
-        tags.append(Tag("internal", "Clients can’t publish to it."))
+        tags.append(Tag("internal", "Clients can’t publish to this exchange."))
     if "alternate-exchange" in line.detail.arguments:
         tags.append(Tag("alternate", f"Unroutable messages go to {line.detail.arguments['alternate-exchange']}."))
     return Plain(tags=tuple(tags))
@@ -140,7 +139,7 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
     Column(
         key="name",
         head="Exchange",
-        says="Its name. RabbitMQ’s own exchanges are sorted last",
+        says="Exchange name. Built-in exchanges are sorted last",
         order=_by_name,
         value=lambda line: line.exchange.name,
     ),
@@ -152,6 +151,7 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
         value=lambda line: line.exchange.vhost,
         css="m0",
     ),
+    broker_column(),
     Column(
         key="type",
         head="Type",
@@ -186,10 +186,10 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
         value=lambda line: line.delayed_complete,
         kind=bool | None,
     ),
-    _rate("publish_rate", "Published", "Messages published to it"),
+    _rate("publish_rate", "Published", "Messages published to the exchange"),
     _rate("confirm_rate", "Confirmed", "Messages that RabbitMQ confirmed to publishers", "m0"),
-    _rate("return_rate", "Returned", "Messages that reached no queue and went back to their publisher", "p2"),
-    _rate("drop_rate", "Dropped", "Messages that reached no queue and were dropped", "m0"),
+    _rate("return_rate", "Returned", "Unroutable messages returned to the publisher", "p2"),
+    _rate("drop_rate", "Dropped", "Unroutable messages that were dropped", "m0"),
 )
 
 
@@ -199,7 +199,7 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
     name = "exchanges"
     path = "exchanges"
     thing, things = "exchange", "exchanges"
-    says = "The exchanges in vhosts that you may see."
+    says = "The exchanges in the vhosts that you have access to."
     api_names = ("ExchangeItem", "ExchangesSort")
     query = ExchangesQuery
     columns = COLUMNS
@@ -272,11 +272,8 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
         return [key for key, has in has_value.items() if not has]
 
     def options(self, rows: Lines) -> Mapping[str, Mapping[str, str]]:
-        """Return the vhosts and types that there are."""
-        return {
-            "vhost": {name: name for name in sorted({line.exchange.vhost for line in rows})},
-            "type": {name: name for name in sorted({line.detail.type or "" for line in rows} - {""})},
-        }
+        """Return the exchange types in use."""
+        return {"type": {name: name for name in sorted({line.detail.type or "" for line in rows} - {""})}}
 
 
 EXCHANGES = Exchanges()

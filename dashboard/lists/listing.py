@@ -82,6 +82,7 @@ class Row:
     """A row as the table draws it. `edge` is the tone of its left edge; `broker` is empty in a list of one broker's.
 
     `under` is the key of the cell that stands under its name on narrow screens, `note` a text that always does.
+    `list_page` adds `broker_mark`, for the tag `broker_label`, and `has_action`: the user may run the `row_operation`.
     """
 
     key: str
@@ -95,6 +96,8 @@ class Row:
     note: str = ""
     tags: tuple[Tag, ...] = ()
     cells: tuple[RowCell, ...] = ()
+    broker_mark: BrokerFacts | None = None
+    has_action: bool = False
 
     @property
     def word(self) -> str:
@@ -141,6 +144,8 @@ class Listing(ABC, Generic[Q, R, L]):
     searches: ClassVar[str] = "Name"
     # Operations (brokers.rabbitmq.operations) that are offered for selected rows. `values_of` tells on what.
     operations: ClassVar[tuple[str, ...]] = ()
+    # One of the `operations`, which also has a button in each row.
+    row_operation: ClassVar[str] = ""
     # Rows are of several kinds, so the buttons say which one they are for.
     mixed: ClassVar[bool] = False
     # The operation that adds one.
@@ -172,6 +177,13 @@ class Listing(ABC, Generic[Q, R, L]):
     def row(self, line: L, *, several: bool) -> Row:
         """Return what the table draws of a row beside its cells; `several`: the list is over several brokers."""
 
+    def total(self, rows: R, vhost: str) -> int:
+        """Count the rows in a vhost, before any filter. An empty `vhost` is all vhosts."""
+        if not vhost:
+            return len(rows)
+        selection = self.select(rows, self.query(vhost=vhost))
+        return selection.counts.get("all", len(selection.ordered))
+
     def values_of(self, line: L) -> Mapping[str, dict[str, str]]:
         """Return what a row stands for as its operations take it, vhosts and names, each under a key of its own."""
         return {}
@@ -199,6 +211,10 @@ class Listing(ABC, Generic[Q, R, L]):
         """Say why it is not known whether there are rows, where it is not: an empty list then claims nothing."""
         return ""
 
+    def is_loading(self, rows: R) -> bool:
+        """Return whether the rows are unknown only because a broker has not responded yet."""
+        return False
+
     def options(self, rows: R) -> Mapping[str, Mapping[str, str]]:
         """Return the values to choose from, with their words, by the filter's name."""
         return {}
@@ -206,7 +222,8 @@ class Listing(ABC, Generic[Q, R, L]):
     def sentences(self, rows: R, selection: Selection, query: Q, broker: BrokerFacts | None) -> Cells:
         """Return the cells of the page's sentences: how many match, and what is to be said of them."""
         matching = f"{formats.count(len(selection.ordered))} of " if query.filtered else ""
-        return {"page.matching": Cell(text=f"{matching}{self.counted(len(rows))}."), "page.waiting": Cell()}
+        total = self.counted(self.total(rows, query.vhost))
+        return {"page.matching": Cell(text=f"{matching}{total}."), "page.waiting": Cell()}
 
     def beside(
         self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
@@ -249,3 +266,14 @@ class Listing(ABC, Generic[Q, R, L]):
         if broker_id is None:
             return reverse(f"pages:{self.name}")
         return reverse(f"pages:broker_{self.name}", args=[broker_id])
+
+
+def broker_column() -> Column[Any, Any]:
+    """Return the Broker column of a list whose rows are `BrokerLine`s. It is shown only for several brokers."""
+    return Column(
+        key="broker",
+        head="Broker",
+        plain=lambda line: Plain(line.broker, production=line.facts.production),
+        css="m0",
+        several=True,
+    )

@@ -41,7 +41,7 @@ class ClosedVhosts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListPage(Generic[Q]):
-    """One page of a list. `broker` is the broker, None where the list is over all; `total` counts the whole list.
+    """One page of a list. `broker` is the broker, None where the list is over all; `total` counts the vhost's rows.
 
     `blank` says why there are no rows, and is empty where there are some: `no_broker`, `new`, `no_vhost`, `closed`,
     `empty`, `nothing` (none matches). `beside` is what the list alone shows.
@@ -64,9 +64,11 @@ class ListPage(Generic[Q]):
     pages: int
     blank: str
     why_unknown: str
+    is_loading: bool
     # Operations on selected rows, and the one that adds a row.
     offers: tuple[Operation, ...]
     declares: tuple[Operation, ...]
+    row_operation: Operation | None
     beside: Mapping[str, Any]
     cells: Cells
     zone: dt.tzinfo
@@ -92,9 +94,14 @@ class ListPage(Generic[Q]):
         return self.listing.things.capitalize()
 
     @property
+    def label(self) -> str:
+        """The name of the page and its table for screen readers and browser tabs."""
+        return f"{self.title} on {self.broker.name}" if self.broker else self.title
+
+    @property
     def appear(self) -> str:
         """What is said before there is a broker."""
-        return f"{self.title} appear as soon as Warren watches a broker."
+        return f"Add a broker to see its {self.listing.things}."
 
     @property
     def filters(self) -> Collection[str]:
@@ -103,9 +110,9 @@ class ListPage(Generic[Q]):
 
     @property
     def hidden(self) -> tuple[tuple[str, str], ...]:
-        """What the form of filters holds and does not show: the order, the size of a page, and chips that are on."""
+        """What the form of filters holds and does not show: vhost, order, page size, and chips that are on."""
         on = {name for name, spec in filters_of(type(self.params)).items() if spec.chips and getattr(self.params, name)}
-        kept = [(name, value) for name, value in self.params.items() if name in on]
+        kept = [(name, value) for name, value in self.params.items() if name in on or name == "vhost"]
         return (("sort", self.params.sort), ("page_size", str(self.params.page_size)), *kept)
 
     @property
@@ -187,7 +194,7 @@ class ListPage(Generic[Q]):
     @property
     def closed(self) -> tuple[ClosedVhosts, ...]:
         """Of each broker the vhosts that Warren may not look into."""
-        return tuple(closed for facts in self.all_facts if (closed := closed_vhosts(facts)) is not None)
+        return tuple(closed for facts in self.all_facts if (closed := closed_vhosts(facts, self.params.vhost)))
 
     def view(self) -> View:
         """Return what a live subscription gets."""
@@ -234,6 +241,7 @@ def list_page(
     rows = listing.rows(rights, all_facts) if live else listing.first_rows(rights, all_facts)
     empty = () if cols else listing.empty_columns(rows)
     columns = tuple(column for column in columns if column.key not in empty)
+    total = listing.total(rows, query.vhost)
     selection = listing.select(rows, query)
     page, pages = page_of(len(selection.ordered), query)
     chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]
@@ -247,15 +255,26 @@ def list_page(
             f"page.{name}": Cell(text=formats.UNKNOWN if why_unknown and not len(rows) else formats.count(number))
             for name, number in selection.counts.items()
         },
-        "page.total": Cell(text=listing.counted(len(rows))),
+        "page.total": Cell(text=listing.counted(total)),
         "page.range": Cell(text=_range(page, query.page_size, len(selection.ordered))),
         **_ages(all_facts, broker),
     }
     drawn = []
+    marks = {facts.id: facts for facts in all_facts} if several else {}
+    offers = _offers(listing.operations, rights, all_facts, query.vhost)
+    row_operation = next((operation for operation in offers if operation.name == listing.row_operation), None)
     for line in listing.with_past(rows, listing.lines(rows, chosen), live=live):
         row = listing.row(line, several=several)
         below = [_live(row.key, line, column, cells) for column in under]
-        drawn.append(replace(row, cells=_cells(row.key, line, columns, cells), under="".join(below)))
+        drawn.append(
+            replace(
+                row,
+                cells=_cells(row.key, line, columns, cells),
+                under="".join(below),
+                broker_mark=marks.get(line.broker_id),
+                has_action=row_operation is not None and may(rights, row_operation, line.broker_id, row.vhost),
+            )
+        )
     base = listing.url(broker_id)
     return ListPage(
         listing=listing,
@@ -266,26 +285,28 @@ def list_page(
         columns=columns,
         heads=heads(columns, query, base),
         chips=chips(query, base),
-        choices=tuple(choice(query, name, words) for name, words in listing.options(rows).items()),
+        choices=tuple(choice(query, name, words) for name, words in listing.options(rows).items() if name != "vhost"),
         sizes=sizes(query, base),
-        loosen=loosenings(query, base) if not drawn and len(rows) else (),
+        loosen=loosenings(query, base) if not drawn and total else (),
         rows=tuple(drawn),
-        total=len(rows),
+        total=total,
         page=page,
         pages=pages,
-        blank="" if drawn else "nothing" if len(rows) else _blank(all_facts),
+        blank="" if drawn else "nothing" if total else _blank(all_facts, query.vhost),
         why_unknown=why_unknown,
-        offers=_offers(listing.operations, rights, all_facts),
-        declares=_offers((listing.declares,) if broker and listing.declares else (), rights, all_facts),
+        is_loading=listing.is_loading(rows),
+        offers=offers,
+        row_operation=row_operation,
+        declares=_offers((listing.declares,) if broker and listing.declares else (), rights, all_facts, query.vhost),
         beside=beside,
         cells=cells,
         zone=zone,
     )
 
 
-def _offers(names: Sequence[str], rights: Rights, all_facts: Sequence[BrokerFacts]) -> tuple[Operation, ...]:
+def _offers(names: Sequence[str], rights: Rights, all_facts: Sequence[BrokerFacts], vhost: str) -> tuple[Operation, ...]:
     """Return the operations that the person may do on some of the rows."""
-    places = [(facts.id, vhost.name) for facts in all_facts for vhost in facts.vhosts]
+    places = [(facts.id, one.name) for facts in all_facts for one in facts.vhosts if vhost in {"", one.name}]
     operations = (OPERATIONS[name] for name in names)
     return tuple(operation for operation in operations if any(may(rights, operation, *place) for place in places))
 
@@ -311,24 +332,24 @@ def _live(key: str, line: L, column: Column[R, L], cells: Cells) -> str:
 def _range(page: int, size: int, matches: int) -> str:
     """Say which rows of how many a page shows: `51–100 of 214`."""
     if not matches:
-        return "none"
+        return "No rows"
     last = min(matches, page * size)
     return f"{formats.count((page - 1) * size + 1)}–{formats.count(last)} of {formats.count(matches)}"
 
 
-def _blank(all_facts: Sequence[BrokerFacts]) -> str:
+def _blank(all_facts: Sequence[BrokerFacts], vhost: str) -> str:
     if not all_facts:
         return "no_broker"
     if all(facts.snapshot is None for facts in all_facts):
         return "new"
     if not any(facts.vhosts for facts in all_facts):
         return "no_vhost"
-    return "closed" if any(map(closed_vhosts, all_facts)) else "empty"
+    return "closed" if any(closed_vhosts(facts, vhost) for facts in all_facts) else "empty"
 
 
-def closed_vhosts(facts: BrokerFacts) -> ClosedVhosts | None:
-    """Return the vhosts of a broker that Warren may not look into, None where it may look into all."""
-    shut = [vhost for vhost in facts.vhosts if vhost.readable is False]
+def closed_vhosts(facts: BrokerFacts, only: str = "") -> ClosedVhosts | None:
+    """Return the vhosts of a broker that Warren may not look into, or None. `only` limits them to one vhost."""
+    shut = [vhost for vhost in facts.vhosts if vhost.readable is False and only in {"", vhost.name}]
     vhosts = [vhost.name for vhost in shut]
     if not vhosts:
         return None

@@ -86,6 +86,8 @@ class ListQuery:
     ones. `page` counts from 1; one beyond the last shows the last.
     """
 
+    # The top bar chooses the vhost. Without a `clear` link, it survives "Clear filters".
+    vhost: str = text("Exact vhost name.", "")
     sort: str = ""
     cols: tuple[str, ...] = ()
     page: int = 1
@@ -103,7 +105,7 @@ class ListQuery:
 
     @property
     def filtered(self) -> bool:
-        """Anything narrows the list that can be taken away."""
+        """Whether a filter is set that the user can clear. The vhost is not one."""
         return any(getattr(self, name) for name, spec in filters_of(type(self)).items() if spec.clear)
 
     def but(self: Q, **changes: Any) -> Q:
@@ -177,21 +179,21 @@ def unread(
     last = {name: values[-1] for name, values in data.items() if values and values[-1]}
     filters = filters_of(query)
     strange = [name for name in data if name not in filters and name not in _OTHERS]
-    sentences = [f"{_quoted(name)} is not a filter of this list and was ignored." for name in strange]
+    sentences = [f"Unknown filter {_quoted(name)} was ignored." for name in strange]
     for name, spec in filters.items():
         value = last.get(name, "")
         if spec.options is not None and value and value not in set(spec.options):
-            sentences.append(f"There is no {spec.word or name} {_quoted(value)}. It was ignored.")
+            sentences.append(f"Unknown {spec.word or name} {_quoted(value)} was ignored.")
         elif isinstance(getattr(query(), name), bool) and value.lower() not in _YES | _NO:
-            sentences.append(f"{_quoted(f'{name}={value}')} is neither yes nor no and was ignored.")
+            sentences.append(f"{_quoted(f'{name}={value}')} is not a valid yes/no value and was ignored.")
     wrong = [last["sort"].removeprefix("-")] if last.get("sort", "").removeprefix("-") not in {"", *sortable} else []
     wrong += sorted(set(data.get("cols", ())) - {*columns, ""})
-    sentences += [f"There is no column {_quoted(key)}. It was ignored." for key in wrong]
+    sentences += [f"Unknown column {_quoted(key)} was ignored." for key in wrong]
     if last.get("page") and not _positive(last["page"], 0):
         sentences.append(f"There is no page {_quoted(last['page'])}. Showing the first page.")
     if last.get("page_size") and _positive(last["page_size"], 0) not in PAGE_SIZES:
         sizes = listed([str(size) for size in PAGE_SIZES], "or")
-        sentences.append(f"A page has {sizes} rows, not {_quoted(last['page_size'])}: {PAGE_SIZES[0]} are shown.")
+        sentences.append(f"The page size must be {sizes}. Showing {PAGE_SIZES[0]} rows.")
     if len(sentences) > _MOST_SENTENCES:
         sentences[_MOST_SENTENCES - 1 :] = [f"{len(sentences) - _MOST_SENTENCES + 1} more parameters were ignored."]
     return tuple(sentences)

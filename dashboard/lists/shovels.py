@@ -22,7 +22,7 @@ from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, Plain
-from dashboard.lists.listing import BrokerLine, Listing, Row
+from dashboard.lists.listing import BrokerLine, Listing, Row, broker_column
 from dashboard.lists.query import LONGEST, Chip, ListQuery, flag, text
 from dashboard.lists.selection import Selection, in_order, ranks_of
 from dashboard.queries.connections.handles import handle_of
@@ -42,10 +42,10 @@ _STATES = {
 }
 _NOT_RUNNING = frozenset({LinkState.STARTING, LinkState.FAILED})
 _EXPLANATIONS = {
-    LinkState.FLOW: "its target is slowing it down",
-    LinkState.BLOCKED: "its target has a memory or disk alarm. It resumes when the alarm clears",
+    LinkState.FLOW: "throttled by the destination",
+    LinkState.BLOCKED: "paused until the destination’s memory or disk alarm clears",
 }
-_HIDDEN_REASON = "People who see the whole broker are told why."
+_HIDDEN_REASON = "Viewing the reason requires access to the whole broker."
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -105,8 +105,8 @@ class LinkLine(BrokerLine):
     def why(self, measure: str) -> str:
         """Say why a figure is unknown."""
         if self.link.kind is LinkKind.FEDERATION:
-            return "RabbitMQ doesn’t count what a federation link moves."
-        return "This shovel doesn’t run, or has no end." if measure == "remaining" else "RabbitMQ doesn’t tell it."
+            return "RabbitMQ doesn’t count messages for federation links."
+        return "The shovel is stopped or has no message limit." if measure == "remaining" else "Not reported."
 
 
 @dataclass
@@ -124,10 +124,9 @@ class LinkRows:
 class ShovelsQuery(ListQuery):
     """Which shovels and links, in what order; by itself those that failed first."""
 
-    name: str = text("Part of its name, its source or its target, whatever its case.", "Any name", longest=LONGEST)
-    vhost: str = text("The whole name of a vhost.", "All vhosts")
+    name: str = text("Part of the name, source or destination, case-insensitive.", "Any name", longest=LONGEST)
     failed: bool = flag(
-        "Only those that don't run.", "Running or not", Chip(True, "Not running", "They move nothing.", "critical")
+        "Only shovels and links that are not running.", "Any state", Chip(True, "Not running", "Starting or failed", "critical")
     )
     sort: str = "-state"
 
@@ -178,7 +177,7 @@ COLUMNS: tuple[Column[LinkRows, LinkLine], ...] = (
         css="m0",
         under=True,
     ),
-    Column(key="kind", says="What it is.", value=lambda line: line.link.kind, kind=LinkKind),
+    Column(key="kind", says="Shovel or federation link.", value=lambda line: line.link.kind, kind=LinkKind),
     Column(
         key="vhost",
         head="Vhost",
@@ -186,11 +185,12 @@ COLUMNS: tuple[Column[LinkRows, LinkLine], ...] = (
         value=lambda line: line.link.vhost,
         css="p2",
     ),
-    Column(key="source", head="From", plain=_end("source"), value=lambda line: line.link.source),
-    Column(key="target", head="To", plain=_end("target"), value=lambda line: line.link.target),
-    _messages("moved", "Moved", "Messages since it was started"),
-    _messages("remaining", "Left", "Messages until it ends"),
-    Column(key="reason", says="Why it doesn't run, empty if it does.", value=lambda line: line.link.reason),
+    broker_column(),
+    Column(key="source", head="Source", plain=_end("source"), value=lambda line: line.link.source),
+    Column(key="target", head="Destination", plain=_end("target"), value=lambda line: line.link.target),
+    _messages("moved", "Moved", "Messages moved since the shovel started"),
+    _messages("remaining", "Remaining", "Messages left to move before the shovel stops"),
+    Column(key="reason", says="Why the shovel or link is not running. Empty while running.", value=lambda line: line.link.reason),
 )
 
 
@@ -200,7 +200,7 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
     name = "shovels"
     path = "shovels"
     thing, things = "shovel or federation link", "shovels and federation links"
-    says = "The shovels and federation links in vhosts that you may see. The broker is asked while you look."
+    says = "The shovels and federation links in the vhosts that you have access to. Read from the broker on request."
     api_names = ("ShovelItem", "ShovelsSort")
     query = ShovelsQuery
     columns = COLUMNS
@@ -259,26 +259,25 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
             note=": ".join(filter(None, (_KINDS[line.link.kind], reason))),
         )
 
+    def is_loading(self, rows: LinkRows) -> bool:
+        return all(reading is None and facts.fresh for facts, reading in rows.readings)
+
     def why_unknown(self, rows: LinkRows) -> str:
         """Say why brokers told nothing."""
         sentences = []
         for facts, reading in rows.readings:
             if reading is None:
-                sentences.append(f"{facts.name} has not answered yet.")
+                sentences.append(f"{facts.name} has not responded yet.")
             elif reading.problem:
                 sentences.append(
-                    f"{facts.name}: {reading.problem if facts.sees_all_vhosts else 'it does not report them now.'}"
+                    f"{facts.name}: {reading.problem if facts.sees_all_vhosts else 'shovels and links are currently unavailable.'}"
                 )
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
                 sentences.append(
-                    f"{facts.name} lacks the plugins. To switch them on, run: rabbitmq-plugins enable {plugins}"
+                    f"The plugins are not enabled on {facts.name}. Run: rabbitmq-plugins enable {plugins}"
                 )
         return " ".join(sentences)
-
-    def options(self, rows: LinkRows) -> Mapping[str, Mapping[str, str]]:
-        """Return the vhosts that have some."""
-        return {"vhost": {name: name for name in sorted({line.link.vhost for line in rows.lines})}}
 
 
 def links_of(rights: Rights, facts: BrokerFacts, vhost: str) -> list[Link]:

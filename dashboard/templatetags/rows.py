@@ -28,7 +28,8 @@ def row_cells(row: Row, live: Cells) -> SafeString:
         css = f' class="{escape(cell.css)}"' if cell.css else ""
         shown = element(cell.key, live.get(cell.key)) if cell.key else _plain(plain)
         under = f'<span class="sub">{cut(plain.sub)}</span>' if plain.sub else ""
-        drawn.append(f"<td{css}>{shown}{under}</td>")
+        mark = f" {PRODUCTION_MARK}" if plain.production else ""
+        drawn.append(f"<td{css}>{shown}{mark}{under}</td>")
     return SafeString("".join(drawn))
 
 

@@ -174,7 +174,7 @@ def test_it_answers_htmx_with_the_table_and_what_depends_on_it() -> None:
     )
     page = answer.content.decode()
     assert "<html" not in page
-    assert page.lstrip().startswith('<div class="tw tw--fill" id="queues-table"')
+    assert page.lstrip().startswith('<div class="fill" id="queues-table"')
     beside = set(re.findall(r'id="([a-z-]+)"[^>]* hx-swap-oob="true"', page))
     parts = {"queues-said", "queues-error", "queues-unread", "queues-chips", "queues-foot", "queues-columns-count"}
     assert beside == parts

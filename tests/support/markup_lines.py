@@ -31,7 +31,7 @@ _COMPONENTS = {
     "dialog": r"dialog|\w+ class=dialog(__\w)?",
 }
 # The live lists swap a frame that holds either a table or an empty state.
-_OWN_TABLE = {Path("templates/lists/table.html"), Path("templates/dead_letters/list_table.html")}
+_OWN_TABLE = {Path("templates/dead_letters/list_table.html")}
 
 # A line's number and a sentence.
 Fault = tuple[int, str]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
@@ -16,7 +16,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Column, Floats, Indices, Plain
 from dashboard.lists.connections.rows import ConnectionLine, ConnectionRows, by_client, rows_of
-from dashboard.lists.listing import Listing, Row
+from dashboard.lists.listing import Listing, Row, broker_column
 from dashboard.lists.query import LONGEST, Chip, ListQuery, choice, flag, text
 from dashboard.lists.selection import Selection, in_order, ranks_of
 from dashboard.queries.connections.addresses import client_url, connection_url
@@ -25,9 +25,8 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.while_watched import FIRST_PAINT_S
 
-_STATES = {3: ("critical", "blocked"), 2: ("warning", "in flow control"), 1: ("behind", "prefetch used up")}
+_STATES = {3: ("critical", "blocked"), 2: ("warning", "in flow control"), 1: ("behind", "at prefetch limit")}
 _EDGES = {3: "critical", 2: "warning", 1: "warning"}
-_PUBLISHES_ONLY = "no consumers"
 
 
 class Group(StrEnum):
@@ -41,33 +40,32 @@ class Group(StrEnum):
 class ConnectionsQuery(ListQuery):
     """Which connections, in what order; by itself those in trouble first."""
 
-    name: str = text("Part of a client's name, its user or its host, whatever its case.", "Any client", longest=LONGEST)
-    vhost: str = text("The whole name of a vhost.", "All vhosts")
-    client: str = text("The whole name of a client.", "All clients")
+    name: str = text("Part of the client name, user or host, case-insensitive.", "Any client", longest=LONGEST)
+    client: str = text("Exact client name.", "All clients")
     blocked: bool = flag(
-        "Only connections that the broker blocks.",
-        "Blocked or not",
-        Chip(True, "Blocked", "An alarm keeps them from publishing.", "critical", "critical"),
+        "Only blocked connections.",
+        "Not only blocked",
+        Chip(True, "Blocked", "Publishing is blocked by a memory or disk alarm.", "critical", "critical"),
     )
     flow: bool = flag(
         "Only connections in flow control.",
-        "In flow control or not",
-        Chip(True, "In flow", "They publish faster than the broker can take it.", "warning", "warning"),
+        "Not only in flow control",
+        Chip(True, "Flow control", "Publishing faster than the broker can accept.", "warning", "warning"),
     )
     full: bool = flag(
-        "Only connections that hold as many messages as their prefetch lets them.",
-        "With or without room",
-        Chip(True, "Prefetch used up", "They get nothing until they acknowledge.", "behind", "warning"),
+        "Only connections that have reached their prefetch limit.",
+        "Not only at prefetch limit",
+        Chip(True, "At prefetch limit", "Deliveries are paused until the consumer acks.", "behind", "warning"),
     )
     idle: bool = flag(
-        "Only connections that neither publish, nor get or hold anything.", "Idle or not", Chip(True, "Idle")
+        "Only connections with no traffic and no unacked messages.", "Not only idle", Chip(True, "Idle")
     )
     no_tls: bool = flag("Only connections without TLS.", "With or without TLS", Chip(True, "No TLS"))
     group: Group = choice(
         Group.CLIENT,
-        "`client`: one item for all connections of a client; `none`: one for each connection.",
-        Chip(Group.CLIENT, "By client", "Connections with the same name, or without a name those of the same user"),
-        Chip(Group.NONE, "One by one"),
+        "`client`: one item per client. `none`: one item per connection.",
+        Chip(Group.CLIENT, "By client", "Group by connection name. Unnamed connections are grouped by user."),
+        Chip(Group.NONE, "Ungrouped"),
         word="grouping",
         unset=Group.NONE,
     )
@@ -92,21 +90,23 @@ def _state(line: ConnectionLine) -> Cell:
     return Cell(text=f"{number:,} {word}" if line.several else word.capitalize(), state=icon)
 
 
-def _unacked(line: ConnectionLine) -> Cell:
-    """Unacknowledged messages, and the prefetch limit."""
-    unacked, room = line.figure("unacked"), line.figure("room")
-    if math.isnan(unacked):
-        return Cell(text=formats.UNKNOWN, unknown=line.why("unacked"))
-    if not room and not unacked:
-        return Cell(text=_PUBLISHES_ONLY, zero=True)
-    if not room or math.isinf(room):
-        return Cell(text=f"{formats.count(unacked)}, no limit", zero=not unacked)
-    full = any(member.is_full for member in line.members)
+def unacked_cell(unacked: float, limit: float, *, full: bool) -> Cell:
+    """Return unacked messages and the prefetch limit, which is 0 without consumers and infinite if there is none."""
+    if not limit:
+        return Cell(text=formats.count(unacked) if unacked else "no consumers", zero=not unacked)
+    if math.isinf(limit):
+        return Cell(text=f"{formats.count(unacked)} / no limit", zero=not unacked)
     return Cell(
-        text=f"{formats.count(unacked)} of {formats.count(room)}",
-        share=min(1.0, unacked / room),
+        text=f"{formats.count(unacked)} / {formats.count(limit)}",
+        share=min(1.0, unacked / limit),
         state="warning" if full else "",
     )
+
+
+def _unacked(line: ConnectionLine) -> Cell:
+    if math.isnan(unacked := line.figure("unacked")):
+        return Cell(text=formats.UNKNOWN, unknown=line.why("unacked"))
+    return unacked_cell(unacked, line.figure("room"), full=any(member.is_full for member in line.members))
 
 
 def _plain(name: str, under: str, *, words: tuple[str, str], empty: str = "") -> Any:
@@ -122,10 +122,10 @@ def _plain(name: str, under: str, *, words: tuple[str, str], empty: str = "") ->
     return draw
 
 
-def _from(line: ConnectionLine) -> Plain:
-    # Hosts are for people who see the whole broker.
+def _host(line: ConnectionLine) -> Plain:
+    # Hosts require access to the whole broker.
     hosts = line.each("host") if line.facts.sees_all_vhosts else [""]
-    return Plain(line.broker, sub=hosts[0] if len(hosts) == 1 else f"{len(hosts):,} hosts")
+    return Plain(hosts[0] if len(hosts) == 1 else f"{len(hosts):,} hosts")
 
 
 def _value(name: str, kind: Any, says: str = "", **more: Any) -> Column[ConnectionRows, ConnectionLine]:
@@ -159,11 +159,11 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
     Column(key="client", head="Client", order=_by_text("client"), value=lambda line: line.first.client),
     Column(
         key="connections",
-        says="How many connections the item stands for.",
+        says="Number of connections in the item.",
         value=lambda line: len(line.members),
         kind=int,
     ),
-    Column(key="id", says="Stands for the connection in addresses.", value=lambda line: line.handles[0]),
+    Column(key="id", says="Identifies the connection in URLs.", value=lambda line: line.handles[0]),
     Column(
         key="state",
         head="State",
@@ -175,9 +175,10 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
         css="m0",
         under=True,
     ),
-    Column(key="user", head="User, vhost", plain=_plain("user", "vhost", words=("users", "vhosts")), css="p2"),
+    Column(key="user", head="User / vhost", plain=_plain("user", "vhost", words=("users", "vhosts")), css="p2"),
     _value("vhost", str),
-    Column(key="from", head="Broker, from", plain=_from, css="m0"),
+    broker_column(),
+    Column(key="from", head="Host", plain=_host, css="p2"),
     Column(
         key="protocol",
         head="Protocol",
@@ -185,14 +186,14 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionLine], ...] = (
         value=lambda line: line.first.protocol,
         css="p2",
     ),
-    _value("tls", str, "The version of TLS, empty without."),
+    _value("tls", str, "TLS version. Empty without TLS."),
     _number("channels", "Channels", "Open channels", "p3", rate=False),
-    _number("published", "Publish", "Messages published a second", "m0"),
-    _number("delivered", "Deliver", "Messages delivered a second", "m0"),
+    _number("published", "Publish", "Messages published per second", "m0"),
+    _number("delivered", "Deliver", "Messages delivered per second", "m0"),
     Column(
         key="unacked",
-        head="Unacked of prefetch",
-        says="Messages that it holds, of those that it may hold",
+        head="Unacked / prefetch",
+        says="Unacked messages and the total prefetch limit",
         order=lambda rows: rows.order(lambda line: line.figure("unacked")),
         falls=True,
         cell=_unacked,
@@ -208,13 +209,14 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
     name = "connections"
     path = "connections"
     thing, things = "connection", "connections"
-    says = "The connections to vhosts that you may see. The broker is asked while you look, not by each poll."
+    says = "The connections to the vhosts that you have access to. Read from the broker on request."
     api_sort = "client"
     api_names = ("ConnectionItem", "ConnectionsSort")
     query = ConnectionsQuery
     columns = COLUMNS
     searches = "Client, user or host"
     operations = ("connection.close",)
+    row_operation = "connection.close"
     two_lines = True
 
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> ConnectionRows:
@@ -247,6 +249,13 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         ordered = in_order(order(rows), ties, descending=query.descending)
         return Selection(ordered, {**counts, Group.CLIENT.value: len(groups), Group.NONE.value: len(matches)})
 
+    def total(self, rows: ConnectionRows, vhost: str) -> int:
+        return sum(vhost in {"", line.first.vhost} for line in rows.singles)
+
+    def empty_columns(self, rows: ConnectionRows) -> Collection[str]:
+        """Hide the hosts from a user who may not see any."""
+        return () if any(facts.sees_all_vhosts for facts, _ in rows.readings) else ("from",)
+
     def lines(self, rows: ConnectionRows, chosen: Indices) -> Sequence[ConnectionLine]:
         return [rows.lines[index] for index in chosen.tolist()]
 
@@ -263,7 +272,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
     def at_stake(self, lines: Sequence[ConnectionLine]) -> str:
         """Say how many messages some clients hold."""
         unacked = sum(np.nan_to_num(line.figure("unacked")) for line in lines)
-        return f"{formats.count(unacked)} unacknowledged messages go back to their queues." if unacked else ""
+        return f"{formats.count(unacked)} unacked messages will be requeued." if unacked else ""
 
     def row(self, line: ConnectionLine, *, several: bool) -> Row:
         connection = line.first
@@ -283,9 +292,8 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         """Say why brokers did not report their connections."""
         return rows.why_unknown
 
-    def options(self, rows: ConnectionRows) -> Mapping[str, Mapping[str, str]]:
-        """Return the vhosts that have connections."""
-        return {"vhost": {name: name for name in sorted({line.first.vhost for line in rows.singles})}}
+    def is_loading(self, rows: ConnectionRows) -> bool:
+        return rows.is_loading
 
     def sentences(
         self, rows: ConnectionRows, selection: Selection, query: ConnectionsQuery, broker: BrokerFacts | None
@@ -293,11 +301,11 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         """Say how many connections there are, and how many are blocked."""
         number, clients = selection.counts["none"], selection.counts["client"]
         matching = f"{formats.count(number)} of " if query.filtered else ""
-        of = f" of {clients:,} client{'' if clients == 1 else 's'}" if number else ""
-        blocked = sum(line.first.state is ClientState.BLOCKED for line in rows.singles)
+        of = f" from {clients:,} client{'' if clients == 1 else 's'}" if number else ""
+        blocked = selection.counts["blocked"]
         alarm = f"{formats.count(blocked)} {'is' if blocked == 1 else 'are'} blocked by an alarm." if blocked else ""
         return {
-            "page.matching": Cell(text=f"{matching}{self.counted(len(rows))}{of}."),
+            "page.matching": Cell(text=f"{matching}{self.counted(self.total(rows, query.vhost))}{of}."),
             "page.waiting": Cell(text=" ".join(filter(None, (alarm, rows.why_unknown, rows.how_often)))),
         }
 

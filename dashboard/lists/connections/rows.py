@@ -64,7 +64,7 @@ class ConnectionLine(BrokerLine):
 
     def why(self, measure: str) -> str:
         """Say why a figure is unknown."""
-        return f"RabbitMQ counts no messages by connection for {self.first.protocol or 'this protocol'}."
+        return f"RabbitMQ doesn’t count messages per connection for {self.first.protocol or 'this protocol'}."
 
     def each(self, name: str) -> list[str]:
         """Return the different texts that its connections have."""
@@ -89,21 +89,27 @@ class ConnectionRows:
         for facts, reading in self.readings:
             if reading is None:
                 paused = facts.condition is Condition.PAUSED
-                sentences.append(f"{facts.name} is {'paused' if paused else 'listing them. They appear in a moment'}.")
+                sentences.append(f"Polling is paused for {facts.name}." if paused else f"Loading from {facts.name}…")
             elif reading.problem:
                 why = (
                     f"{reading.problem} {reading.remedy}".strip()
                     if facts.sees_all_vhosts
-                    else "It does not report them now."
+                    else "Connections are currently unavailable."
                 )
                 sentences.append(f"{facts.name}: {why}")
         return " ".join(sentences)
 
     @property
+    def is_loading(self) -> bool:
+        """Whether the only thing missing is a broker's first response."""
+        failed = any(reading.problem if reading else facts.condition is Condition.PAUSED for facts, reading in self.readings)
+        return not failed and any(reading is None for _, reading in self.readings)
+
+    @property
     def how_often(self) -> str:
         """Say how often large brokers are asked."""
         seconds = max((reading.kept_s for _, reading in self.readings if reading is not None), default=0)
-        return f"Read every {seconds:.0f} s, to spare the broker." if seconds > _WORTH_A_WORD_S else ""
+        return f"Refreshed every {seconds:.0f} s to limit broker load." if seconds > _WORTH_A_WORD_S else ""
 
     def order(self, value: Callable[[ConnectionLine], float]) -> Floats:
         """Return a value of each line."""

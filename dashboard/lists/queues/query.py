@@ -14,7 +14,6 @@ class QueuesQuery(ListQuery):
 
     name: str = text("Part of a queue's name, whatever its case.", "Any name", longest=LONGEST)
     regex: bool = flag("Take `name` for a regular expression (RE2, without case).", part_of="name")
-    vhost: str = text("The whole name of a vhost.", "All vhosts")
     type: str = text("classic, quorum, stream or another type that the broker names.", "All types")
     state: str = text("As it stands in the items.", "Any state", State)
     backlog: bool = flag(
