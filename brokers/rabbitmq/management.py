@@ -64,6 +64,7 @@ _CLIENT_COLUMNS = (
 )
 _CLIENT_CHANNEL_COLUMNS = (
     "connection_details.name,prefetch_count,consumer_count,messages_unacknowledged,"
+    "number,confirm,transactional,messages_unconfirmed,"
     "message_stats.publish_details.rate,message_stats.deliver_get_details.rate"
 )
 

@@ -93,4 +93,8 @@ def loosenings(query: ListQuery, base: str) -> tuple[Link, ...]:
         if spec.clear and getattr(query, name):
             defaults = {key: getattr(usual, key) for key in filters if name in {key, filters[key].part_of}}
             links.append(Link(spec.clear, f"{base}{query.query(**defaults)}"))
-    return (*links, Link("Clear all filters", f"{base}{usual.query(vhost=query.vhost)}")) if len(links) > 1 else tuple(links)
+    return (
+        (*links, Link("Clear all filters", f"{base}{usual.query(vhost=query.vhost)}"))
+        if len(links) > 1
+        else tuple(links)
+    )

@@ -304,7 +304,9 @@ def list_page(
     )
 
 
-def _offers(names: Sequence[str], rights: Rights, all_facts: Sequence[BrokerFacts], vhost: str) -> tuple[Operation, ...]:
+def _offers(
+    names: Sequence[str], rights: Rights, all_facts: Sequence[BrokerFacts], vhost: str
+) -> tuple[Operation, ...]:
     """Return the operations that the person may do on some of the rows."""
     places = [(facts.id, one.name) for facts in all_facts for one in facts.vhosts if vhost in {"", one.name}]
     operations = (OPERATIONS[name] for name in names)

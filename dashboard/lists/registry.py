@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from dashboard.lists.connections.channels import CHANNELS
 from dashboard.lists.connections.listing import CONNECTIONS
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS
 from dashboard.lists.exchanges import EXCHANGES
@@ -13,5 +14,5 @@ from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.shovels import SHOVELS
 
 LISTS: Mapping[str, Listing[Any, Any, Any]] = {
-    listing.name: listing for listing in (QUEUES, DEAD_LETTERS, CONNECTIONS, EXCHANGES, SHOVELS)
+    listing.name: listing for listing in (QUEUES, DEAD_LETTERS, CONNECTIONS, CHANNELS, EXCHANGES, SHOVELS)
 }

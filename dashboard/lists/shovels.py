@@ -126,7 +126,9 @@ class ShovelsQuery(ListQuery):
 
     name: str = text("Part of the name, source or destination, case-insensitive.", "Any name", longest=LONGEST)
     failed: bool = flag(
-        "Only shovels and links that are not running.", "Any state", Chip(True, "Not running", "Starting or failed", "critical")
+        "Only shovels and links that are not running.",
+        "Any state",
+        Chip(True, "Not running", "Starting or failed", "critical"),
     )
     sort: str = "-state"
 
@@ -190,7 +192,11 @@ COLUMNS: tuple[Column[LinkRows, LinkLine], ...] = (
     Column(key="target", head="Destination", plain=_end("target"), value=lambda line: line.link.target),
     _messages("moved", "Moved", "Messages moved since the shovel started"),
     _messages("remaining", "Remaining", "Messages left to move before the shovel stops"),
-    Column(key="reason", says="Why the shovel or link is not running. Empty while running.", value=lambda line: line.link.reason),
+    Column(
+        key="reason",
+        says="Why the shovel or link is not running. Empty while running.",
+        value=lambda line: line.link.reason,
+    ),
 )
 
 
@@ -274,9 +280,7 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
                 )
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
-                sentences.append(
-                    f"The plugins are not enabled on {facts.name}. Run: rabbitmq-plugins enable {plugins}"
-                )
+                sentences.append(f"The plugins are not enabled on {facts.name}. Run: rabbitmq-plugins enable {plugins}")
         return " ".join(sentences)
 
 

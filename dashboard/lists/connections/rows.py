@@ -21,6 +21,7 @@ from dashboard.queries.while_watched import PATIENCE_S
 
 _RANKS = {ClientState.RUNNING: 0, ClientState.FLOW: 2, ClientState.BLOCKED: 3}
 _FULL = 1
+_EDGES = {3: "critical", 2: "warning", _FULL: "warning"}
 # The page says how often the list is read only if that is less often than other figures.
 _WORTH_A_WORD_S = 10
 
@@ -53,6 +54,11 @@ class ConnectionLine(BrokerLine):
         """Return how bad its state is: blocked, in flow control, holding all that it may, or none of these."""
         return max(_rank(member) for member in self.members)
 
+    @property
+    def edge(self) -> str:
+        """The tone of the row's left edge."""
+        return _EDGES.get(self.worst, "")
+
     def figure(self, name: str) -> float:
         """Return a figure of it, summed; NaN where none of them tells it."""
         values = [value for member in self.members if not math.isnan(value := getattr(member, name))]
@@ -65,6 +71,14 @@ class ConnectionLine(BrokerLine):
     def why(self, measure: str) -> str:
         """Say why a figure is unknown."""
         return f"RabbitMQ doesn’t count messages per connection for {self.first.protocol or 'this protocol'}."
+
+    def matches(self, search: str, vhost: str) -> bool:
+        """Return whether the row is in `vhost` and has the casefolded `search` in its client name, user or host."""
+        first = self.first
+        host = first.host if self.facts.sees_all_vhosts else ""
+        return vhost in {"", first.vhost} and (
+            not search or search in f"{first.client}\n{first.user}\n{host}".casefold()
+        )
 
     def each(self, name: str) -> list[str]:
         """Return the different texts that its connections have."""
@@ -81,6 +95,10 @@ class ConnectionRows:
 
     def __len__(self) -> int:
         return len(self.singles)
+
+    def count(self, vhost: str) -> int:
+        """Count the rows in a vhost, or all rows if `vhost` is empty."""
+        return sum(vhost in {"", line.first.vhost} for line in self.singles)
 
     @property
     def why_unknown(self) -> str:
@@ -102,7 +120,9 @@ class ConnectionRows:
     @property
     def is_loading(self) -> bool:
         """Whether the only thing missing is a broker's first response."""
-        failed = any(reading.problem if reading else facts.condition is Condition.PAUSED for facts, reading in self.readings)
+        failed = any(
+            reading.problem if reading else facts.condition is Condition.PAUSED for facts, reading in self.readings
+        )
         return not failed and any(reading is None for _, reading in self.readings)
 
     @property
@@ -116,20 +136,27 @@ class ConnectionRows:
         return np.array([value(line) for line in self.lines], dtype=np.float64)
 
 
-def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts], patience_s: float = PATIENCE_S) -> ConnectionRows:
-    """Ask brokers who is connected. Who sees some vhosts gets the connections to these."""
+def read_brokers(
+    all_facts: Sequence[BrokerFacts], patience_s: float
+) -> list[tuple[BrokerFacts, ConnectionReading | None]]:
+    """Return each broker's connections and channels. None if the broker is paused or has not responded yet."""
     brokers = list(Broker.objects.filter(pk__in=[facts.id for facts in all_facts], paused=False))
     readings = CONNECTED.newest(brokers, patience_s)
-    singles = []
-    for facts in all_facts:
-        reading, sees = readings.get(facts.id), rights.vhost_test(facts.id)
+    return [(facts, readings.get(facts.id)) for facts in all_facts]
+
+
+def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts], patience_s: float = PATIENCE_S) -> ConnectionRows:
+    """Ask brokers who is connected. Who sees some vhosts gets the connections to these."""
+    readings, singles = read_brokers(all_facts, patience_s), []
+    for facts, reading in readings:
+        sees = rights.vhost_test(facts.id)
         if reading is not None:
             singles += [
                 ConnectionLine(facts, reading.at_ms, (connection,), (handle,))
                 for handle, connection in reading.by_handle.items()
                 if sees(connection.vhost)
             ]
-    return ConnectionRows(singles, [(facts, readings.get(facts.id)) for facts in all_facts])
+    return ConnectionRows(singles, readings)
 
 
 def by_client(lines: Iterable[ConnectionLine]) -> list[ConnectionLine]:
