@@ -1,1 +1,1 @@
-"""Policies of a vhost."""
+"""Policies: the list, one policy, and the preview of a change."""

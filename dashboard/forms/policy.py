@@ -1,0 +1,135 @@
+"""The form that creates or edits a policy or an operator policy."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Mapping, Sequence
+from itertools import zip_longest
+from typing import Any
+
+import msgspec
+from django import forms
+
+from brokers.rabbitmq.operations.arguments import ARGUMENTS
+from brokers.rabbitmq.structs import Policy
+from dashboard.forms.base import Form
+from dashboard.forms.fields import Name, OpenChoice, WholeNumber
+from dashboard.queries.policies.rows import APPLIES_TO
+
+# Suggestions only: any key is accepted, since plugins add their own.
+KEYS = sorted({spec.key for spec in ARGUMENTS} | {"alternate-exchange", "federation-upstream-set", "consumer-timeout"})
+# The style sheet shows one blank row at a time.
+_BLANK_ROWS = 8
+
+Pairs = list[tuple[str, str]]
+
+
+def _parse_value(text: str) -> Any:
+    """Return the JSON value that a text spells, or else the text itself."""
+    try:
+        value = json.loads(text.replace(",", "") if re.fullmatch(r"-?[\d,]+", text) else text)
+    except (ValueError, RecursionError):
+        return text
+    return text if value is None else value
+
+
+def _format_value(value: Any) -> str:
+    """Return the text that `_parse_value` reads as this value. A string is quoted if it looks like another type."""
+    is_plain = isinstance(value, str) and value.isprintable() and value and _parse_value(value.strip()) == value
+    return value if is_plain else json.dumps(value, ensure_ascii=False)
+
+
+class _PairsWidget(forms.Widget):
+    """Reads the repeated inputs `key` and `value`, which the form's template renders."""
+
+    def value_from_datadict(self, data: Any, files: Any, name: str) -> Pairs:  # noqa: ARG002
+        pairs = zip_longest(data.getlist("key"), data.getlist("value"), fillvalue="")
+        return [(key.strip(), value.strip()) for key, value in pairs if key.strip() or value.strip()]
+
+
+class _DefinitionField(forms.Field):
+    """A policy's keys and values. Its initial value is a dict."""
+
+    widget = _PairsWidget
+    default_error_messages = {"required": "Enter at least one key and its value."}
+
+    def prepare_value(self, value: Mapping[str, Any] | Pairs | None) -> Pairs:
+        rows = [(key, _format_value(one)) for key, one in value.items()] if isinstance(value, Mapping) else value
+        return [*(rows or ()), *[("", "")] * _BLANK_ROWS]
+
+    def to_python(self, value: Any) -> dict[str, Any]:
+        definition = {}
+        for key, text in value:
+            if not (key and text):
+                raise forms.ValidationError(f'{key or text}: enter both a key and a value. For an empty value, use "".')
+            if key in definition:
+                raise forms.ValidationError(f"{key} is entered twice.")
+            definition[key] = _parse_value(text)
+        return definition
+
+
+class PolicyForm(Form):
+    """A policy. `policy` is the name of the edited policy, and `stored` its digest when the form was opened."""
+
+    use_required_attribute = False
+
+    kind = forms.CharField(widget=forms.HiddenInput, required=False)
+    policy = Name(widget=forms.HiddenInput)
+    stored = forms.CharField(widget=forms.HiddenInput, required=False)
+    vhost = OpenChoice("Vhost", required=True, error_messages={"required": "Choose a vhost."})
+    name = Name("Name", required=True, max_length=255, error_messages={"required": "Enter a name."})
+    pattern = Name("Pattern", "A regular expression. Without ^ and $, it matches any part of a name.", example="^orders[.]")
+    apply_to = OpenChoice("Applies to", choices=APPLIES_TO.items())
+    priority = WholeNumber("Priority")
+    definition = _DefinitionField()
+
+    def __init__(self, *args: Any, vhosts: Sequence[str], is_new: bool, **kwargs: Any) -> None:
+        """Without `vhosts` to choose from, the vhost is fixed."""
+        super().__init__(*args, **kwargs)
+        if vhosts:
+            self.fields["vhost"].choices = [(name, name) for name in vhosts]  # type: ignore[attr-defined]
+        else:
+            self.fields["vhost"].widget = forms.HiddenInput()
+        if not is_new:
+            self.fields["name"].widget = forms.HiddenInput()
+
+    def entered(self) -> Policy | None:
+        """Return the policy that was entered, or None if the form is unbound or invalid."""
+        if not self.is_valid():
+            return None
+        data = self.cleaned_data
+        return Policy(
+            vhost=data["vhost"],
+            name=data["name"],
+            pattern=data["pattern"],
+            apply_to=data["apply_to"] or "queues",
+            priority=data["priority"] or 0,
+            definition=data["definition"],
+        )
+
+    def check_unchanged(self, stored: Policy | None) -> bool:
+        """Add an error if `stored` is not what the form was opened for. Submitting the form again then replaces it."""
+        if self.cleaned_data["stored"] == digest_of(stored):
+            return True
+        data = self.data.copy()  # type: ignore[attr-defined]
+        data["stored"] = digest_of(stored)
+        self.data = data
+        if stored is None:
+            self.add_error(None, "Someone has deleted this policy since you opened it. Save again to create it.")
+        else:
+            what = "Someone has changed this policy since you opened it"
+            what = what if self.cleaned_data["policy"] else f"Policy {stored.name} already exists"
+            self.add_error(None, f"{what}: pattern {stored.pattern}, {json.dumps(stored.keys)}. Save again to replace it.")
+        return False
+
+
+def values_of(policy: Policy) -> dict[str, Any]:
+    """Return a policy as the form and the operation `policy.set` take it."""
+    return {**msgspec.structs.asdict(policy), "definition": policy.keys}
+
+
+def digest_of(policy: Policy | None) -> str:
+    """Return a value that changes whenever the policy does, or "" for no policy."""
+    return "" if policy is None else hashlib.sha256(json.dumps(values_of(policy), sort_keys=True).encode()).hexdigest()
