@@ -275,9 +275,8 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
             if reading is None:
                 sentences.append(f"{facts.name} has not responded yet.")
             elif reading.problem:
-                sentences.append(
-                    f"{facts.name}: {reading.problem if facts.sees_all_vhosts else 'shovels and links are currently unavailable.'}"
-                )
+                why = reading.problem if facts.sees_all_vhosts else "The request failed."
+                sentences.append(f"{facts.name}: {why}")
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
                 sentences.append(f"The plugins are not enabled on {facts.name}. Run: rabbitmq-plugins enable {plugins}")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import json
+import re
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -11,6 +13,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
+from django.utils import timezone
 from django.utils.http import urlencode
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
@@ -55,8 +58,11 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
     vhosts = vhosts_of(rights, broker.pk, OPERATIONS["queue.declare"])
     manages_broker = rights.may(Role.ADMINISTRATOR, broker.pk)
     params = request.POST or request.GET
-    vhost = params.get("vhost", "" if manages_broker else next(iter(vhosts), ""))
+    vhost = params.get("vhost", "")
+    if request.method == "GET" and not vhost and not manages_broker and len(vhosts) == 1:
+        return redirect(_page_url(broker, vhosts[0]))
     context: dict[str, Any] = {"broker": broker, "vhost": vhost, "vhosts": vhosts, "whole": manages_broker}
+    context["allowed"] = rights.may(Role.ADMINISTRATOR, broker.pk, vhost or None)
     if request.method == "POST":
         require(rights, Role.ADMINISTRATOR, broker, vhost)
         if vhost and vhost not in vhosts:
@@ -73,7 +79,6 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
     backups = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").defer("sealed")
     running = Job.objects.filter(kind=importing.KIND, broker=broker, state__in=LIVE)
     context |= {
-        "source": params.get("source", _FILE),
         "others": [
             row
             for row in Broker.objects.order_by("name")
@@ -83,7 +88,7 @@ def definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
         "running": [job for job in running if rights.may(Role.ADMINISTRATOR, broker.pk, job.params["vhost"] or None)],
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if "problem" in context else HTTPStatus.OK
-    return render(request, "operations/definitions.html", context, status=status)
+    return render(request, "definitions/page.html", context, status=status)
 
 
 def _post(
@@ -121,9 +126,9 @@ def _post(
 def _import(request: HttpRequest, actor: Actor, broker: Broker, vhost: str, comparison: Comparison) -> HttpResponse:
     selected = select_differences(comparison, request.POST.keys())
     if selected is None:
-        raise ActRefusedError("The broker has changed since the comparison. Nothing was imported. Review it again.")
+        raise ActRefusedError("The broker has changed since the comparison. Nothing was imported. Review the differences again.")
     if not selected:
-        raise ActRefusedError("Nothing is selected.")
+        raise ActRefusedError("Select at least one difference to import.")
     result = importing.start_import(actor, broker, vhost, selected, consent_of(request))
     if isinstance(result, Job):
         return redirect("pages:definitions_import", broker.pk, result.pk)
@@ -140,7 +145,7 @@ def _sections(comparison: Comparison, *, two_files: bool) -> list[tuple[Status, 
     """Return the status, title, hint, count and rows of each group of differences."""
     where = "in the second file" if two_files else "on the broker"
     texts = {
-        Status.CONFLICT: ("Conflicts", "RabbitMQ can’t change an existing queue or exchange, so an import skips it."),
+        Status.CONFLICT: ("Conflicts", "RabbitMQ can’t change an existing queue or exchange, so the import skips these objects."),
         Status.NEW: ("New", f"Not {where}"),
         Status.CHANGED: ("Changed", f"Different {where}"),
         Status.EXTRA: (f"Only {where}", "Kept unless you select them. Selected objects are deleted."),
@@ -198,7 +203,18 @@ def export(request: HttpRequest, broker_id: int) -> HttpResponse:
     except ActRefusedError as error:
         status = HTTPStatus.BAD_GATEWAY if backup is None else HTTPStatus.NOT_FOUND
         return HttpResponse(str(error), status=status, content_type="text/plain; charset=utf-8")
-    return download(json.dumps(document, indent=2, ensure_ascii=False), "application/json", "definitions.json")
+    if backup is None:
+        name = _file_name(broker.name, request.GET.get("vhost", ""), timezone.now())
+    else:
+        name = _file_name(broker.name, "", DefinitionsCopy.objects.defer("sealed").get(pk=_parse_id(backup)).made)
+    return download(json.dumps(document, indent=2, ensure_ascii=False), "application/json", name)
+
+
+def _file_name(broker: str, vhost: str, at: dt.datetime) -> str:
+    """Return `definitions-BROKER-VHOST-DATE.json`, with only characters that are safe in a header and a file name."""
+    scope = {"": "all-vhosts", "/": "default-vhost"}.get(vhost, vhost)
+    parts = (re.sub(r"[^\w.-]+", "_", name, flags=re.ASCII)[:80] for name in (broker, scope))
+    return f"definitions-{'-'.join(parts)}-{timezone.localdate(at)}.json"
 
 
 @never_cache
@@ -218,11 +234,13 @@ def import_job(request: HttpRequest, broker_id: int, job_id: int) -> HttpRespons
         "broker": broker,
         "job": job,
         "total": job.params["total"],
-        "sent": job.counts.get("sent", 0),
-        "failures": job.progress.get("failures", []),
+        "tried": (sent := job.counts.get("sent", 0)),
+        "failed": job.progress.get("failures", []),
+        "may": True,
+        "undoable": not job.is_live and sent > 0,
         "back": _page_url(broker, job.params["vhost"]),
     }
-    return render(request, "operations/definitions_import.html", context)
+    return render(request, "operations/job.html", context)
 
 
 urlpatterns: list[URLPattern] = [

@@ -15,29 +15,34 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.guards import broker_or_404, check_vhost
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Power, rights_for
-from dashboard.queries.exchange.page import ask
+from dashboard.queries.activity import recent_activity
+from dashboard.queries.exchange.page import read_exchange
 
 
 @never_cache
 @require_safe
 def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show an exchange by `vhost` and `name`, as its broker tells it now."""
+    """Show an exchange by `vhost` and `name`."""
     rights = rights_for(request)
     broker = broker_or_404(rights, broker_id)
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
     check_vhost(rights, broker, vhost)
-    page = ask(broker, vhost, name, sees_all_vhosts=rights.sees_whole(broker.pk))
+    page = read_exchange(broker, vhost, name, sees_all_vhosts=rights.sees_whole(broker.pk))
+    # The default exchange can't be changed, so it has no activity.
+    tab = "activity" if name and request.GET.get("tab") == "activity" else "overview"
     context = {
         "broker": broker,
         "vhost": vhost,
         "name": name,
         "page": page,
-        "here": request.get_full_path(),
-        # RabbitMQ's own exchanges can be bound, and not deleted.
+        "tab": tab,
+        "activity": recent_activity(rights, broker.pk, vhost, "exchange", name) if tab == "activity" else (),
+        # Built-in exchanges can be bound, but not deleted.
         "may_bind": bool(name) and may(rights, OPERATIONS["binding.add"], broker.pk, vhost),
         "may_delete": bool(name)
         and not name.startswith("amq.")
         and may(rights, OPERATIONS["exchange.delete"], broker.pk, vhost),
+        "may_set_policy": bool(name) and may(rights, OPERATIONS["policy.set"], broker.pk, vhost),
         "may_publish": rights.can(Power.REPLAY, broker.pk, vhost),
     }
     return render(request, "pages/exchange.html", context, status=HTTPStatus.NOT_FOUND if page.gone else HTTPStatus.OK)

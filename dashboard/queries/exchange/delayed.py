@@ -11,7 +11,7 @@ from brokers.series.metrics import Kind
 from dashboard import formats
 
 DELAYED_TYPE = "x-delayed-message"
-ONE_NODE_ONLY = "RabbitMQ counts them on one node only. Other nodes may hold more."
+ONE_NODE_ONLY = "Counted on one node only. Other nodes may hold more."
 
 
 def is_single_node(snapshot: LatestSnapshot | None) -> bool:

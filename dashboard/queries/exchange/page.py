@@ -1,4 +1,4 @@
-"""An exchange as its page shows it: what it is, and the bindings that begin and end there. Asked of the broker."""
+"""An exchange's settings, rates and bindings, read from the broker on request."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import present
 from dashboard import formats
 from dashboard.queries.exchange.delayed import DELAYED_TYPE, ONE_NODE_ONLY, format_delayed, is_single_node
-from dashboard.queries.queue_page.definition import arguments_text, value_text
+from dashboard.queries.queue_page.definition import arguments_text
 from dashboard.queries.queues.addresses import exchange_url, queue_url
+from dashboard.queries.tiles import Tile
 
 _SHOWN = 300
 
@@ -39,20 +40,23 @@ class BindingLine:
 
 @dataclass(frozen=True, slots=True)
 class ExchangePage:
-    """What the broker told. `problem` is a sentence where it did not, `gone`: there is no such exchange."""
+    """An exchange and its bindings. `problem` says why it could not be read; `gone` means that it does not exist."""
 
     type: str = ""
-    facts: tuple[tuple[str, str], ...] = ()
-    leads_to: tuple[BindingLine, ...] = ()
-    leads_more: int = 0
-    fed_by: tuple[BindingLine, ...] = ()
-    fed_more: int = 0
+    features: str = ""
+    policy: str = ""
+    arguments: tuple[tuple[str, str], ...] = ()
+    tiles: tuple[Tile, ...] = ()
+    outgoing: tuple[BindingLine, ...] = ()
+    outgoing_count: int = 0
+    incoming: tuple[BindingLine, ...] = ()
+    incoming_count: int = 0
     problem: str = ""
     gone: bool = False
 
 
-def ask(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool) -> ExchangePage:
-    """Ask the broker about an exchange."""
+def read_exchange(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool) -> ExchangePage:
+    """Query the broker for one exchange, so that its page works before the next poll."""
     place = ("exchanges", vhost, name or "amq.default")
     try:
         calls = OperationCalls(http_clients(broker).management)
@@ -65,17 +69,25 @@ def ask(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool) -> Exch
         return ExchangePage(problem=str(error))
     except BrokerError as error:
         return ExchangePage(
-            problem=error.sentence if sees_all_vhosts else f"{broker.name} does not report it at the moment."
+            problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed."
         )
     # Each queue is bound to the default exchange by its name.
     source = [binding for binding in source if binding["source"]]
     return ExchangePage(
         type=exchange.get("type", ""),
-        facts=(*_facts(exchange), *_delayed(broker, exchange)),
-        leads_to=tuple(_line(broker.pk, binding, "destination") for binding in source[:_SHOWN]),
-        leads_more=max(0, len(source) - _SHOWN),
-        fed_by=tuple(_line(broker.pk, binding, "source") for binding in destination[:_SHOWN]),
-        fed_more=max(0, len(destination) - _SHOWN),
+        features=_features(exchange),
+        policy=exchange.get("policy") or "",
+        arguments=arguments_text(exchange.get("arguments") or {}),
+        tiles=(
+            _rate(exchange, "Publish rate", "publish_in", "Messages in"),
+            _rate(exchange, "Routing rate", "publish_out", "Messages out"),
+            *([Tile("Bindings", formats.count(len(source)), detail="To queues and exchanges")] if name else []),
+            *_delayed(broker, exchange),
+        ),
+        outgoing=tuple(_line(broker.pk, binding, "destination") for binding in source[:_SHOWN]),
+        outgoing_count=len(source),
+        incoming=tuple(_line(broker.pk, binding, "source") for binding in destination[:_SHOWN]),
+        incoming_count=len(destination),
     )
 
 
@@ -94,28 +106,22 @@ def _line(broker_id: int, binding: Mapping[str, Any], end: str) -> BindingLine:
     )
 
 
-def _delayed(broker: Broker, exchange: Mapping[str, Any]) -> list[tuple[str, str]]:
+def _delayed(broker: Broker, exchange: Mapping[str, Any]) -> list[Tile]:
     count = exchange.get("messages_delayed")
     if not isinstance(count, int):
-        return [("Delayed messages", "unknown")] if exchange.get("type") == DELAYED_TYPE else []
+        unknown = Tile("Delayed messages", formats.UNKNOWN, detail="Not reported")
+        return [unknown] if exchange.get("type") == DELAYED_TYPE else []
     complete = is_single_node(present(broker.pk))
-    text = format_delayed(count, complete=complete)
-    return [("Delayed messages", text if complete else f"{text}. {ONE_NODE_ONLY}")]
+    return [Tile("Delayed messages", format_delayed(count, complete=complete), detail="" if complete else ONE_NODE_ONLY)]
 
 
-def _facts(exchange: Mapping[str, Any]) -> list[tuple[str, str]]:
-    stats = exchange.get("message_stats") or {}
-    rates = {
-        label: (stats.get(f"{name}_details") or {}).get("rate")
-        for label, name in (("Published in", "publish_in"), ("Published out", "publish_out"))
-    }
-    features = [name for name in ("durable", "internal") if exchange.get(name)]
+def _rate(exchange: Mapping[str, Any], label: str, name: str, detail: str) -> Tile:
+    rate = ((exchange.get("message_stats") or {}).get(f"{name}_details") or {}).get("rate")
+    return Tile(label, formats.UNKNOWN, detail="Not reported") if rate is None else Tile(label, formats.rate(rate), "/s", detail)
+
+
+def _features(exchange: Mapping[str, Any]) -> str:
+    features = ["durable" if exchange.get("durable") else "transient"]
+    features += ["internal"] if exchange.get("internal") else []
     features += ["auto-delete"] if exchange.get("auto_delete") is True else []
-    arguments = exchange.get("arguments") or {}
-    return [
-        ("Type", str(exchange.get("type", ""))),
-        ("Features", ", ".join(features) or "none"),
-        ("Policy", exchange.get("policy") or "none"),
-        *((str(name), value_text(value)) for name, value in sorted(arguments.items())),
-        *((label, f"{formats.rate(rate)}/s") for label, rate in rates.items() if rate is not None),
-    ]
+    return ", ".join(features)

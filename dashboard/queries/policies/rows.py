@@ -7,10 +7,12 @@ from dataclasses import dataclass
 
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy_change import PolicyCoverage, PolicyTarget, in_force
+from dashboard import formats
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Rights
 from dashboard.queries.policies.reading import Policies
 from dashboard.queries.queue_page.definition import arguments_text
+from dashboard.queries.tiles import Tile
 
 APPLIES_TO = {
     "queues": "Queues",
@@ -44,6 +46,16 @@ class PolicyRow:
         """The objects that match, but have a policy with a higher priority."""
         governed = set(self.coverage.governed)
         return [target for target in self.coverage.matched if target not in governed]
+
+    @property
+    def tiles(self) -> tuple[Tile, ...]:
+        """The counts on the policy's page."""
+        matched, governed = self.coverage.matched, self.coverage.governed
+        return (
+            Tile("Matches", formats.count(len(matched)), detail=count_targets(matched)),
+            Tile("In effect on", formats.count(len(governed)), detail=count_targets(governed)),
+            Tile("Overridden on", formats.count(len(matched) - len(governed)), detail=count_targets(self.overridden)),
+        )
 
 
 def policy_rows(rights: Rights, policies: Policies, *, operator: bool) -> list[PolicyRow]:
