@@ -286,20 +286,20 @@ def _add_defaults(settings: dict[str, Setting], kind: str, version: str) -> None
 
 def _remark(setting: Setting, settings: Mapping[str, Setting], kind: str, version: str) -> str:
     if setting.name == "overflow" and setting.value == "reject-publish-dlx" and kind == "quorum":
-        return "A quorum queue takes this as drop-head."
+        return "Quorum queues treat this value as drop-head."
     if setting.name == "dead-letter-routing-key" and "dead-letter-exchange" not in settings:
-        return "Without effect: the queue has no dead-letter exchange."
+        return "No effect: the queue has no dead-letter exchange."
     if setting.name in _IDLE_ARGUMENTS and setting.source == ARGUMENT:
-        return "RabbitMQ accepts this argument and does nothing with it."
+        return "RabbitMQ accepts this argument but ignores it."
     if setting.name in _IDLE_SINCE and version_numbers(version) >= _IDLE_SINCE[setting.name]:
         what = "argument" if setting.source == ARGUMENT else "setting"
-        return f"RabbitMQ accepts this {what} and does nothing with it."
+        return f"RabbitMQ accepts this {what} but ignores it."
     if (
         (setting.name in _QUORUM_ONLY and kind != "quorum")
         or (setting.name in _STREAM_ONLY and kind != "stream")
         or (setting.name in _NOT_STREAM and kind == "stream")
     ):
-        return f"Without effect on a {kind} queue." if kind != "stream" else "Without effect on a stream."
+        return f"No effect on a {kind} queue." if kind != "stream" else "No effect on a stream."
     return ""
 
 

@@ -226,7 +226,7 @@ class Listing(ABC, Generic[Q, R, L]):
         return {"page.matching": Cell(text=f"{matching}{total}."), "page.waiting": Cell()}
 
     def beside(
-        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int
+        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int, query: Q
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return what the page shows beside the list, and its cells."""
         return {}, {}

@@ -247,7 +247,7 @@ def list_page(
     chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]
     why_unknown = listing.why_unknown(rows)
     under = [column for column in listing.columns if column.under]
-    beside, cells = listing.beside(rights, all_facts, broker, now_ms)
+    beside, cells = listing.beside(rights, all_facts, broker, now_ms, query)
     cells = {
         **cells,
         **listing.sentences(rows, selection, query, broker),

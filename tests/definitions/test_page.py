@@ -27,7 +27,7 @@ def test_selected_rows_are_imported_once_and_undone(shop, admin, any_broker, vho
         "bindings": [{"source": "events", "destination": "orders", "routing_key": "#"}],
     }
     page = submit(admin, shop, vhost=vhost, file=upload(json.dumps(file).encode("utf-16")))
-    fields = page.fields("Import selected")
+    fields = page.fields("Import")
     del fields[[name for name in fields if name.startswith("select-")][2]]
     done = submit(admin, shop, **fields)
     assert "3 of 3 changes applied." in done.text
@@ -44,7 +44,7 @@ def test_two_files_are_compared_and_not_imported(shop, admin, vhost):
     page = submit(admin, shop, vhost=vhost, file=upload(with_queues("a", "x")), second=upload(with_queues("b", "x")))
     assert "1 identical New 1 · queue a" in page.text
     assert "Only in the second file 1 · queue b" in page.text
-    assert "Import selected" not in page.text
+    assert "Import" not in page.text
 
 
 def test_a_queue_of_another_broker_is_imported(shop, admin, any_broker, vhost, monkeypatch):
@@ -53,7 +53,7 @@ def test_a_queue_of_another_broker_is_imported(shop, admin, any_broker, vhost, m
         definitions, "read_broker", lambda broker, name: with_queues("a") if broker == staging else read(broker, name)
     )
     page = submit(admin, shop, vhost=vhost, source=f"broker:{staging.pk}")
-    assert "1 of 1 change applied." in page.press("Import selected").text
+    assert "1 of 1 change applied." in page.press("Import").text
     assert queue_names(any_broker, vhost) == ["a"]
 
 
@@ -70,7 +70,7 @@ def test_the_page_asks_for_a_vhost(shop, admin, any_broker, vhost):
     assert "queue a" in page.press("Continue", vhost=vhost).text
     page = submit(admin, shop, vhost=vhost, file=upload(with_queues("a", vhost="elsewhere")))
     assert "The file has definitions for “elsewhere”" in page.text
-    page.press("Continue").press("Import selected")
+    page.press("Continue").press("Import")
     assert queue_names(any_broker, vhost) == ["a"]
 
 
@@ -92,7 +92,7 @@ def test_errors_name_the_cause(shop, admin, any_broker, vhost, monkeypatch):
 
 def test_an_upload_is_encrypted_private_and_expires(shop, admin, vhost, monkeypatch):
     file = {**with_queues("a"), "users": [{"name": "app", "password": PASSWORD, "tags": ""}]}
-    fields = submit(admin, shop, vhost=vhost, file=upload(file)).fields("Import selected")
+    fields = submit(admin, shop, vhost=vhost, file=upload(file)).fields("Import")
     assert PASSWORD not in json.dumps(fields)
     assert PASSWORD.encode() not in bytes(DefinitionsUpload.objects.get().sealed)
     assert "have expired" in submit(signed_in(make_user("ada", Role.ADMINISTRATOR)), shop, **fields).text
@@ -117,7 +117,7 @@ def test_a_vhost_administrator_stays_in_the_vhost(shop, admin, any_broker, vhost
     page = submit(limited, shop, vhost=vhost, file=upload(file))
     assert "Left out These parts of the file are not imported. 4" in page.text
     assert "Nightly backups" not in page.text
-    assert "1 of 1 change applied." in page.press("Import selected").text
+    assert "1 of 1 change applied." in page.press("Import").text
     assert any_broker.api("GET", f"definitions/{vhost}")["parameters"] == []
     assert any_broker.api("GET", f"users/{vhost}", expect=(404,)) is None
     assert vhost not in queue_names(any_broker, "%2F")
@@ -146,9 +146,9 @@ def test_a_large_file_is_imported_by_a_job(shop, admin, api, any_broker, vhost):
     assert "620 more bindings" in page.text
     report = admin.post(page.path, page.fields("Download full list")).content.decode()
     assert "+ binding amq.topic → service-19 (event.1199)" in report
-    waiting = page.press("Import selected")
+    waiting = page.press("Import")
     assert "Waiting for a worker" in waiting.text
-    assert "Another import is still running" in page.press("Import selected").text
+    assert "Another import is still running" in page.press("Import").text
     assert "event." not in json.dumps(Job.objects.get().params)
     run_jobs()
     assert "1,220 of 1,220 changes applied." in Page.open(admin, waiting.path).text

@@ -158,7 +158,7 @@ def test_a_vhost_export_restores_another_vhost(broker, namespace, api, admin):
     assert [row["name"] for row in exported["exchanges"]] == ["events", "hidden"]
     page = submit(admin, shop, vhost=target, file=upload(exported))
     assert "guest:guest" not in page.text
-    assert "failed" not in page.press("Import selected").text
+    assert "failed" not in page.press("Import").text
     restored = api.get(f"/brokers/{shop.pk}/definitions?vhost={target}")
     for section in ("exchanges", "queues", "bindings", "policies", "parameters"):
         assert restored[section] == exported[section]
@@ -175,7 +175,7 @@ def test_a_nightly_backup_restores_an_empty_broker(own_broker, admin, api):
     assert names.prefix.encode() not in bytes(backup.sealed)
     names.clear()
 
-    page = submit(admin, shop, vhost="", source=f"copy:{backup.pk}").press("Import selected")
+    page = submit(admin, shop, vhost="", source=f"copy:{backup.pk}").press("Import")
     assert "changes applied." in page.text
     assert broker_state(names) == expected
     downloaded = admin.get(f"/brokers/{shop.pk}/definitions/export", {"backup": backup.pk}).json()

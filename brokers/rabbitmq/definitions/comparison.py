@@ -238,21 +238,21 @@ class _Comparer:
         """Return why a record is skipped on purpose, or an empty string."""
         name = record.get("name", "")
         if section.immutable and (not name or name.startswith(_RESERVED)):
-            return "RabbitMQ reserves this name, and its import skips it too."
+            return "This name is reserved. RabbitMQ’s own import also skips it."
         if section is USERS and name in self.target.own_users:
             return "Warren signs in as this user. Change the user under Access."
         if section is GLOBAL_PARAMETERS and name.startswith(_INTERNAL_PARAMETERS):
-            return "It is internal to the cluster that exported the file."
+            return "This parameter is internal to the cluster that exported the file."
         if section is BINDINGS and not record["source"]:
             return "Every queue is bound to the default exchange by its name, and no other binding is possible."
         if section is BINDINGS and _binds_temporary_queue(record) and self._missing(section, record):
-            return "It binds a server-named queue, which can’t be imported."
+            return "Bindings to server-named queues can’t be imported."
         return ""
 
     def _rejected(self, section: Section, record: Record) -> str:
         """Return why the broker would reject a record or drop it silently, or an empty string."""
         if missing := self._missing(section, record):
-            return f"It needs {missing}, which is not on the broker and is not imported."
+            return f"Requires {missing}, which is neither on the broker nor being imported."
         policy = record["value"] if record.get("component") == "operator_policy" else record
         keys = sorted(_MIRRORING_KEYS.intersection(policy.get("definition", ())))
         if keys and self.version >= _REJECTS_MIRRORING:

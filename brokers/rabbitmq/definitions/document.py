@@ -134,7 +134,7 @@ def _source_vhost(document: Mapping[str, Any], vhost: str | None, from_vhost: st
     single = None in owners and len(named) <= 1 and not listed
     if vhost is None:
         if single or from_vhost:
-            why = "The file doesn’t name a vhost for its objects." if single else "A source vhost needs a target."
+            why = "The file doesn’t name a vhost for its objects." if single else "A source vhost requires a target vhost."
             raise VhostChoiceError(f"{why} Choose the target vhost.")
         return None
     if not named or (from_vhost or vhost) in named:
@@ -155,13 +155,13 @@ def _has_name(record: Mapping[str, Any]) -> bool:
 def _top_level_keys(document: Mapping[str, Any]) -> Iterator[LeftOut]:
     for key in document:
         if key not in SECTIONS and key not in _FILE_INFO | _VHOST_INFO:
-            yield LeftOut(f"top-level key {quoted(key)}", "RabbitMQ’s import ignores it.")
+            yield LeftOut(f"top-level key {quoted(key)}", "RabbitMQ’s import ignores this key.")
     metadata = document.get("metadata")
     settings = metadata.values() if isinstance(metadata, dict) else [metadata]
     if any(value and value not in ("classic", "undefined") for value in (*settings, document.get("description"))):
-        yield LeftOut("the vhost’s own settings (“metadata”)", "RabbitMQ’s import into one vhost ignores them.")
+        yield LeftOut("the vhost’s own settings (“metadata”)", "RabbitMQ’s import into one vhost ignores these settings.")
     if document.get("limits") and not _has_limits_parameter(document, None):
-        yield LeftOut("top-level key “limits”", f"RabbitMQ’s import ignores it.{_HINTS['vhosts', 'limits']}")
+        yield LeftOut("top-level key “limits”", f"RabbitMQ’s import ignores this key.{_HINTS['vhosts', 'limits']}")
 
 
 def _has_limits_parameter(document: Mapping[str, Any], vhost: str | None) -> bool:
@@ -210,7 +210,7 @@ def _add(definitions: Definitions, section: Section, raw: Mapping[str, Any]) -> 
     if identity in records:
         differs = canonical(records[identity]) != canonical(record)
         used = f" The {'first' if section.immutable else 'last'} definition is used." if differs else ""
-        definitions.left_out.append(LeftOut(definitions.name_of(section, record), f"The file has it twice.{used}"))
+        definitions.left_out.append(LeftOut(definitions.name_of(section, record), f"This object appears twice in the file.{used}"))
     if identity not in records or not section.immutable:
         records[identity] = record
 
@@ -224,7 +224,7 @@ def _check(section: Section, record: Record) -> None:
     elif section is BINDINGS and record["destination_type"] not in ("queue", "exchange"):
         raise InvalidRecordError("“destination_type” must be queue or exchange.")
     elif record.get("component") == "policy":
-        raise InvalidRecordError("Move it to “policies”.")
+        raise InvalidRecordError("Move this entry to “policies”.")
     elif record.get("component") == "operator_policy":
         POLICIES.complete({**_object(record, "value"), "vhost": record["vhost"], "name": record["name"]})
     if not record.get("name", True) and section.name != "exchanges":

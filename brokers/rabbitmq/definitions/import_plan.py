@@ -85,7 +85,7 @@ def describe_undo(differences: Sequence[Difference]) -> str:
     """Return what undoing an import does and doesn't restore."""
     sentences = ["Undo restores the previous definitions, but not deleted messages."]
     if any(difference.section is VHOSTS and difference.status is Status.NEW for difference in differences):
-        sentences.append("New vhosts stay.")
+        sentences.append("New vhosts are not deleted.")
     if any(
         difference.section is USERS
         and difference.record is not None
@@ -93,7 +93,7 @@ def describe_undo(differences: Sequence[Difference]) -> str:
         and difference.record["limits"].keys() - difference.current["limits"].keys()
         for difference in differences
     ):
-        sentences.append("Limits that are added to an existing user stay.")
+        sentences.append("Limits added to an existing user are not removed.")
     return " ".join(sentences)
 
 
