@@ -33,10 +33,10 @@ def exchange(broker: Broker, vhost: str, name: str, role: Role = Role.ADMINISTRA
 
 def test_it_shows_the_bindings_at_both_ends_and_the_settings(shop: Broker, vhost: str) -> None:
     page = exchange(shop, vhost, "orders", Role.VIEWER)
-    assert "Leads to 1 Leads to To Routing key Arguments mails paid.# region: eu" in page.text
-    assert "Gets from 1 Gets from From exchange Routing key Arguments amq.topic exchange shop.# none" in page.text
+    assert "Destination Binding key Arguments mails paid.# region: eu" in page.text
+    assert "Source Binding key Arguments amq.topic exchange shop.# none" in page.text
     assert "Type topic Features durable Policy none alternate-exchange unrouted" in page.text
-    assert not page.links.keys() & {"Bind…", "Unbind…", "Delete…", "Publish…"}
+    assert not page.links.keys() & {"Add binding…", "Unbind…", "Delete…", "Publish message…"}
     assert "orders exchange shop.#" in page.follow("amq.topic").text
 
 
@@ -49,12 +49,13 @@ def test_unbind_deletes_the_binding_of_its_row_alone(shop: Broker, any_broker: T
     assert "mails paid.# none" in page.text
     [left] = any_broker.api("GET", f"exchanges/{vhost}/orders/bindings/source")
     assert not left["arguments"]
+    assert "unbound" in exchange(shop, vhost, "orders").follow("Activity").text.lower()
 
 
 def test_the_exchanges_of_rabbitmq_cannot_be_deleted(shop: Broker, vhost: str) -> None:
-    offers = {"Bind…", "Delete…"}
+    offers = {"Add binding…", "Delete…"}
     assert exchange(shop, vhost, "orders").links.keys() & offers == offers
-    assert exchange(shop, vhost, "amq.topic").links.keys() & offers == {"Bind…"}
+    assert exchange(shop, vhost, "amq.topic").links.keys() & offers == {"Add binding…"}
     default = exchange(shop, vhost, "")
     assert "(default exchange) direct" in default.text
     assert not default.links.keys() & offers
@@ -63,7 +64,7 @@ def test_the_exchanges_of_rabbitmq_cannot_be_deleted(shop: Broker, vhost: str) -
 def test_it_says_that_an_exchange_is_gone(shop: Broker, vhost: str) -> None:
     page = exchange(shop, vhost, "refunds")
     assert page.status == 404
-    assert "shop has no such exchange now." in page.text
+    assert "This exchange does not exist." in page.text
     assert "Delete…" not in page.links
 
 
@@ -72,5 +73,5 @@ def test_only_people_who_see_the_whole_broker_read_why_it_fails() -> None:
         broker = make_broker("shop", management_url=server.url)
         assert f"127.0.0.1:{server.port}" in exchange(broker, "eu", "orders").text
         limited = exchange(broker, "eu", "orders", pattern="eu").text
-    assert "shop does not report it at the moment." in limited
+    assert "The request to shop failed." in limited
     assert "127.0.0.1" not in limited

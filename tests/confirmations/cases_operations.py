@@ -55,7 +55,7 @@ def by_count(scene: Scene):
 
 def policy_page(scene: Scene, key: str, value: str):
     query = {"vhost": scene.vhost, "name": "cap", "pattern": f"^{QUEUE}$", "key": key, "value": value}
-    page = Page(scene.client.post(f"/brokers/{scene.broker.pk}/policies", query))
+    page = Page(scene.client.post(f"/brokers/{scene.broker.pk}/policy/edit", query))
     return confirm_page(page, "Save policy cap")
 
 

@@ -81,7 +81,15 @@ def test_it_finds_the_client_that_holds_most_and_closes_it_with_a_reason(
     wait_until(told, 120, "the broker tells what the client holds")
     grouped = api.get(f"{path}&group=client&name=ORDER")["items"]
     assert [(one["client"], one["connections"]) for one in grouped] == [("order-api", 2)]
+    channels = api.get(f"/brokers/{shop.pk}/channels?vhost={vhost}&full=true")["items"]
+    assert [(one["client"], one["number"], one["consumers"], one["unacked"]) for one in channels] == [
+        ("stuck-worker", 1, 1, 20)
+    ]
+    listed = Page.open(client, f"/brokers/{shop.pk}/channels", vhost=vhost)
+    assert "stuck-worker Channel 1" in listed.text
+    assert "20 / 20" in listed.text
     key = f"c.{shop.pk}.{api.get(f'{path}&full=true')['items'][0]['id']}"
+    assert f'name="row" value="{key}" aria-label="Close stuck-worker"' in client.get(path).content.decode()
     asked = {"operation": "connection.close", "row": key}
     question = Page(client.post(path.replace("?", "/chosen?"), asked))
     assert "Close 1 connection?" in question.text
@@ -94,20 +102,21 @@ def test_it_finds_the_client_that_holds_most_and_closes_it_with_a_reason(
 
 
 def test_who_sees_one_vhost_sees_its_connections_without_hosts(shop: Broker, vhost: str, connect: Connect) -> None:
-    connect("order-api")
+    connect("order-api").channel()
     person = make_user("limited")
     grant = Grant.objects.create(user=person, role=Role.OPERATOR, broker=shop, vhost_pattern=vhost)
     api, client = api_of(person), Client()
     client.force_login(person)
-    path = f"/brokers/{shop.pk}/connections"
-    wait_until(lambda: api.get(path)["total"] == 1, 60, "the broker tells of the connection")
-    page = client.get(path).content.decode()
-    assert "order-api" in page
-    assert "127.0.0.1" not in page
-    assert "Close…" not in page
+    path, channels = f"/brokers/{shop.pk}/connections", f"/brokers/{shop.pk}/channels"
+    wait_until(lambda: api.get(channels)["total"] == 1, 60, "the broker lists the channel")
+    for url in (path, channels):
+        page = client.get(url).content.decode()
+        assert "order-api" in page
+        assert "127.0.0.1" not in page
+        assert "Close…" not in page
     grant.vhost_pattern = "another"
     grant.save()
-    assert api.get(path)["total"] == 0
+    assert api.get(path)["total"] == api.get(channels)["total"] == 0
 
 
 def test_a_broker_that_does_not_answer_has_unknown_connections_and_not_none() -> None:
@@ -115,7 +124,7 @@ def test_a_broker_that_does_not_answer_has_unknown_connections_and_not_none() ->
     client = Client()
     client.force_login(make_user("looks", Role.VIEWER))
     page = client.get(f"/brokers/{broker.pk}/connections").content.decode()
-    assert "Connections unknown" in page
+    assert "Connections unavailable" in page
     assert "has no connections" not in page
     limited = Client()
     limited.force_login(make_user("limited", (Role.VIEWER, broker, "one")))

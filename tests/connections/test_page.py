@@ -61,24 +61,24 @@ def test_it_shows_what_each_channel_does_and_hosts_only_to_those_who_see_all(
         120,
         "both channels have statistics",
     )
-    page = page_with(make_user("all", Role.VIEWER), address, "reads mails", "3 of 5", "/s with confirms")
-    assert f"User {any_broker.username} on vhost {vhost}" in page.text
+    page = page_with(make_user("all", Role.VIEWER), address, "Consumes from mails", "3 / 5", "/s with confirms")
+    assert f"User {any_broker.username}" in page.text
     assert "Protocol AMQP 0-9-1, no TLS" in page.text
-    assert "Heartbeat none" in page.text
-    assert "Library Pika Python Client Library" in page.text
-    assert "From, to" in page.text
-    assert "Close…" not in page.text
-    limited = page_with(make_user("one", (Role.VIEWER, shop, vhost)), address, "reads mails")
-    assert "From, to" not in limited.text
+    assert "Heartbeat disabled" in page.text
+    assert "Client library Pika Python Client Library" in page.text
+    assert "Client address" in page.text
+    assert "Close connection…" not in page.text
+    limited = page_with(make_user("one", (Role.VIEWER, shop, vhost)), address, "Consumes from mails")
+    assert "Client address" not in limited.text
     other = Page.open(signed_in(make_user("other", (Role.VIEWER, shop, f"not-{vhost}"))), address)
-    assert "There is no such connection." in other.text
+    assert "Connection closed" in other.text
 
 
 def test_an_administrator_closes_it_from_its_page(
     shop: Broker, any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection
 ) -> None:
     address = address_of_the_connection(any_broker, shop, vhost)
-    question = page_with(make_user("root", Role.ADMINISTRATOR), address, "Close…", "No channels").press("Close…")
+    question = page_with(make_user("root", Role.ADMINISTRATOR), address, "Close connection…", "No channels").press("Close connection…")
     assert "Close 1 connection?" in question.text
     assert "Closed " in question.press("Close 1 connection", reason="It leaks").text
     with pytest.raises(ConnectionClosedByBroker, match="It leaks"):

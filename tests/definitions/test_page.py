@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -44,7 +45,8 @@ def test_two_files_are_compared_and_not_imported(shop, admin, vhost):
     page = submit(admin, shop, vhost=vhost, file=upload(with_queues("a", "x")), second=upload(with_queues("b", "x")))
     assert "1 identical New 1 · queue a" in page.text
     assert "Only in the second file 1 · queue b" in page.text
-    assert "Import" not in page.text
+    assert "Target:" not in page.text
+    assert "Undo restores" not in page.text
 
 
 def test_a_queue_of_another_broker_is_imported(shop, admin, any_broker, vhost, monkeypatch):
@@ -81,7 +83,7 @@ def test_errors_name_the_cause(shop, admin, any_broker, vhost, monkeypatch):
         ({}, "Choose a definitions file."),
         ({"file": upload(b'{\n"queues": [],\n}')}, "definitions.json: Invalid JSON at line 2"),
         ({"file": upload(good), "second": upload([])}, "This is not a definitions file."),
-        ({"file": upload(good), "import": "1"}, "Nothing is selected."),
+        ({"file": upload(good), "import": "1"}, "Select at least one difference"),
         ({"file": upload(b" " * 1_000_001)}, "The file is larger than 1 MB."),
         ({"source": "copy:7"}, "shop has no such backup."),
         ({"upload": "\0"}, "have expired"),
@@ -122,7 +124,9 @@ def test_a_vhost_administrator_stays_in_the_vhost(shop, admin, any_broker, vhost
     assert any_broker.api("GET", f"users/{vhost}", expect=(404,)) is None
     assert vhost not in queue_names(any_broker, "%2F")
     url = f"/brokers/{shop.pk}/definitions"
-    assert "parameters" in admin.get(f"{url}/export", {"vhost": vhost}).json()
+    exported = admin.get(f"{url}/export", {"vhost": vhost})
+    assert "parameters" in exported.json()
+    assert re.search(rf'"definitions-shop-{vhost}-\d{{4}}-\d\d-\d\d.json"', exported["Content-Disposition"])
     assert "parameters" not in limited.get(f"{url}/export", {"vhost": vhost}).json()
     for query in ({}, {"backup": "1", "vhost": vhost}):
         assert limited.get(f"{url}/export", query).status_code == 403
@@ -147,7 +151,7 @@ def test_a_large_file_is_imported_by_a_job(shop, admin, api, any_broker, vhost):
     report = admin.post(page.path, page.fields("Download full list")).content.decode()
     assert "+ binding amq.topic → service-19 (event.1199)" in report
     waiting = page.press("Import")
-    assert "Waiting for a worker" in waiting.text
+    assert "0 of 1,220" in waiting.text
     assert "Another import is still running" in page.press("Import").text
     assert "event." not in json.dumps(Job.objects.get().params)
     run_jobs()

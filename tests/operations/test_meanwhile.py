@@ -60,7 +60,7 @@ def test_form_keeps_a_colleagues_change_and_reports_a_conflict(any_broker, vhost
     any_broker.api("PUT", path, policy)
     client, base = signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{watched(any_broker).pk}"
     form = Page.open(client, f"{base}/operations/policy.set", vhost=vhost, name="limits")
-    policy_page = Page.open(client, f"{base}/policies", vhost=vhost, policy="limits")
+    policy_page = Page.open(client, f"{base}/policy/edit", vhost=vhost, name="limits")
     any_broker.api("PUT", path, {**policy, "pattern": "^theirs"})
     assert "Someone has changed this policy since you opened it" in policy_page.press("Save", priority="3").text
     assert "Someone else changed this to ^theirs." in form.press("Save", pattern="^mine").text

@@ -1,4 +1,4 @@
-"""Policies and definitions by their pages, on a real broker."""
+"""Bulk actions and the exchange list, on a real broker."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from tests.collect.conftest import Tick, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.collected import wait_until
-from tests.support.dashboard_server import free_port
 from tests.support.pages import Page
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -37,19 +36,6 @@ def admin() -> Client:
     client = Client()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     return client
-
-
-def test_a_policy_says_what_it_changes_and_is_saved(
-    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str
-) -> None:
-    page = f"/brokers/{shop.pk}/policies"
-    given = {"vhost": vhost, "name": "limits", "pattern": "^orders[.]", "key": "max-length", "value": "5,000"}
-    shown = admin.get(page, given).content.decode()
-    assert "Changes <b>1 queue</b>, at once." in " ".join(shown.split())
-    assert "from no policy to limits" in shown
-    assert "Policy limits was saved." in admin.post(page, given, follow=True).content.decode()
-    assert any_broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 5000}
-    assert admin.post(page, {**given, "value": ""}).status_code == 422
 
 
 def test_all_that_match_are_deleted_together_after_their_number_is_typed_and_come_back(
@@ -87,13 +73,6 @@ def test_more_than_a_few_go_on_in_a_job_that_says_how_far_it_is_and_can_be_undon
     entry = AuditEntry.objects.get(action="queue.delete", outcome="done")
     admin.post(f"/brokers/{shop.pk}/operations/{entry.pk}/undo")
     assert [one["name"] for one in any_broker.api("GET", place)] == ["orders.created"]
-
-
-def test_policies_that_cannot_be_read_are_not_called_none(shop: Broker, admin: Client, vhost: str) -> None:
-    Broker.objects.update(management_url=f"http://127.0.0.1:{free_port()}", revision=shop.revision + 1)
-    page = admin.get(f"/brokers/{shop.pk}/policies", {"vhost": vhost}).content.decode()
-    assert "The policies can’t be read now." in page
-    assert "None." not in page
 
 
 def test_exchanges_begin_with_declared_ones_and_have_no_empty_column(

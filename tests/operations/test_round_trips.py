@@ -173,7 +173,7 @@ def test_policy(bench, policy):
     bench.rabbit.api("PUT", path, policy)
     edit, expect = {"priority": "-7"}, lambda doc: doc.update(priority=-7)
     bench.check_saving(bench.form("policy.set", name="rules"), path, edit, expect)
-    page = Page.open(bench.client, f"{bench.base}/policies", vhost=bench.vhost, policy="rules")
+    page = Page.open(bench.client, f"{bench.base}/policy/edit", vhost=bench.vhost, name="rules")
     bench.check_saving(page, path, edit, expect)
     bench.check_deleting("policy.delete", "rules")
 

@@ -1,0 +1,91 @@
+"""The policy list, page and form, on a real broker."""
+
+from __future__ import annotations
+
+import pytest
+from django.test import Client
+
+from brokers.registry.models import Broker
+from dashboard.accounts.models import Role
+from tests.collect.conftest import Tick, register
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_broker, make_user
+from tests.support.misbehaving import answers, misbehaving
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db(transaction=True)
+_DEAD_LETTERS = {"pattern": "^orders", "priority": 4, "definition": {"dead-letter-exchange": "dlx"}}
+
+
+@pytest.fixture
+def shop(any_broker: TestBroker, vhost: str, read: Tick, tick: Tick) -> Broker:
+    for name in ("orders.created", "mails"):
+        any_broker.api("PUT", f"queues/{vhost}/{name}", {"durable": True})
+    found = register(any_broker)
+    read(found)
+    tick(found)
+    return found
+
+
+@pytest.fixture
+def admin() -> Client:
+    return signed_in(make_user("root", Role.ADMINISTRATOR))
+
+
+def test_a_new_policy_is_previewed_saved_and_listed_with_all_vhosts(shop, admin, any_broker, vhost):
+    base = f"/brokers/{shop.pk}"
+    form = Page.open(admin, f"{base}/policies").follow("New policy…")
+    entered = {"vhost": vhost, "name": "limits", "pattern": "^orders[.]", "key": "max-length", "value": "5,000"}
+    assert "1 queue without a policy will get limits" in Page.open(admin, f"{base}/policy/edit", **entered).text
+    for wrong, message in (
+        ({"value": ""}, "max-length: enter both a key and a value."),
+        ({"key": "", "value": ""}, "Enter at least one key"),
+        ({"key": ["expires", "expires"], "value": ["1", "2"]}, "expires is entered twice."),
+        ({"priority": "high"}, "Enter a whole number."),
+    ):
+        assert message in form.press("Save", **{**entered, **wrong}).text
+    listed = form.press("Save", **entered)
+    assert listed.address == f"{base}/policies?vhost="
+    assert f"{vhost} ^orders[.] Queues max-length: 5,000 0 1" in listed.text
+    assert any_broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 5000}
+    exists = form.press("Save", **{**entered, "value": "6000"})
+    assert "Policy limits already exists" in exists.text
+    exists.press("Save")
+    assert any_broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 6000}
+
+
+def test_a_policy_for_one_queue_keeps_the_settings_of_its_current_policy(shop, admin, any_broker, vhost):
+    any_broker.api("PUT", f"policies/{vhost}/dead", _DEAD_LETTERS)
+    url = f"/brokers/{shop.pk}/policy"
+    Page.open(admin, f"{url}/edit", vhost=vhost, queue="orders.created").press("Save")
+    saved = any_broker.api("GET", f"policies/{vhost}/orders.created")
+    assert (saved["pattern"], saved["priority"]) == (r"^orders\.created$", 5)
+    assert saved["definition"] == _DEAD_LETTERS["definition"]
+    assert "Edit policy orders.created" in Page.open(admin, f"{url}/edit", vhost=vhost, queue="orders.created").text
+    # The URL from before policies had a page.
+    page = Page.open(admin, f"/brokers/{shop.pk}/policies", vhost=vhost, policy="dead")
+    assert "orders.created classic queue Overridden" in page.text
+    answer = Page.open(admin, f"/brokers/{shop.pk}/policies", vhost=vhost, queue="orders.created")
+    assert "orders.created applies. Also matching: dead." in answer.text
+
+
+def test_a_member_sees_only_the_policies_of_their_vhosts(shop, any_broker, vhost):
+    any_broker.api("PUT", f"policies/{vhost}/dead", _DEAD_LETTERS)
+    base = f"/brokers/{shop.pk}"
+    viewer = signed_in(make_user("ada", (Role.VIEWER, shop, vhost)))
+    page = Page.open(viewer, f"{base}/policies")
+    assert "dead-letter-exchange: dlx" in page.text
+    assert not page.links.keys() & {"New policy…", "Edit dead"}
+    entered = {"vhost": vhost, "name": "cap", "key": "expires", "value": "100000"}
+    assert viewer.post(f"{base}/policy/edit", entered).status_code == 403
+    other = signed_in(make_user("bob", (Role.ADMINISTRATOR, shop, f"not-{vhost}")))
+    assert "dlx" not in Page.open(other, f"{base}/policies").text
+    for path in ("policy", "policy/edit"):
+        assert other.get(f"{base}/{path}", {"vhost": vhost, "name": "dead"}).status_code == 404
+
+
+def test_a_failed_read_is_not_shown_as_no_policies(admin):
+    with misbehaving(answers({"error": "not_authorized"}, 401)) as server:
+        page = Page.open(admin, f"/brokers/{make_broker('shop', management_url=server.url).pk}/policies")
+    assert "Could not read the policies." in page.text
+    assert "No policies" not in page.text
