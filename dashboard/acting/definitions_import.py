@@ -200,7 +200,9 @@ def _queue_job(
     try:
         return jobs.create(KIND, title=title, source=source, broker=broker, params=params, by_whom=actor.who)
     except jobs.BusyError as error:
-        raise ActRefusedError(f"Another import is still running (job {error.job.pk}). Wait for it to finish.") from error
+        raise ActRefusedError(
+            f"Another import is still running (job {error.job.pk}). Wait for it to finish."
+        ) from error
 
 
 def _job_owner(entry_id: int) -> str:

@@ -80,7 +80,9 @@ class PolicyForm(Form):
     stored = forms.CharField(widget=forms.HiddenInput, required=False)
     vhost = OpenChoice("Vhost", required=True, error_messages={"required": "Choose a vhost."})
     name = Name("Name", required=True, max_length=255, error_messages={"required": "Enter a name."})
-    pattern = Name("Pattern", "A regular expression. Without ^ and $, it matches any part of a name.", example="^orders[.]")
+    pattern = Name(
+        "Pattern", "A regular expression. Without ^ and $, it matches any part of a name.", example="^orders[.]"
+    )
     apply_to = OpenChoice("Applies to", choices=APPLIES_TO.items())
     priority = WholeNumber("Priority")
     definition = _DefinitionField()
@@ -121,7 +123,9 @@ class PolicyForm(Form):
         else:
             what = "Someone has changed this policy since you opened it"
             what = what if self.cleaned_data["policy"] else f"Policy {stored.name} already exists"
-            self.add_error(None, f"{what}: pattern {stored.pattern}, {json.dumps(stored.keys)}. Save again to replace it.")
+            self.add_error(
+                None, f"{what}: pattern {stored.pattern}, {json.dumps(stored.keys)}. Save again to replace it."
+            )
         return False
 
 

@@ -126,7 +126,9 @@ def _post(
 def _import(request: HttpRequest, actor: Actor, broker: Broker, vhost: str, comparison: Comparison) -> HttpResponse:
     selected = select_differences(comparison, request.POST.keys())
     if selected is None:
-        raise ActRefusedError("The broker has changed since the comparison. Nothing was imported. Review the differences again.")
+        raise ActRefusedError(
+            "The broker has changed since the comparison. Nothing was imported. Review the differences again."
+        )
     if not selected:
         raise ActRefusedError("Select at least one difference to import.")
     result = importing.start_import(actor, broker, vhost, selected, consent_of(request))
@@ -145,7 +147,10 @@ def _sections(comparison: Comparison, *, two_files: bool) -> list[tuple[Status, 
     """Return the status, title, hint, count and rows of each group of differences."""
     where = "in the second file" if two_files else "on the broker"
     texts = {
-        Status.CONFLICT: ("Conflicts", "RabbitMQ can’t change an existing queue or exchange, so the import skips these objects."),
+        Status.CONFLICT: (
+            "Conflicts",
+            "RabbitMQ can’t change an existing queue or exchange, so the import skips these objects.",
+        ),
         Status.NEW: ("New", f"Not {where}"),
         Status.CHANGED: ("Changed", f"Different {where}"),
         Status.EXTRA: (f"Only {where}", "Kept unless you select them. Selected objects are deleted."),

@@ -78,7 +78,9 @@ def test_an_administrator_closes_it_from_its_page(
     shop: Broker, any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection
 ) -> None:
     address = address_of_the_connection(any_broker, shop, vhost)
-    question = page_with(make_user("root", Role.ADMINISTRATOR), address, "Close connection…", "No channels").press("Close connection…")
+    question = page_with(make_user("root", Role.ADMINISTRATOR), address, "Close connection…", "No channels").press(
+        "Close connection…"
+    )
     assert "Close 1 connection?" in question.text
     assert "Closed " in question.press("Close 1 connection", reason="It leaks").text
     with pytest.raises(ConnectionClosedByBroker, match="It leaks"):

@@ -134,7 +134,11 @@ def _source_vhost(document: Mapping[str, Any], vhost: str | None, from_vhost: st
     single = None in owners and len(named) <= 1 and not listed
     if vhost is None:
         if single or from_vhost:
-            why = "The file doesn’t name a vhost for its objects." if single else "A source vhost requires a target vhost."
+            why = (
+                "The file doesn’t name a vhost for its objects."
+                if single
+                else "A source vhost requires a target vhost."
+            )
             raise VhostChoiceError(f"{why} Choose the target vhost.")
         return None
     if not named or (from_vhost or vhost) in named:
@@ -159,7 +163,9 @@ def _top_level_keys(document: Mapping[str, Any]) -> Iterator[LeftOut]:
     metadata = document.get("metadata")
     settings = metadata.values() if isinstance(metadata, dict) else [metadata]
     if any(value and value not in ("classic", "undefined") for value in (*settings, document.get("description"))):
-        yield LeftOut("the vhost’s own settings (“metadata”)", "RabbitMQ’s import into one vhost ignores these settings.")
+        yield LeftOut(
+            "the vhost’s own settings (“metadata”)", "RabbitMQ’s import into one vhost ignores these settings."
+        )
     if document.get("limits") and not _has_limits_parameter(document, None):
         yield LeftOut("top-level key “limits”", f"RabbitMQ’s import ignores this key.{_HINTS['vhosts', 'limits']}")
 
@@ -210,7 +216,9 @@ def _add(definitions: Definitions, section: Section, raw: Mapping[str, Any]) -> 
     if identity in records:
         differs = canonical(records[identity]) != canonical(record)
         used = f" The {'first' if section.immutable else 'last'} definition is used." if differs else ""
-        definitions.left_out.append(LeftOut(definitions.name_of(section, record), f"This object appears twice in the file.{used}"))
+        definitions.left_out.append(
+            LeftOut(definitions.name_of(section, record), f"This object appears twice in the file.{used}")
+        )
     if identity not in records or not section.immutable:
         records[identity] = record
 

@@ -315,7 +315,12 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         return sentences.cells(rows, _in_vhost(rows, query.vhost), selection.counts)
 
     def beside(
-        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int, query: LettersQuery
+        self,
+        rights: Rights,
+        all_facts: Sequence[BrokerFacts],
+        broker: BrokerFacts | None,
+        now_ms: int,
+        query: LettersQuery,
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return the queues whose dead letters get lost, and the vhosts in which the user may replay."""
         parts = self.rows(rights, all_facts).parts

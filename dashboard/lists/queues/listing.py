@@ -91,7 +91,12 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
         }
 
     def beside(
-        self, rights: Rights, all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None, now_ms: int, query: QueuesQuery
+        self,
+        rights: Rights,
+        all_facts: Sequence[BrokerFacts],
+        broker: BrokerFacts | None,
+        now_ms: int,
+        query: QueuesQuery,
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return how the one broker is polled."""
         poll = poll_state(broker) if broker else None

@@ -70,11 +70,13 @@ def read_connection(broker: Broker, connection: ClientConnection, *, sees_all_vh
     except SealedError as error:
         return ConnectionPage(problem=str(error))
     except BrokerError as error:
-        return ConnectionPage(
-            problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed."
-        )
+        return ConnectionPage(problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed.")
     rows = tuple(_channel(channel) for channel in channels if channel)
-    hosts = [("Client address", f"{connection.host}:{connection.port}"), ("Node", connection.node)] if sees_all_vhosts else []
+    hosts = (
+        [("Client address", f"{connection.host}:{connection.port}"), ("Node", connection.node)]
+        if sees_all_vhosts
+        else []
+    )
     return ConnectionPage(rows, len(listed), (*hosts, *_facts(response, connection)))
 
 

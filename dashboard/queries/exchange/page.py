@@ -68,9 +68,7 @@ def read_exchange(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: boo
     except SealedError as error:
         return ExchangePage(problem=str(error))
     except BrokerError as error:
-        return ExchangePage(
-            problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed."
-        )
+        return ExchangePage(problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed.")
     # Each queue is bound to the default exchange by its name.
     source = [binding for binding in source if binding["source"]]
     return ExchangePage(
@@ -112,12 +110,18 @@ def _delayed(broker: Broker, exchange: Mapping[str, Any]) -> list[Tile]:
         unknown = Tile("Delayed messages", formats.UNKNOWN, detail="Not reported")
         return [unknown] if exchange.get("type") == DELAYED_TYPE else []
     complete = is_single_node(present(broker.pk))
-    return [Tile("Delayed messages", format_delayed(count, complete=complete), detail="" if complete else ONE_NODE_ONLY)]
+    return [
+        Tile("Delayed messages", format_delayed(count, complete=complete), detail="" if complete else ONE_NODE_ONLY)
+    ]
 
 
 def _rate(exchange: Mapping[str, Any], label: str, name: str, detail: str) -> Tile:
     rate = ((exchange.get("message_stats") or {}).get(f"{name}_details") or {}).get("rate")
-    return Tile(label, formats.UNKNOWN, detail="Not reported") if rate is None else Tile(label, formats.rate(rate), "/s", detail)
+    return (
+        Tile(label, formats.UNKNOWN, detail="Not reported")
+        if rate is None
+        else Tile(label, formats.rate(rate), "/s", detail)
+    )
 
 
 def _features(exchange: Mapping[str, Any]) -> str:

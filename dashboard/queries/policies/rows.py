@@ -64,7 +64,9 @@ def policy_rows(rights: Rights, policies: Policies, *, operator: bool) -> list[P
     rows = []
     for vhost in sorted({policy.vhost for policy in (policies.operator if operator else policies.regular)}):
         can_edit = may(rights, operation, policies.facts.id, vhost)
-        covered = in_force(policies.targets[vhost], policies.in_vhost(vhost, operator=operator), vhost, policies.version)
+        covered = in_force(
+            policies.targets[vhost], policies.in_vhost(vhost, operator=operator), vhost, policies.version
+        )
         rows += [PolicyRow(coverage, can_edit) for coverage in covered]
     return rows
 
