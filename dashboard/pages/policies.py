@@ -47,7 +47,7 @@ def _read(rights: Rights, broker: Broker, vhost: str) -> Policies:
 
 
 def _object_kind(params: QueryDict) -> str:
-    """Return the name that operations and the audit log use for the `kind` in a URL."""
+    """Return the name that operations use for the `kind` in a URL."""
     return "operator_policy" if params.get("kind") == "operator" else "policy"
 
 
@@ -104,7 +104,7 @@ def policy_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "policies": policies,
         "row": row,
         "shown": _TARGETS_SHOWN,
-        "activity": recent_activity(rights, broker.pk, vhost, kind, name),
+        "activity": recent_activity(rights, broker.pk, vhost, "policy", name),
     }
     status = HTTPStatus.OK if row or policies.problem else HTTPStatus.NOT_FOUND
     return render(request, "policies/page.html", context, status=status)

@@ -6,6 +6,7 @@ It is plain string work. A page has some 700 cells, and a loop over them in a te
 from __future__ import annotations
 
 from html import escape
+from types import SimpleNamespace
 
 from django import template
 from django.utils.safestring import SafeString
@@ -14,6 +15,7 @@ from dashboard.cell_markup import element
 from dashboard.cells import Cells
 from dashboard.lists.columns import Plain
 from dashboard.lists.listing import Row
+from dashboard.templatetags.components import broker_label
 from dashboard.templatetags.names import cut
 
 register = template.Library()
@@ -28,8 +30,7 @@ def row_cells(row: Row, live: Cells) -> SafeString:
         css = f' class="{escape(cell.css)}"' if cell.css else ""
         shown = element(cell.key, live.get(cell.key)) if cell.key else _plain(plain)
         under = f'<span class="sub">{cut(plain.sub)}</span>' if plain.sub else ""
-        mark = f" {PRODUCTION_MARK}" if plain.production else ""
-        drawn.append(f"<td{css}>{shown}{mark}{under}</td>")
+        drawn.append(f"<td{css}>{shown}{under}</td>")
     return SafeString("".join(drawn))
 
 
@@ -39,6 +40,7 @@ def _plain(plain: Plain) -> str:
             f'<span class="tag" data-tip="{escape(tag.tip)}" tabindex="0">{escape(tag.text)}</span> '
             for tag in plain.tags
         )
+    text = broker_label(SimpleNamespace(name=plain.text, production=True)) if plain.production else cut(plain.text)
     if plain.url:
-        return f'<a class="t2" href="{escape(plain.url)}">{cut(plain.text)}</a>'
-    return f'<span class="t2">{cut(plain.text)}</span>'
+        return f'<a class="t2" href="{escape(plain.url)}">{text}</a>'
+    return f'<span class="t2">{text}</span>'
