@@ -40,4 +40,4 @@ def test_the_list_the_api_and_the_page_show_delayed_messages(
     assert f"x-delayed-message {shown or '—'}" in Page.open(client, f"/brokers/{broker.pk}/exchanges").text
     with mock.patch.object(OperationCalls, "read", side_effect=[answer, [], []]):
         page = Page.open(client, f"/brokers/{broker.pk}/exchange", vhost="/", name="later")
-    assert f"Delayed messages {shown or 'unknown'}" in page.text
+    assert f"Delayed messages {shown or '—'}" in page.text

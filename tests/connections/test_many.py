@@ -41,7 +41,7 @@ def test_a_page_does_not_wait_for_a_broker_that_takes_long(read: Tick, tick: Tic
         read(shop)
         tick(shop)
         page = f"/brokers/{shop.pk}/connections"
-        assert "shop is listing them." in client.get(page).content.decode()
+        assert "Loading from shop…" in client.get(page).content.decode()
         cluster.ready.set()
         assert api_of(admin).get(page)["total"] == 1
         assert "order-api" in client.get(page).content.decode()

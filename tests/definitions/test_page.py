@@ -117,7 +117,7 @@ def test_a_vhost_administrator_stays_in_the_vhost(shop, admin, any_broker, vhost
         ],
     }
     page = submit(limited, shop, vhost=vhost, file=upload(file))
-    assert "Left out These parts of the file are not imported. 4" in page.text
+    assert "Left out These parts of the file will not be imported. 4" in page.text
     assert "Nightly backups" not in page.text
     assert "1 of 1 change applied." in page.press("Import").text
     assert any_broker.api("GET", f"definitions/{vhost}")["parameters"] == []

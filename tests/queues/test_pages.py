@@ -276,11 +276,11 @@ def test_it_says_why_there_is_nothing() -> None:
     assert "No brokers yet" in text(admin, "/queues")
     assert "have access to any brokers" in text(signed_in(make_user("n")), "/queues")
     new = make_broker("new")
-    assert "No figures yet" in text(admin, queues_url(new.pk))
+    assert "Waiting for data" in text(admin, queues_url(new.pk))
     assert "No queues" in text(admin, queues_url(polled("empty", queues=[]).pk))
     assert "The broker has no vhost" in text(admin, queues_url(polled("bare", queues=[], vhosts=[]).pk))
     broker = polled("full")
-    assert "Your roles match no existing vhost." in text(
+    assert "None of your roles matches an existing vhost." in text(
         signed_in(make_user("l", (Role.VIEWER, broker, "z"))), "/queues"
     )
 
@@ -289,7 +289,7 @@ def test_it_says_which_vhosts_are_closed_to_it_and_how_to_open_them() -> None:
     vhosts = [Seen("", "shut", {}, VhostDetail(readable=False)), Seen("", "a", {}, VhostDetail(readable=True))]
     broker = polled(queues=[], vhosts=vhosts)
     page = text(signed_in(make_user("v", Role.VIEWER)), queues_url(broker.pk))
-    assert "A vhost of shop is not accessible" in plain(page)
+    assert "A vhost on shop is not accessible" in plain(page)
     assert "rabbitmqctl set_permissions -p shut watch" in page
     limited = text(signed_in(make_user("w", (Role.VIEWER, broker, "shut"))), queues_url(broker.pk))
     assert "is not accessible" in plain(limited)
@@ -307,8 +307,8 @@ def test_it_calls_queues_of_a_closed_vhost_missing_only_where_they_are(
     broker = polled(queues=queues, vhosts=vhosts)
     page = text(signed_in(make_user("v", Role.VIEWER)), queues_url(broker.pk))
     assert shown(page) == ([] if missing else ["hidden"])
-    assert ("Its queues are missing here." in plain(page)) == missing
-    assert ("Only the figures of its queues are known" in plain(page)) != missing
+    assert ("Its queues are not listed." in plain(page)) == missing
+    assert ("Queue metrics are available" in plain(page)) != missing
 
 
 def test_it_says_what_to_loosen_where_nothing_matches() -> None:
@@ -316,8 +316,18 @@ def test_it_says_what_to_loosen_where_nothing_matches() -> None:
     client = signed_in(make_user("v", Role.VIEWER))
     page = text(client, queues_url(broker.pk, name="mail", state="stopped", backlog="1"))
     links = {plain(word): unescape(url) for url, word in re.findall(r'<a class="btn" href="([^"]+)">(.*?)</a>', page)}
-    assert {"Any name", "Any state", "With or without a backlog", "Show all"} <= set(links)
+    assert {"Any name", "Any state", "With or without a backlog", "Clear all filters"} <= set(links)
     assert shown(text(client, links["Any name"])) == ["orders", "secret"]
+
+
+def test_filters_keep_the_vhost_of_the_top_bar() -> None:
+    broker = polled(queues=[seen_queue("a", "mine", ready=1), seen_queue("b", "other", ready=1)])
+    client = signed_in(make_user("v", Role.VIEWER))
+    page = text(client, queues_url(broker.pk, vhost="a", name="other", backlog="1"))
+    assert '<input type="hidden" name="vhost" value="a" form="queues-filter">' in page
+    assert "1 queue is hidden by your filters." in plain(page)
+    [cleared] = re.findall(r'href="([^"]+)">Clear all filters', page)
+    assert shown(text(client, unescape(cleared))) == ["mine"]
 
 
 def test_it_leads_from_what_needs_somebody_to_just_these_queues() -> None:
