@@ -35,7 +35,8 @@ def test_selected_rows_are_imported_once_and_undone(shop, admin, any_broker, vho
     assert queue_names(any_broker, vhost) == ["orders"]
     again = submit(admin, shop, **fields).text
     assert "The broker has changed since the comparison." in again
-    assert "3 identical New Not on the broker 1 queue mails" in again
+    assert "3 identical" in again
+    assert "New Not on the broker 1 queue mails" in again
     entry = AuditEntry.objects.get(action="definitions.import")
     admin.post(f"/brokers/{shop.pk}/operations/{entry.pk}/undo")
     assert queue_names(any_broker, vhost) == []
