@@ -110,10 +110,22 @@ class ListPage(Generic[Q]):
 
     @property
     def hidden(self) -> tuple[tuple[str, str], ...]:
-        """What the form of filters holds and does not show: vhost, order, page size, and chips that are on."""
-        on = {name for name, spec in filters_of(type(self.params)).items() if spec.chips and getattr(self.params, name)}
-        kept = [(name, value) for name, value in self.params.items() if name in on or name == "vhost"]
+        """The parameters that the filter form must keep, though it has no control for them."""
+        kept = [(name, value) for name, value in self.params.items() if name in self.filters and name not in self._fields]
         return (("sort", self.params.sort), ("page_size", str(self.params.page_size)), *kept)
+
+    @property
+    def link_filters(self) -> tuple[Link, ...]:
+        """A link to clear each filter that only a link can set, such as the channels of one connection."""
+        return tuple(
+            Link(spec.clear, f"{self.base}{self.params.query(**{name: type(value)()})}")
+            for name, spec in filters_of(type(self.params)).items()
+            if (value := getattr(self.params, name)) and spec.clear and not spec.chips and name not in self._fields
+        )
+
+    @property
+    def _fields(self) -> set[str]:
+        return {"name", "regex", *(one.name for one in self.choices)}
 
     @property
     def offered(self) -> tuple[Option, ...]:

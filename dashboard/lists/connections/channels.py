@@ -47,7 +47,7 @@ class ChannelsQuery(ListQuery):
     """The filters of the channel list. Channels with a problem come first by default."""
 
     name: str = text("Part of the client name, user or host, case-insensitive.", "Any client", longest=LONGEST)
-    connection: str = text("The `id` of a connection.", "All connections")
+    connection: str = text("The `id` of a connection.", "Show all connections")
     full: bool = flag(
         "Only channels that have reached their prefetch limit.",
         "Not only at prefetch limit",

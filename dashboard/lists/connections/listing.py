@@ -36,7 +36,7 @@ class ConnectionsQuery(ListQuery):
     """Which connections, in what order; by itself those in trouble first."""
 
     name: str = text("Part of the client name, user or host, case-insensitive.", "Any client", longest=LONGEST)
-    client: str = text("Exact client name.", "All clients")
+    client: str = text("Exact client name.", "Show all clients")
     blocked: bool = flag(
         "Only blocked connections.",
         "Not only blocked",
