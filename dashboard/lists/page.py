@@ -111,7 +111,9 @@ class ListPage(Generic[Q]):
     @property
     def hidden(self) -> tuple[tuple[str, str], ...]:
         """The parameters that the filter form must keep, though it has no control for them."""
-        kept = [(name, value) for name, value in self.params.items() if name in self.filters and name not in self._fields]
+        kept = [
+            (name, value) for name, value in self.params.items() if name in self.filters and name not in self._fields
+        ]
         return (("sort", self.params.sort), ("page_size", str(self.params.page_size)), *kept)
 
     @property
