@@ -44,7 +44,7 @@ class Column(Generic[R, L]):
     """One column of a list, with its place on the page, in the API and in CSV.
 
     `head` is its heading and `says` its help text. A column without a head is only in the API and CSV.
-    `cell` draws a live figure and `plain` a fixed text. `field` is the end of the cell's key, if that is not `key`.
+    `cell` draws a live metric and `plain` a fixed text. `field` is the end of the cell's key, if that is not `key`.
     `order` returns a number for each row, NaN for *unknown*. With `falls`, the first click sorts descending.
     The API and CSV have its `value`, of type `kind`, or its `measure` (brokers.measures.registry); `api` is its sort
     key there. `css` has the classes that hide it on narrow screens. With `under` it then stands under the row's name,
@@ -72,7 +72,7 @@ class Column(Generic[R, L]):
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """A column's head. `sort` is what a click asks for, empty where the column has no order."""
+    """A column's head. `sort` is what a click asks for, empty if the column has no order."""
 
     column: Column[Any, Any]
     sort: str
@@ -81,7 +81,7 @@ class Head:
 
 
 def heads(columns: Iterable[Column[Any, Any]], query: ListQuery, base: str) -> tuple[Head, ...]:
-    """Return the heads of columns; `base` is the list's address."""
+    """Return the heads of columns; `base` is the list's URL."""
     return tuple(_head(column, query, base) for column in columns)
 
 
@@ -98,14 +98,14 @@ def _head(column: Column[Any, Any], query: ListQuery, base: str) -> Head:
 def shown_columns(
     columns: Sequence[Column[R, L]], chosen: Sequence[str], *, several: bool
 ) -> tuple[tuple[Column[R, L], ...], tuple[str, ...]]:
-    """Return the columns to show in their order, and the keys of those chosen, none where these are the usual ones.
+    """Return the columns to show in their order, and the keys of those chosen, none where these are the default ones.
 
-    The usual ones leave as the screen narrows. One that somebody chose stays, save on a phone: the table scrolls.
+    The default ones leave as the screen narrows. One that someone chose stays, save on a phone: the table scrolls.
     """
     first, *others = [column for column in columns if column.head and (several or not column.several)]
     usual = [column for column in others if column.usual]
     picked = [column for column in others if column.key in chosen]
-    # A form with the usual boxes ticked asks for the usual list.
+    # A form with the default boxes selected asks for the default list.
     if not picked or picked == usual:
         return (first, *usual), ()
     return (first, *map(_staying, picked)), tuple(column.key for column in picked)

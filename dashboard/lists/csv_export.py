@@ -17,7 +17,7 @@ _AT_ONCE = 500
 def csv_lines(
     listing: Listing[Q, R, L], rights: Rights, query: Q, now_ms: int, broker_id: int | None = None
 ) -> Iterator[str] | None:
-    """Return the lines of the file, None where the person does not see the broker or it is not there.
+    """Return the lines of the file, None if the user does not see the broker or it is not there.
 
     *Unknown* is an empty field. What a spreadsheet would take for a formula begins with an apostrophe.
     """

@@ -1,4 +1,4 @@
-"""The list of exchanges, over all brokers that a person sees or one."""
+"""The list of exchanges, over all brokers that a user sees or one."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _BUILT_IN = "amq."
 
 @dataclass(frozen=True, slots=True)
 class ExchangeLine(BrokerLine):
-    """One exchange with its figures."""
+    """One exchange with its metrics."""
 
     exchange: KnownObject
     detail: ExchangeDetail
@@ -46,7 +46,7 @@ class ExchangeLine(BrokerLine):
 
     @property
     def at_ms(self) -> int | None:
-        """The moment of its figures."""
+        """The moment of its metrics."""
         return self.facts.at_ms
 
     @property
@@ -60,11 +60,11 @@ class ExchangeLine(BrokerLine):
         return None if self.delayed is None else is_single_node(self.facts.snapshot)
 
     def api_figure(self, measure: str) -> float:
-        """Return a figure of it, NaN for *unknown*."""
+        """Return a metric of it, NaN for *unknown*."""
         return self.figures[measure] if self.facts.fresh else math.nan
 
     def why(self, measure: str) -> str:
-        """Say why a figure is unknown."""
+        """Say why a metric is unknown."""
         return why_measure(Kind.EXCHANGE, measure, self.facts.unknown) or cell_of.why_unknown(self.facts)
 
 
@@ -207,7 +207,7 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeLine]):
     declares = "exchange.declare"
 
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> Lines:
-        """Return every exchange of some brokers that the person sees, without the default one."""
+        """Return every exchange of some brokers that the user sees, without the default one."""
         lines = []
         for facts in all_facts:
             if facts.snapshot is None:

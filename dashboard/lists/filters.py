@@ -35,7 +35,7 @@ class Option:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """A filter to choose a value of. `options` is None where there are too many to list."""
+    """A filter to choose a value of. `options` is None if there are too many to list."""
 
     name: str
     value: str

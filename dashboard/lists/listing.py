@@ -38,13 +38,13 @@ class Line(Protocol):
 
     @property
     def at_ms(self) -> int | None:
-        """The moment of its figures, in Unix milliseconds."""
+        """The moment of its metrics, in Unix milliseconds."""
 
     def api_figure(self, measure: str) -> float:
-        """Return a figure of it for programs, NaN for *unknown*."""
+        """Return a metric of it for programs, NaN for *unknown*."""
 
     def why(self, measure: str) -> str:
-        """Say why a figure is unknown."""
+        """Say why a metric is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,7 @@ L = TypeVar("L", bound=Line)
 class Listing(ABC, Generic[Q, R, L]):
     """A list over one broker or all. Page, API, CSV and live rows are made of it; `registry.py` names all lists."""
 
-    # Its name in routes and subscriptions, and the end of its address.
+    # Its name in routes and subscriptions, and the end of its URL.
     name: ClassVar[str]
     path: ClassVar[str]
     # What it lists: one, and several.
@@ -152,14 +152,14 @@ class Listing(ABC, Generic[Q, R, L]):
     declares: ClassVar[str] = ""
     # Cells have a second line.
     two_lines: ClassVar[bool] = False
-    # The field of a person that keeps the columns they chose.
+    # The field of a user that keeps the columns they chose.
     kept_columns: ClassVar[str] = ""
     query: type[Q]
     columns: tuple[Column[R, L], ...]
 
     @abstractmethod
     def rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> R:
-        """Return every row of some brokers that the person sees."""
+        """Return every row of some brokers that the user sees."""
 
     def first_rows(self, rights: Rights, all_facts: Sequence[BrokerFacts]) -> R:
         """Return the rows for a page that is opened: as far as they are known, where a broker takes long."""
@@ -189,14 +189,14 @@ class Listing(ABC, Generic[Q, R, L]):
         return {}
 
     def takes(self, line: L, operation: Operation) -> bool:
-        """Tell whether an operation is one for this row, where rows are of several kinds."""
+        """Return whether an operation is one for this row, where rows are of several kinds."""
         return True
 
     def changed(self, broker_id: int) -> None:
         """Take note that rows of a broker were changed: what was kept of them is old."""
 
     def at_stake(self, lines: Sequence[L]) -> str:
-        """Say what is in some rows that somebody is about to change."""
+        """Say what is in some rows that someone is about to change."""
         return ""
 
     def with_past(self, rows: R, lines: Sequence[L], *, live: bool) -> Sequence[L]:
@@ -240,11 +240,11 @@ class Listing(ABC, Generic[Q, R, L]):
         return f"{formats.count(number)} {self.thing if number == 1 else self.things}"
 
     def read(self, data: Mapping[str, Any]) -> Q:
-        """Read a query from an address (`dict(QueryDict.lists())`) or a subscription's parameters."""
+        """Read a query from a URL (`dict(QueryDict.lists())`) or a subscription's parameters."""
         return read(self.query, data, self.choosable, self.sortable)
 
     def unread(self, data: Mapping[str, list[str]]) -> tuple[str, ...]:
-        """Say what of an address `read` could not use."""
+        """Say what of a URL `read` could not use."""
         return unread(self.query, data, self.choosable, self.sortable)
 
     @property
@@ -258,11 +258,11 @@ class Listing(ABC, Generic[Q, R, L]):
         return tuple(column.key for column in self.columns if column.order is not None)
 
     def order_by(self, key: str) -> Callable[[R], Floats] | None:
-        """Return the order of a column, None where there is no such column or it has none."""
+        """Return the order of a column, None if there is no such column or it has none."""
         return next((column.order for column in self.columns if column.key == key), None)
 
     def url(self, broker_id: int | None = None) -> str:
-        """Return its address for one broker, or for all."""
+        """Return its URL for one broker, or for all."""
         if broker_id is None:
             return reverse(f"pages:{self.name}")
         return reverse(f"pages:broker_{self.name}", args=[broker_id])

@@ -1,4 +1,4 @@
-"""One page of a list as a person sees it: what its template draws, and what live frames carry."""
+"""One page of a list as a user sees it: what its template draws, and what live frames carry."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from dashboard.queries.wording import and_more
 
 @dataclass(frozen=True, slots=True)
 class ClosedVhosts:
-    """Vhosts that Warren may not look into. `command` opens the first of them.
+    """Vhosts that Warren can't access. `command` opens the first of them.
 
-    `counted`: Prometheus tells the figures of their queues all the same, and nothing of how these are defined.
+    `counted`: Prometheus tells the metrics of their queues all the same, and nothing of how these are defined.
     """
 
     number: int
@@ -41,9 +41,9 @@ class ClosedVhosts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListPage(Generic[Q]):
-    """One page of a list. `broker` is the broker, None where the list is over all; `total` counts the vhost's rows.
+    """One page of a list. `broker` is the broker, None if the list is over all; `total` counts the vhost's rows.
 
-    `blank` says why there are no rows, and is empty where there are some: `no_broker`, `new`, `no_vhost`, `closed`,
+    `blank` says why there are no rows, and is empty if there are some: `no_broker`, `new`, `no_vhost`, `closed`,
     `empty`, `nothing` (none matches). `beside` is what the list alone shows.
     """
 
@@ -75,7 +75,7 @@ class ListPage(Generic[Q]):
 
     @property
     def base(self) -> str:
-        """The list's address without its question."""
+        """The list's URL without its query."""
         return self.listing.url(self.broker.id if self.broker else None)
 
     @property
@@ -141,12 +141,12 @@ class ListPage(Generic[Q]):
 
     @property
     def sees_whole(self) -> bool:
-        """The person sees the whole of every broker that the list is over."""
+        """The user sees the whole of every broker that the list is over."""
         return all(facts.sees_all_vhosts for facts in self.all_facts)
 
     @property
     def stale(self) -> bool:
-        """The one broker's figures are not of now."""
+        """The one broker's metrics are not of now."""
         return self.broker is not None and self.broker.lags
 
     @property
@@ -156,17 +156,17 @@ class ListPage(Generic[Q]):
 
     @property
     def age_key(self) -> str:
-        """The key of the cell that says how old the figures are."""
+        """The key of the cell that says how old the metrics are."""
         return f"b.{self.broker.id}.age" if self.broker else "page.age"
 
     @property
     def rows_url(self) -> str:
-        """The address of this page's rows alone."""
+        """The URL of this page's rows alone."""
         return self._address(self.params.query(page=self.page), "part=rows")
 
     @property
     def file_url(self) -> str:
-        """The address of all that matches as CSV."""
+        """The URL of all that matches as CSV."""
         return self._address(self.params.query(page=1), "format=csv")
 
     def _address(self, query: str, more: str) -> str:
@@ -179,7 +179,7 @@ class ListPage(Generic[Q]):
 
     @property
     def subscription(self) -> dict[str, Any]:
-        """What the page subscribes to: the question, on the page that is shown."""
+        """What the page subscribes to: the query, on the page that is shown."""
         params = {**self.params.plain(), "list": self.listing.name, "page": str(self.page)}
         return {**params, "broker": self.broker.id} if self.broker else params
 
@@ -207,7 +207,7 @@ class ListPage(Generic[Q]):
 
     @property
     def closed(self) -> tuple[ClosedVhosts, ...]:
-        """Of each broker the vhosts that Warren may not look into."""
+        """Of each broker the vhosts that Warren can't access."""
         return tuple(closed for facts in self.all_facts if (closed := closed_vhosts(facts, self.params.vhost)))
 
     def view(self) -> View:
@@ -240,7 +240,7 @@ def list_page(
     kept: Sequence[str] = (),
     live: bool = False,
 ) -> ListPage[Q] | None:
-    """Return a page of a list as the person sees it, None where they do not see the broker or it is not there.
+    """Return a page of a list as the user sees it, None if they do not see the broker or it is not there.
 
     `kept` is the columns that they chose before, for a query that names none. `live`: for a live frame, which brings
     what a first paint does without.
@@ -321,7 +321,7 @@ def list_page(
 def _offers(
     names: Sequence[str], rights: Rights, all_facts: Sequence[BrokerFacts], vhost: str
 ) -> tuple[Operation, ...]:
-    """Return the operations that the person may do on some of the rows."""
+    """Return the operations that the user may do on some of the rows."""
     places = [(facts.id, one.name) for facts in all_facts for one in facts.vhosts if vhost in {"", one.name}]
     operations = (OPERATIONS[name] for name in names)
     return tuple(operation for operation in operations if any(may(rights, operation, *place) for place in places))
@@ -364,7 +364,7 @@ def _blank(all_facts: Sequence[BrokerFacts], vhost: str) -> str:
 
 
 def closed_vhosts(facts: BrokerFacts, only: str = "") -> ClosedVhosts | None:
-    """Return the vhosts of a broker that Warren may not look into, or None. `only` limits them to one vhost."""
+    """Return the vhosts of a broker that Warren can't access, or None. `only` limits them to one vhost."""
     shut = [vhost for vhost in facts.vhosts if vhost.readable is False and only in {"", vhost.name}]
     vhosts = [vhost.name for vhost in shut]
     if not vhosts:
@@ -375,14 +375,14 @@ def closed_vhosts(facts: BrokerFacts, only: str = "") -> ClosedVhosts | None:
 
 
 def _ages(all_facts: Sequence[BrokerFacts], broker: BrokerFacts | None) -> Cells:
-    """Return the cells that say how old the figures are: of one broker, or of all."""
+    """Return the cells that say how old the metrics are: of one broker, or of all."""
     if broker is not None:
         return {f"b.{broker.id}.age": cell_of.age(broker)}
     moments = [facts.at_ms for facts in all_facts if facts.at_ms]
     if not moments:
         return {}
     fresh = [facts.at_ms for facts in all_facts if facts.at_ms and facts.fresh]
-    # Of brokers that are silent a note says how old their figures are.
+    # Of brokers that are silent a note says how old their metrics are.
     silent = {
         f"b.{facts.id}.last": Cell(since_ms=facts.at_ms) for facts in all_facts if facts.at_ms and not facts.fresh
     }

@@ -1,6 +1,6 @@
 """What a list is asked for: its filters, order, columns and page.
 
-A list describes each of its filters once, as a field of its own `ListQuery`. Addresses, forms, live subscriptions and
+A list describes each of its filters once, as a field of its own `ListQuery`. URLs, forms, live subscriptions and
 the API are read by that description.
 """
 
@@ -21,7 +21,7 @@ LONGEST = 500
 _LAST_PAGE = 1_000_000
 _YES = frozenset({"1", "true", "on", "yes"})
 _NO = frozenset({"", "0", "false", "off", "no"})
-# What an address may have beside filters; `part` asks for the rows alone, `format` for a file.
+# What a URL may have beside filters; `part` asks for the rows alone, `format` for a file.
 _OTHERS = frozenset({"sort", "cols", "page", "page_size", "part", "format"})
 # So many sentences on what was not understood are shown.
 _MOST_SENTENCES = 4
@@ -44,7 +44,7 @@ class Chip:
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """A filter as people and programs see it.
+    """A filter as users and programs see it.
 
     `says` is its help in the API, `api` its name there where that differs, `unset` its default there, `longest` how
     many characters it may have there. `options` are its values, where these are known. `clear` is the link that
@@ -113,7 +113,7 @@ class ListQuery:
         return replace(self, **{"page": 1, **changes})
 
     def items(self) -> list[tuple[str, str]]:
-        """Return what differs from the defaults, as it stands in an address: filters first."""
+        """Return what differs from the defaults, as it stands in a URL: filters first."""
         pairs: list[tuple[str, str]] = []
         for param in sorted(fields(self), key=lambda param: _FILTER not in param.metadata):
             value = getattr(self, param.name)
@@ -139,14 +139,14 @@ class ListQuery:
 
 
 def filters_of(query: type[ListQuery]) -> dict[str, Filter]:
-    """Return a list's filters by their names in addresses."""
+    """Return a list's filters by their names in URLs."""
     return {param.name: param.metadata[_FILTER] for param in fields(query) if _FILTER in param.metadata}
 
 
 def read(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortable: Iterable[str]) -> Q:
     """Read lists of strings by name (`dict(QueryDict.lists())`) or plain values (a subscription).
 
-    Of a value that comes twice the last counts. What can't be understood falls back to its default: an address that
+    Of a value that comes twice the last counts. What can't be understood falls back to its default: a URL that
     was cut off or made by hand still shows a list, and `unread` says what of it does not count.
     """
     lists = {name: _strings(value) for name, value in data.items() if isinstance(name, str)}
@@ -175,7 +175,7 @@ def read(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortab
 def unread(
     query: type[ListQuery], data: Mapping[str, list[str]], columns: Iterable[str], sortable: Iterable[str]
 ) -> tuple[str, ...]:
-    """Say what of an address `read` could not use, a sentence each."""
+    """Say what of a URL `read` could not use, a sentence each."""
     last = {name: values[-1] for name, values in data.items() if values and values[-1]}
     filters = filters_of(query)
     strange = [name for name in data if name not in filters and name not in _OTHERS]

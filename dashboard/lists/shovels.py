@@ -1,4 +1,4 @@
-"""The list of shovels and federation links, over all brokers that a person sees or one."""
+"""The list of shovels and federation links, over all brokers that a user sees or one."""
 
 from __future__ import annotations
 
@@ -98,12 +98,12 @@ class LinkLine(BrokerLine):
         return f"l.{self.facts.id}.{handle_of(f'{link.kind} {link.vhost} {link.id} {link.node}')[:20]}"
 
     def api_figure(self, measure: str) -> float:
-        """Return a figure of it, NaN for *unknown*."""
+        """Return a metric of it, NaN for *unknown*."""
         value = getattr(self.link, measure)
         return math.nan if value is None else float(value)
 
     def why(self, measure: str) -> str:
-        """Say why a figure is unknown."""
+        """Say why a metric is unknown."""
         if self.link.kind is LinkKind.FEDERATION:
             return "RabbitMQ doesn’t count messages for federation links."
         return "The shovel is stopped or has no message limit." if measure == "remaining" else "Not reported."
@@ -111,7 +111,7 @@ class LinkLine(BrokerLine):
 
 @dataclass
 class LinkRows:
-    """Those of some brokers that a person sees, and what their brokers answered."""
+    """Those of some brokers that a user sees, and what their brokers answered."""
 
     lines: list[LinkLine]
     readings: list[tuple[BrokerFacts, LinkReading | None]]
@@ -246,11 +246,11 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
         return {line.key: {"vhost": line.link.vhost, "name": line.link.id, **node}}
 
     def takes(self, line: LinkLine, operation: Operation) -> bool:
-        """Tell whether it is an operation on shovels, or on links."""
+        """Return whether it is an operation on shovels, or on links."""
         return operation.kind == line.link.kind
 
     def changed(self, broker_id: int) -> None:
-        """Ask anew when somebody looks next."""
+        """Ask anew when someone looks next."""
         LINKS.forget(broker_id)
 
     def row(self, line: LinkLine, *, several: bool) -> Row:
@@ -307,7 +307,7 @@ def _edit_url(rights: Rights, broker_id: int, link: Link) -> str:
 
 
 def _without_hosts(link: Link) -> Link:
-    """Return a link as people see it who don't see the whole broker."""
+    """Return a link as users see it who don't see the whole broker."""
     source, target = ("another broker" if uri else "" for uri in (link.source_uri, link.target_uri))
     reason = _HIDDEN_REASON if link.reason else ""
     return replace(link, reason=reason, source_uri=source, target_uri=target)

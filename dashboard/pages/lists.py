@@ -72,7 +72,7 @@ def page_of(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
 
 @require_POST
 def keep_columns(request: HttpRequest) -> HttpResponse:
-    """Keep the columns of the list of queues that a person chose, for their next visits."""
+    """Keep the columns of the list of queues that a user chose, for their next visits."""
     person = request.user
     if not isinstance(person, User):  # the middleware lets nobody else come here
         raise PermissionDenied

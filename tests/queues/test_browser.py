@@ -76,8 +76,8 @@ def test_it_says_what_of_an_address_it_did_not_understand_until_the_question_is_
 ) -> None:
     opened(page, server, vhost, "&sort=name&state=stoped&colour=red")
     said = page.locator("#queues-unread")
-    expect(said).to_contain_text("“colour” is not a filter of this list and was ignored.")
-    expect(said).to_contain_text("There is no state “stoped”. It was ignored.")
+    expect(said).to_contain_text("Unknown filter “colour” was ignored.")
+    expect(said).to_contain_text("Unknown state “stoped” was ignored.")
     expect(page.locator("select[name=state]")).to_have_value("")
     expect(page.locator(NAMES)).to_have_text(["alpha", "beta", "delta", "gamma"])
     page.locator("#queues-name").fill("ta")

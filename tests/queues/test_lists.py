@@ -54,7 +54,7 @@ def test_a_choice_reads_back_and_says_what_it_could_not_use() -> None:
     query = LettersQuery(show=Show.OLD, sort="growth", page=3)
     assert DEAD_LETTERS.read(query.plain()) == query
     assert DEAD_LETTERS.read({"show": ["young"]}) == LettersQuery()
-    assert DEAD_LETTERS.unread({"show": ["young"]}) == ("There is no filter “young”. It was ignored.",)
+    assert DEAD_LETTERS.unread({"show": ["young"]}) == ("Unknown filter “young” was ignored.",)
     assert DEAD_LETTERS.unread({"show": ["all"], "sort": ["name"], "page": ["2"]}) == ()
 
 

@@ -88,15 +88,15 @@ def test_it_has_nothing_to_say_of_its_own_addresses(params: QueuesQuery) -> None
 @pytest.mark.parametrize(
     ("query", "says"),
     [
-        ("state=stoped", "There is no state “stoped”. It was ignored."),
-        ("colour=red&name=a", "“colour” is not a filter of this list and was ignored."),
-        ("backlog=maybe", "“backlog=maybe” is neither yes nor no and was ignored."),
+        ("state=stoped", "Unknown state “stoped” was ignored."),
+        ("colour=red&name=a", "Unknown filter “colour” was ignored."),
+        ("backlog=maybe", "“backlog=maybe” is not a valid yes/no value and was ignored."),
         ("backlog=0&dlq=&state=&type=", ""),
-        ("sort=-sise", "There is no column “sise”. It was ignored."),
-        ("cols=ready&cols=readdy", "There is no column “readdy”. It was ignored."),
+        ("sort=-sise", "Unknown column “sise” was ignored."),
+        ("cols=ready&cols=readdy", "Unknown column “readdy” was ignored."),
         ("page=last", "There is no page “last”. Showing the first page."),
-        ("page_size=70", "A page has 50, 100 or 200 rows, not “70”: 50 are shown."),
-        ("state=" + 300 * "x", f"There is no state “{39 * 'x'}…”. It was ignored."),
+        ("page_size=70", "The page size must be 50, 100 or 200. Showing 50 rows."),
+        ("state=" + 300 * "x", f"Unknown state “{39 * 'x'}…” was ignored."),
     ],
 )
 def test_it_says_what_of_an_address_it_did_not_understand(query: str, says: str) -> None:

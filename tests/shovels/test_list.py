@@ -81,7 +81,7 @@ def listed(person: User, broker: Broker, **query: str) -> Page:
 
     def answered() -> Page | None:
         page = Page.open(client, f"/brokers/{broker.pk}/shovels", **query)
-        return None if "has not answered yet" in page.text else page
+        return None if "has not responded yet" in page.text else page
 
     page = wait_until(answered, 60, "the broker answers")
     assert page is not None
@@ -122,7 +122,7 @@ def test_the_api_has_no_figure_where_rabbitmq_counts_none(depot: Broker) -> None
 def test_people_who_see_one_vhost_read_no_host_and_no_reason(depot: Broker) -> None:
     page = listed(make_user("limited", (Role.VIEWER, depot, "shop")), depot)
     assert "old-orders another broker" in page.text
-    assert "People who see the whole broker are told why." in page.text
+    assert "Viewing the reason requires access to the whole broker." in page.text
     assert "far.invalid" not in page.text
     assert "paris" not in page.text
 
@@ -151,4 +151,4 @@ def test_blocked_and_throttled_shovels_are_not_listed_as_stopped(cluster: Played
     assert [item["name"] for item in api.get(f"{url}?failed=true")["items"]] == ["rescue"]
     text = Page.open(signed_in(user), url).text
     assert "Blocked" in text
-    assert "its target has a memory or disk alarm" in text
+    assert "the destination’s memory or disk alarm" in text

@@ -1,4 +1,4 @@
-"""The list of connections, over all brokers that a person sees or one."""
+"""The list of connections, over all brokers that a user sees or one."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
         }
 
     def changed(self, broker_id: int) -> None:
-        """Read the connections anew when somebody looks next."""
+        """Read the connections anew when someone looks next."""
         CONNECTED.forget(broker_id)
 
     def at_stake(self, lines: Sequence[ConnectionLine]) -> str:

@@ -22,7 +22,7 @@ from dashboard.queries.while_watched import PATIENCE_S
 _RANKS = {ClientState.RUNNING: 0, ClientState.FLOW: 2, ClientState.BLOCKED: 3}
 _FULL = 1
 _EDGES = {3: "critical", 2: "warning", _FULL: "warning"}
-# The page says how often the list is read only if that is less often than other figures.
+# The page says how often the list is read only if that is less often than other metrics.
 _WORTH_A_WORD_S = 10
 
 
@@ -60,16 +60,16 @@ class ConnectionLine(BrokerLine):
         return _EDGES.get(self.worst, "")
 
     def figure(self, name: str) -> float:
-        """Return a figure of it, summed; NaN where none of them tells it."""
+        """Return a metric of it, summed; NaN if none of them tells it."""
         values = [value for member in self.members if not math.isnan(value := getattr(member, name))]
         return sum(values) if values else math.nan
 
     def api_figure(self, measure: str) -> float:
-        """Return a figure of it for programs."""
+        """Return a metric of it for programs."""
         return self.figure(measure)
 
     def why(self, measure: str) -> str:
-        """Say why a figure is unknown."""
+        """Say why a metric is unknown."""
         return f"RabbitMQ doesn’t count messages per connection for {self.first.protocol or 'this protocol'}."
 
     def matches(self, search: str, vhost: str) -> bool:
@@ -87,7 +87,7 @@ class ConnectionLine(BrokerLine):
 
 @dataclass
 class ConnectionRows:
-    """All connections of some brokers that a person sees. `select` sets `lines`, which it chooses from."""
+    """All connections of some brokers that a user sees. `select` sets `lines`, which it chooses from."""
 
     singles: list[ConnectionLine]
     readings: list[tuple[BrokerFacts, ConnectionReading | None]]
@@ -102,7 +102,7 @@ class ConnectionRows:
 
     @property
     def why_unknown(self) -> str:
-        """Say which brokers did not report their connections, and why; their addresses are for who sees all of them."""
+        """Say which brokers did not report their connections, and why; the details require access to the whole broker."""
         sentences = []
         for facts, reading in self.readings:
             if reading is None:

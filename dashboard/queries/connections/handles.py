@@ -1,4 +1,4 @@
-"""What stands for a connection in forms and addresses: its name has hosts in it, which not everybody is told."""
+"""What stands for a connection in forms and URLs: its name has hosts in it, which not everybody is told."""
 
 from __future__ import annotations
 

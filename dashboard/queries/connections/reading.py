@@ -1,4 +1,4 @@
-"""The connections of a broker, asked for while somebody looks at them.
+"""The connections of a broker, asked for while someone looks at them.
 
 The management API computes every connection and channel for any page of them: a page of 50 of 1,200 channels takes it
 half as long as all [measured on 4.3]. So all are read at once, and kept for so long that it costs the broker no more
@@ -30,7 +30,7 @@ class ConnectionReading(Reading):
 
     @cached_property
     def by_handle(self) -> dict[str, ClientConnection]:
-        """The connections by what stands for them in addresses and forms, where no host may be."""
+        """The connections by what stands for them in URLs and forms, where no host may be."""
         return {handle_of(connection.name)[:20]: connection for connection in self.connections}
 
     @cached_property
