@@ -113,7 +113,7 @@ def _add(listing: AnyListing) -> None:
     router.get(
         f"/brokers/{{id:broker_id}}/{listing.path}",
         response=answer,
-        operation_id=f"list_{listing.name}",
+        operation_id=listing.api_operation or f"list_{listing.name}",
         summary=f"List {listing.things}",
         description=listing.says,
         tags=[listing.api_tag or listing.things],

@@ -134,6 +134,8 @@ class Listing(ABC, Generic[Q, R, L]):
     api_sort: ClassVar[str] = "name"
     api_names: ClassVar[tuple[str, str]]
     api_tag: ClassVar[str] = ""
+    # The OpenAPI operation ID, if `list_NAME` is taken.
+    api_operation: ClassVar[str] = ""
     # The types of what an answer has beside its items; `api_beside` returns it.
     api_fields: ClassVar[Mapping[str, Any]] = {}
     # The last one answers htmx with the table and what else depends on the query.

@@ -136,7 +136,7 @@ def test_shovels_are_listed_where_warren_may_not_read_their_definitions(cluster:
 def test_a_broker_that_fails_is_not_said_to_lack_the_plugin(cluster: PlayedCluster, depot: Broker) -> None:
     cluster.refuses["/api/shovels"] = (500, {"error": "Internal Server Error"})
     page = listed(make_user("limited", (Role.VIEWER, depot, "shop")), depot)
-    assert "depot: it does not report them now." in page.text
+    assert "depot: The request failed." in page.text
     assert "rabbitmq-plugins" not in page.text
 
 

@@ -118,6 +118,7 @@ class Channels(Listing[ChannelsQuery, ConnectionRows, ChannelLine]):
     api_sort = "client"
     api_names = ("ClientChannelItem", "ClientChannelsSort")
     api_tag = "connections"
+    api_operation = "list_client_channels"
     query = ChannelsQuery
     columns = COLUMNS
     searches = "Client, user or host"

@@ -102,7 +102,7 @@ class ConnectionRows:
 
     @property
     def why_unknown(self) -> str:
-        """Say which brokers did not report their connections, and why; the details require access to the whole broker."""
+        """Say which brokers did not report their connections. The reason requires access to the whole broker."""
         sentences = []
         for facts, reading in self.readings:
             if reading is None:
