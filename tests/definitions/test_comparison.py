@@ -100,8 +100,8 @@ def test_real_differences_are_found(section, in_file, on_broker, expected):
 @all_cases(
     "file, expected, is_problem",
     [
-        ({"queues": [{**QUEUE, "name": "amq.gen-1"}]}, "reserves this name", False),
-        ({"exchanges": [{**EXCHANGE, "name": ""}]}, "reserves this name", False),
+        ({"queues": [{**QUEUE, "name": "amq.gen-1"}]}, "This name is reserved", False),
+        ({"exchanges": [{**EXCHANGE, "name": ""}]}, "This name is reserved", False),
         ({"bindings": [{**BINDING, "source": ""}]}, "default exchange", False),
         ({"bindings": [{**BINDING, "destination": "amq.gen-1", "destination_type": "queue"}]}, "server-named", False),
         ({"users": [{**PLAIN, "name": "warren"}]}, "Warren signs in as this user", False),
@@ -114,8 +114,8 @@ def test_real_differences_are_found(section, in_file, on_broker, expected):
         ({"queues": ["a"]}, "item 1 of “queues”", True),
         ({"queues": [{**QUEUE, "name": 7}]}, "“name” must be a string", True),
         ({"queues": [QUEUE, {"name": "b"}, {**QUEUE, "vhost": "q"}]}, "“vhost” is missing", True),
-        ({"queues": [{**QUEUE, "vhost": "gone"}]}, "needs vhost “gone”", True),
-        ({"bindings": [{**BINDING, "destination": "gone"}]}, "needs exchange “gone”", True),
+        ({"queues": [{**QUEUE, "vhost": "gone"}]}, "Requires vhost “gone”", True),
+        ({"bindings": [{**BINDING, "destination": "gone"}]}, "Requires exchange “gone”", True),
         ({"policies": [{**POLICY, "definition": {"ha-mode": "all"}}]}, "4.3.6 rejects ha-mode", True),
         ({"users": [{**USER, "password": "x"}]}, "but not both", True),
         ({"users": [{**USER, "password_hash": "not a hash!"}]}, "not Base64", True),

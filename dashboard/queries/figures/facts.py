@@ -45,6 +45,7 @@ class BrokerFacts:
     name: str
     condition: Condition
     sees_all_vhosts: bool = True
+    production: bool = False
     username: str = ""
     # Of RabbitMQ's own management UI; blank for who sees only some vhosts.
     official_url: str = ""
@@ -165,6 +166,7 @@ def _facts(rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int],
         id=broker.id,
         name=broker.name,
         condition=state.condition,
+        production=broker.production,
         sees_all_vhosts=sees_all_vhosts,
         username=broker.username if sees_all_vhosts else "",
         official_url=broker.management_url if sees_all_vhosts else "",
