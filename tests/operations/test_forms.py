@@ -90,7 +90,7 @@ def test_an_exchange_is_declared_as_entered_and_undone(
     made = any_broker.api("GET", f"exchanges/{vhost}/refunds")
     assert (made["type"], made["durable"], made["auto_delete"], made["internal"]) == ("direct", True, False, True)
     assert made["arguments"] == {"alternate-exchange": "orders"}
-    preview = Page.open(admin, "/settings/audit").follow("Undo…")
+    preview = Page.open(admin, "/settings/audit").follow("Undo: Declare exchange refunds")
     assert "Change to undo: Exchange refunds was declared." in preview.text
     undone = page.press("Undo")
     assert "Removed exchange refunds." in undone.text

@@ -67,7 +67,7 @@ def test_form_keeps_a_colleagues_change_and_reports_a_conflict(any_broker, vhost
     form.press("Save", priority="2")
     blank = Page.open(client, f"{base}/operations/policy.set", vhost=vhost)
     assert (
-        "This already exists."
+        "This name already exists."
         in blank.press("Set policy", name="limits", pattern="x", definition='{"expires": 1}').text
     )
     stored = any_broker.api("GET", path)

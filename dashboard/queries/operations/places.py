@@ -25,7 +25,9 @@ _LISTS: Final = {
     "federation_link": "broker_shovels",
     "federation_upstream": "broker_shovels",
 }
-_REMOVALS: Final = frozenset({"queue.delete", "exchange.delete", "connection.close", "policy.delete"})
+_REMOVALS: Final = frozenset(
+    {"queue.delete", "exchange.delete", "connection.close", "policy.delete", "operator_policy.delete"}
+)
 
 
 def vhosts_of(rights: Rights, broker_id: int, operation: Operation) -> list[str]:

@@ -66,7 +66,7 @@ def _dropped(counter: QueueCounter, queue: Record, limits: Mapping[str, float]) 
     count = counter.count(queue, with_unacked=AT_LEAST_ONCE in limits)
     messages, detail = _over_limits(counter, queue, count, limits)
     if AT_LEAST_ONCE in limits and count.dead_lettering and messages is not None and messages != count.total:
-        held = f"{count.dead_lettering:,} await at-least-once dead lettering, which this turns off."
+        held = f"{count.dead_lettering:,} messages are awaiting at-least-once dead lettering, which this disables."
         return messages + count.dead_lettering, f"{detail if messages else ''} {held}".strip()
     return messages, detail
 
@@ -76,11 +76,11 @@ def _over_limits(
 ) -> tuple[int | None, str]:
     if "expires" in limits and not count.consumers:
         idle = formats.duration(limits["expires"] / 1000)
-        return count.total, f"The queue has no consumers, so expires deletes it after {idle}."
+        return count.total, f"The queue has no consumers, so it will expire after {idle}."
     if limits.keys() == {"expires"}:
         return 0, ""
     if count.ready is None:
-        return None, "The queue gets a lower limit, and can't be counted now."
+        return None, "The queue gets a lower limit, and its message count is unavailable."
     if queue.get("type") == "stream":
         return count.ready, "The stream gets a shorter retention, which deletes its oldest segments."
     if (
