@@ -100,7 +100,8 @@ class RuleForm(Form):
                 data["compare"] = side
                 data["threshold"] = self.scale.entered(float(text)) if _is_number(text) else text
         usual = self.scale.entered(self.scale.usual)
-        for name, default in {"compare": "above", "threshold": usual, "for": "5", "severity": "warning"}.items():
+        side = "below" if self.measure == "running" else "above"
+        for name, default in {"compare": side, "threshold": usual, "for": "5", "severity": "warning"}.items():
             data.setdefault(name, default)
         return data
 
