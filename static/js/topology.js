@@ -3,7 +3,7 @@
 import { morph } from "./morph.js";
 
 const SMALLEST = 0.1;
-const READABLE = 0.75;
+const READABLE = 0.7;
 const LARGEST = 2;
 const REFRESH_MS = 5000;
 // Until somebody zooms, a drawing fits the width as far as it stays readable.

@@ -175,7 +175,7 @@ def _fired(
     peak = value_text(rule, worst.peak) if measured else ""
     name = visible(worst.object)
     objects = len({episode.slot for episode in episodes})
-    what = name if objects == 1 else f"{plural(Kind(rule.kind), objects)}, led by {name}"
+    what = name if objects == 1 else f"{plural(Kind(rule.kind), objects)}, including {name}"
     extreme = "lowest" if rule.below is not None else "peak"
     where = "" if rule.kind == Kind.BROKER else f" on {formats.isolated(broker.name)}"
     lasted = formats.duration((ends_ms - first.fired_ms) / 1000)

@@ -55,8 +55,8 @@ class Preview:
         if self.unknown == self.count:
             return "No data"
         if not self.hit:
-            return "Not met now"
-        return f"Met now by {self._hits}"
+            return "No current matches"
+        return f"Currently matches {self._hits}"
 
     @property
     def _hits(self) -> str:
