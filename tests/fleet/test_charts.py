@@ -77,7 +77,7 @@ def test_unreachable_broker_is_left_out_and_named() -> None:
     view = live(user, at_ms)
     assert (view.cells["page.depth"].text, view.cells["page.confirms.note"].text) == (
         "107",
-        "All publishers, without us",
+        "All publishers, excluding us",
     )
     alone = live(user, at_ms, broker=down.pk)
     assert all(alone.cells[f"page.{key}"].unknown for key in ("depth", "lag", "confirms"))

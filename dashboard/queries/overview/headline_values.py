@@ -23,7 +23,7 @@ def headline_cells(all_facts: Sequence[BrokerFacts], top: TopQueues) -> Cells:
     """Return the cells of the three chart cards."""
     fresh = [facts for facts in all_facts if facts.fresh]
     stale = [facts.name for facts in all_facts if not facts.fresh]
-    without = f", without {stale[0] if len(stale) == 1 else f'{len(stale)} brokers'}" if fresh and stale else ""
+    without = f", excluding {stale[0] if len(stale) == 1 else f'{len(stale)} brokers'}" if fresh and stale else ""
     why = cell_of.why_unknown(all_facts[0]) if len(all_facts) == 1 else "The brokers have not reported this value."
     cells = {**_depth(top, why), **_lag(top, why), **_confirms(fresh, why)}
     cells["page.confirms.note"] = Cell(text=f"All publishers{without}")

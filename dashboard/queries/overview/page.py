@@ -43,11 +43,17 @@ class Overview:
         """The user may see the nodes of at least one broker."""
         return any(row.sees_nodes for row in self.rows)
 
+    @property
+    def lacks_vhost(self) -> bool:
+        """The brokers have been polled, and the scope has no vhost on any of them."""
+        return all(facts.snapshot is not None and not facts.vhosts for facts in self.counted)
+
     def view(self, charts: dict[str, ChartPoints] | None = None) -> View:
         """Return what a live subscription gets."""
         problems = [problem.shape for problem in self.top_problems], self.problems.count
         activity = self.days, self.activity_version
-        shape = shape_of(self.rows, problems, activity, self.marks, len(self.top.depth), len(self.top.lag))
+        charted = self.marks, len(self.top.depth), len(self.top.lag), self.lacks_vhost
+        shape = shape_of(self.rows, problems, activity, charted)
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
         return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape)
 
