@@ -44,7 +44,7 @@ def follow(broker_id: int, **_: Any) -> None:
     except BrokerError as error:
         problem = error.sentence
     except DatabaseError as error:
-        logger.warning("Broker %s: changes of its access could not be stored: %s", broker_id, error)
+        logger.warning("Broker %s: could not store access changes: %s", broker_id, error)
         return
     AccessSeen.objects.filter(broker=broker).update(due_ms=leases.now_ms() + wait_ms, problem=problem)
 

@@ -30,8 +30,8 @@ def of_broker(broker: Broker) -> Access:
     try:
         definitions = msgspec.json.decode(answer.body, type=Definitions)
     except msgspec.MsgspecError as error:
-        sentence = f"{broker.name} answered with definitions that can't be read."
-        raise AnswerError(ErrorKind.NOT_RABBITMQ, sentence, "Look at GET /api/definitions yourself.") from error
+        sentence = f"{broker.name} returned invalid definitions."
+        raise AnswerError(ErrorKind.NOT_RABBITMQ, sentence, "Check the response of GET /api/definitions.") from error
     if not definitions.vhosts:
         raise _no_definitions(broker, management)
     exchanges = (*definitions.exchanges, *_internal(broker, definitions))
@@ -56,15 +56,15 @@ def _no_definitions(broker: Broker, management: Management) -> BrokerError:
     """Say why there are no definitions: a user without the tag gets an answer that has none."""
     user = management.whoami()
     if "administrator" in user.tag_set:
-        sentence = f"{broker.name} answered without its permissions."
-        return BrokerError(ErrorKind.NOT_RABBITMQ, sentence, "Look at GET /api/definitions yourself.")
+        sentence = f"The definitions from {broker.name} contain no permissions."
+        return BrokerError(ErrorKind.NOT_RABBITMQ, sentence, "Check the response of GET /api/definitions.")
     return no_administrator(broker, user.name)
 
 
 def no_administrator(broker: Broker, user: str) -> ForbiddenError:
     """Return the error for a user of Warren's that lacks the tag administrator."""
-    sentence = f"{user} may not read the permissions of {broker.name}: that takes the tag administrator."
-    remedy = "Enter a user with this tag as “Management user” in the broker's settings."
+    sentence = f"{user} needs the administrator tag to read permissions on {broker.name}."
+    remedy = "In the broker settings, enter a management user that has this tag."
     return ForbiddenError(sentence, remedy, missing_tag="administrator")
 
 

@@ -46,28 +46,31 @@ def _missing(file: _File) -> Iterator[AccessFinding]:
     vhosts = {row.vhost for row in rows} - {vhost.name for vhost in file.vhosts} if file.vhosts else set()
     for what, names in (("user", users), ("vhost", vhosts)):
         if names:
-            says = f"The file has permissions for {listed(sorted(names))}, and no such {what}. Brokers refuse the file."
+            says = (
+                f"The file has permissions for {listed(sorted(names))} but defines no such {what}. RabbitMQ will "
+                "reject the file."
+            )
             yield AccessFinding(f"no_such_{what}", FindingSeverity.CRITICAL, says, names=tuple(sorted(names)))
 
 
 def _users(users: Iterable[_User]) -> Iterator[AccessFinding]:
     for user in users:
         if user.password is not None:
-            says = f"The password of {user.name} stands in the file. Anybody who reads the file can sign in."
+            says = f"The file contains {user.name}'s password in plain text. Anyone who can read the file can sign in."
             yield AccessFinding("plain_password", FindingSeverity.CRITICAL, says, user=user.name)
         elif not user.password_hash:
-            says = f"{user.name} has no password, and can't sign in with one."
+            says = f"{user.name} has no password, so password authentication will fail."
             yield AccessFinding("no_password", FindingSeverity.NOTICE, says, user=user.name)
         strange = sorted(set(user.tag_list) - _TAGS)
         if strange:
-            says = f"{user.name} has the tag {listed(strange)}, which gives no right in RabbitMQ."
+            says = f"{user.name} has the unknown tag {listed(strange)}, which grants no permissions."
             yield AccessFinding("unknown_tag", FindingSeverity.NOTICE, says, user=user.name, names=tuple(strange))
 
 
 def _topics(rows: Iterable[TopicRow]) -> Iterator[AccessFinding]:
     for row in rows:
         if row.exchange in {"", DEFAULT_EXCHANGE}:
-            says = f"{row.user} in {row.vhost}: topic permissions on the default exchange limit nothing."
+            says = f"{row.user} in {row.vhost}: topic permissions on the default exchange have no effect."
             yield AccessFinding("topic_default", FindingSeverity.WARNING, says, row.user, row.vhost)
 
 
@@ -82,8 +85,8 @@ def _numbers(file: _File) -> Iterator[AccessFinding]:
             if number and others:
                 fix = f"^{number[1]}([^0-9].*)?$"
                 says = (
-                    f"{row.user} in {row.vhost}: {permission} {text!r} also matches names that begin with those of "
-                    f"others, such as {listed(others)}; use {fix!r}."
+                    f"{row.user} in {row.vhost}: {permission} {text!r} also matches names with the same prefix, "
+                    f"such as {listed(others)}. Use {fix!r}."
                 )
                 yield AccessFinding(
                     "open_number", FindingSeverity.WARNING, says, row.user, row.vhost, permission, text, fix

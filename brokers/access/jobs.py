@@ -44,7 +44,7 @@ def queue(plan: Plan, by_whom: str, allowance: Any) -> Job:
 
     `allowance` is JSON: the messages that its deletions may destroy.
     """
-    title = f"Changes of access on {plan.broker.name}, plan {plan.pk}"
+    title = f"Access changes on {plan.broker.name}, plan {plan.pk}"
     job = jobs.create(
         KIND,
         title=title,

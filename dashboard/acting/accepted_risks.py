@@ -55,4 +55,4 @@ def reopen(actor: Actor, risk: AcceptedRisk) -> None:
     """Show an accepted risk among the open findings again. Raises RefusedError."""
     with act(actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.user) as done:
         risk.delete()
-        done.sentence = "It is an open finding again."
+        done.sentence = "Finding reopened."

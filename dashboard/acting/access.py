@@ -90,7 +90,7 @@ def apply(
     Raises RefusedError (403), ConfirmationRequiredError, and ActRefusedError for a stale plan or a broker error.
     """
     if password and not gets_password(plan):
-        raise ActRefusedError("A password can be chosen for one user at a time. Nothing changed.")
+        raise ActRefusedError("You can set a password for only one user at a time. Nothing was changed.")
     applied = AppliedPlan(plan)
     try:
         with act(

@@ -30,24 +30,24 @@ GROUPS: Final = (
     (
         "Users",
         (
-            ("add_user", "Add a user"),
+            ("add_user", "Add user"),
             ("set_user_tags", "Set tags"),
-            ("change_password", "New password"),
+            ("change_password", "Change password"),
             ("set_user_limits", "Set user limits"),
-            ("delete_user", "Delete a user"),
+            ("delete_user", "Delete user"),
         ),
     ),
     (
         "Vhosts",
         (
-            ("add_vhost", "Add a vhost"),
+            ("add_vhost", "Add vhost"),
             ("set_vhost_limits", "Set vhost limits"),
-            ("delete_vhost", "Delete a vhost"),
+            ("delete_vhost", "Delete vhost"),
         ),
     ),
 )
 TITLES: Final = {operation: title for _, listed in GROUPS for operation, title in listed}
-_EXPRESSION: Final = "A regular expression. Blank: nothing."
+_EXPRESSION: Final = "Regular expression. Leave blank to allow nothing."
 _MOST_NAMES: Final = 1_000
 _KEYS: Final = ("user", "vhost", "exchange")
 _MANY_VHOSTS: Final = ("vhosts", "vhost_pattern")
@@ -63,21 +63,23 @@ class AccessEditForm(Form):
 
     user = Name("User", attrs={"list": "access-users"})
     vhost = Name("Vhost", attrs={"list": "access-vhosts"})
-    exchange = Name("Exchange", "A topic exchange.", example="amq.topic")
-    only = Choice("Change", "With only one of them, the others stay as they are in each vhost.")
+    exchange = Name("Exchange", "Must be a topic exchange.", example="amq.topic")
+    only = Choice("Change", "Permissions that you don't select keep their current value in each vhost.")
     configure = Name("Configure", _EXPRESSION)
     write = Name("Write", _EXPRESSION)
     read = Name("Read", _EXPRESSION)
-    tags = Name("Tags", "administrator, monitoring, policymaker or management, with commas between. Blank: none.")
+    tags = Name("Tags", "Comma-separated: administrator, monitoring, policymaker or management. Leave blank for none.")
     without_password = Choice(
-        "Signs in with",
-        "Without a password: by a certificate, or in another way.",
-        choices=[("", "A password"), ("yes", "No password")],
+        "Authentication",
+        "Users without a password need another method, such as a client certificate.",
+        choices=[("", "Password"), ("yes", "No password")],
     )
     description = Name("Description")
-    default_queue_type = Name("Default queue type", "classic, quorum or stream. Blank: the broker's default.")
-    vhosts = Name("More vhosts", "One a line.", widget=forms.Textarea({"rows": 4, "cols": False}))
-    vhost_pattern = Name("All vhosts that match", "In place of names. * stands for any characters.", example="tenant-*")
+    default_queue_type = Name("Default queue type", "classic, quorum or stream. Leave blank for the broker's default.")
+    vhosts = Name("More vhosts", "One per line.", widget=forms.Textarea({"rows": 4, "cols": False}))
+    vhost_pattern = Name(
+        "Vhost pattern", "Used instead of the vhost names above. * matches any characters.", example="tenant-*"
+    )
 
     edits: tuple[Edit, ...]
 
@@ -106,9 +108,9 @@ class AccessEditForm(Form):
             for name in self.keys:
                 del self.fields[name].widget.attrs["list"]
         if self.operation == "add_vhost":
-            self.fields["tags"].help_text = "With commas between."
+            self.fields["tags"].help_text = "Comma-separated."
         if self.operation == "clear_topic_permissions":
-            self.fields["exchange"].help_text = "Blank: all exchanges."
+            self.fields["exchange"].help_text = "Leave blank for all exchanges."
         if isinstance(only := self.fields.get("only"), Choice):
             names = EXPRESSIONS[self.operation]
             every = f"{', '.join(names[:-1])} and {names[-1]}".capitalize()
@@ -220,5 +222,5 @@ def _show(value: object) -> str:
 
 
 def _limit_field(name: str) -> WholeNumber:
-    label, errors = f"Most {name.removeprefix('max-')}", dict.fromkeys(("invalid", "min_value"), _NOT_A_LIMIT)
-    return WholeNumber(label, "Blank: no limit. 0 refuses all.", mono=True, min_value=0, error_messages=errors)
+    label, errors = f"Max {name.removeprefix('max-')}", dict.fromkeys(("invalid", "min_value"), _NOT_A_LIMIT)
+    return WholeNumber(label, "Leave blank for no limit. 0 allows none.", mono=True, min_value=0, error_messages=errors)

@@ -26,7 +26,7 @@ def access_everywhere(request: HttpRequest) -> HttpResponse:
     rights = rights_for(request)
     brokers = brokers_seen(rights)
     if not brokers:
-        raise RefusedError("You may see the permissions of no broker. That takes the role operator.")
+        raise RefusedError("Viewing permissions requires the operator role on at least one broker.")
     params = request.GET.dict()
     matches = everywhere(rights, params) if {"user", "operation", "name"} & params.keys() else None
     if matches is not None and not matches.problem and params.get("format") == "csv":

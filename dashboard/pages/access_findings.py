@@ -62,7 +62,7 @@ def accept_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     unaccepted, _ = open_findings(access.broker, findings_within(access.index, _LONGEST_S) or (), timezone.now())
     finding = next((finding for finding in unaccepted if key_of(finding) == key), None)
     if finding is None:
-        raise Http404("There is no such finding any more.")
+        raise Http404("This finding no longer exists.")
     alike = alike_of(finding, unaccepted)
     reason = entered.get("reason", "").strip()
     days = int(entered["days"]) if entered.get("days") in {str(number) for number in _DAYS} else 0

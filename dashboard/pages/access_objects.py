@@ -32,7 +32,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     name = request.GET.get("name", "")
     user = access.index.access.users.get(name)
     if user is None:
-        raise Http404(f"{access.broker.name} has no user {name}, or none that you may see.")
+        raise Http404(f"User {name} does not exist on {access.broker.name}, or you don't have permission to view it.")
     if "vhost" in request.GET:
         return _in_vhost(request, access, user)
     if request.GET.get("format") == "csv":
@@ -52,7 +52,7 @@ def _in_vhost(request: HttpRequest, access: VisibleAccess, user: User) -> HttpRe
     vhost = _vhost(request, access, "vhost")
     row = access.index.access.rows.get((user.name, vhost))
     if row is None:
-        raise Http404(f"{user.name} has no permissions in vhost {vhost}: no access.")
+        raise Http404(f"{user.name} has no permissions in vhost {vhost}.")
     permitted = objects(access.index, row)
     if request.GET.get("format") == "csv":
         return as_file(access, of_permitted(permitted), "objects")
@@ -106,7 +106,7 @@ def object_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 def _vhost(request: HttpRequest, access: VisibleAccess, field: str) -> str:
     vhost = request.GET.get(field, "")
     if vhost not in access.index.access.vhosts:
-        raise Http404(f"{access.broker.name} has no vhost {vhost}, or none that you may see.")
+        raise Http404(f"Vhost {vhost} does not exist on {access.broker.name}, or you don't have permission to view it.")
     return vhost
 
 

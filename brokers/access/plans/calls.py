@@ -107,8 +107,8 @@ class _Calls:
         except msgspec.MsgspecError:
             kept = _Secret()
         if kept.password_hash is None:
-            sentence = f"{self.client.endpoint.address} does not report how the password of {quoted(name)} is stored."
-            remedy = "The tags were left alone, since changing them would clear the password. Use rabbitmqctl."
+            sentence = f"{self.client.endpoint.address} does not report the password hash of {quoted(name)}."
+            remedy = "The tags were not changed, because that would clear the password. Use rabbitmqctl."
             raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, remedy)
         body = {"password_hash": kept.password_hash, "tags": tags}
         if kept.hashing_algorithm:
@@ -136,8 +136,8 @@ class _Calls:
         try:
             rows = msgspec.json.decode(answer.body, type=tuple[_Topic, ...])
         except msgspec.MsgspecError:
-            sentence = f"{self.client.endpoint.address} does not report which topic permissions {quoted(key.user)} has."
-            raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, "They were left alone.") from None
+            sentence = f"{self.client.endpoint.address} does not report the topic permissions of {quoted(key.user)}."
+            raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, "The topic permissions were not changed.") from None
         if any(row.exchange for row in rows):
             raise AnswerError(ErrorKind.REFUSED_REQUEST, clears_others(key.user, key.vhost), "")
 
@@ -156,8 +156,8 @@ class _Calls:
         refused = refusals.refusal(answer, self.client.endpoint, missing_tag="administrator")
         # The body may have it in another spelling than the sentence.
         if secret and (secret[:6].encode() in answer.body or secret[:6] in refused.sentence):
-            sentence = f"{self.client.endpoint.address} refused to store the user: HTTP {answer.status}."
-            raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, "Look at the broker's log.", status=answer.status)
+            sentence = f"{self.client.endpoint.address} refused to save the user: HTTP {answer.status}."
+            raise AnswerError(ErrorKind.REFUSED_REQUEST, sentence, "Check the broker's log.", status=answer.status)
         raise refused
 
     def _request(self, segments: list[str], body: Any, limits: Limits | None) -> Answer:

@@ -17,11 +17,11 @@ from brokers.rabbitmq.management import Management
 
 _COLUMNS = "name,user,vhost,user_provided_name"
 _NAMED = 5
-_DELETED_USER = "The broker closes them as soon as the user is deleted."
-_DELETED_VHOST = "The broker closes them as soon as the vhost is deleted."
-_LOSES = "They lose permissions. Channels may keep what they were allowed until they are opened again."
-_KEYS = "Topic permissions change, so they may lose routing keys."
-_PASSWORD = "They stay open, but can't sign in again with the old password."  # noqa: S105
+_DELETED_USER = "The broker closes these connections when the user is deleted."
+_DELETED_VHOST = "The broker closes these connections when the vhost is deleted."
+_LOSES = "These connections lose permissions. Open channels may keep their cached permissions until they are reopened."
+_KEYS = "Topic permissions change, so some routing keys may be refused."
+_PASSWORD = "These connections stay open, but can't reconnect with the old password."  # noqa: S105
 
 
 class OpenConnection(msgspec.Struct, frozen=True):

@@ -99,12 +99,12 @@ def _steps(state: AccessState, edits: tuple[Edit, ...]) -> tuple[Records, Sequen
     goal = goal_of(state.records, edits, state.access, state.acting)
     planned = steps(state.records, goal, state.acting)
     if not planned:
-        raise EditError("Nothing would change: the broker has all of this already.")
+        raise EditError("Nothing would change: the broker already has these settings.")
     if (key := losing_others(planned, goal.records)) is not None:
         raise EditError(clears_others(key.user, key.vhost))
     if len(planned) > 1 and any(step.password and step.key.user == state.acting for step in planned):
         # Nothing could be done after it.
-        raise EditError(f"Warren signs in as {quoted(state.acting)}. Give it a new password in a plan of its own.")
+        raise EditError(f"Warren signs in as {quoted(state.acting)}. Change that user's password in a separate plan.")
     return goal.records, planned
 
 

@@ -87,10 +87,12 @@ def edits_of(document: Any) -> tuple[Edit, ...]:
     if not isinstance(listed, Sequence) or isinstance(listed, str) or not listed:
         raise EditError('A plan is a JSON object with a list of edits: {"edits": [{"operation": "add_user", …}]}.')
     if len(listed) > MOST_EDITS:
-        raise EditError(f"A plan takes at most {MOST_EDITS:,} edits. `vhost_pattern` covers many vhosts with one.")
+        raise EditError(
+            f"A plan can have at most {MOST_EDITS:,} edits. Use `vhost_pattern` to cover many vhosts with one edit."
+        )
     edits = tuple(_edit(fields, number) for number, fields in enumerate(listed, 1))
     if sum(edit.operation in _WITH_PASSWORD and not edit.without_password for edit in edits) > MOST_PASSWORDS:
-        raise EditError(f"A plan makes at most {MOST_PASSWORDS} new passwords. Split it into several plans.")
+        raise EditError(f"A plan can generate at most {MOST_PASSWORDS} passwords. Split it into several plans.")
     return edits
 
 
@@ -101,7 +103,7 @@ def _edit(fields: Any, number: int) -> Edit:
         raise EditError(f"{error}.".replace("`$.", "`"), number) from error
     if edit.operation not in OPERATIONS:
         raise EditError(
-            f"There is no operation {quoted(edit.operation)}. These are possible: {', '.join(OPERATIONS)}.",
+            f"There is no operation {quoted(edit.operation)}. Valid operations: {', '.join(OPERATIONS)}.",
             number,
             "operation",
         )
@@ -109,7 +111,7 @@ def _edit(fields: Any, number: int) -> Edit:
     for name in Edit.__struct_fields__[1:]:
         place = _VHOSTS if name == "vhost_pattern" else name
         if getattr(edit, name) is not None and place not in {*needed, *possible}:
-            raise EditError(f"{edit.operation} takes no `{name}`.", number, name)
+            raise EditError(f"{edit.operation} does not accept `{name}`.", number, name)
     missing = [name for name in needed if getattr(edit, name) is None]
     if _VHOSTS in missing and edit.vhost_pattern is not None and edit.operation != "add_vhost":
         missing.remove(_VHOSTS)
@@ -129,29 +131,31 @@ def _edit(fields: Any, number: int) -> Edit:
 def _check_names(edit: Edit, number: int) -> None:
     named = [("user", edit.user), *(("vhost", vhost) for vhost in edit.vhosts), ("exchange", edit.exchange or None)]
     if edit.operation == "set_topic_permissions" and not edit.exchange:
-        sentence = "Name a topic exchange: on the default exchange topic permissions limit nothing."
+        sentence = "Enter a topic exchange. Topic permissions on the default exchange have no effect."
         raise EditError(sentence, number, "exchange")
     if edit.vhost == ():
-        raise EditError("`vhost` names none.", number, "vhost")
+        raise EditError("`vhost` is an empty list.", number, "vhost")
     for field, name in named:
         problem = "" if name is None else _name_problem(field, name)
         if problem:
             raise EditError(problem, number, field)
     for text in (*(name for _, name in named), edit.configure, edit.write, edit.read, edit.description):
         if text and any(letter == "\0" or "\ud800" <= letter <= "\udfff" for letter in text):
-            raise EditError("A text has a character that RabbitMQ can't store (NUL, or half of a pair).", number)
+            raise EditError("A value contains a character that RabbitMQ can't store (NUL or a lone surrogate).", number)
     for tag in edit.tags or ():
         if not tag.strip() or "," in tag:
-            raise EditError(f"{quoted(tag)} is no tag: tags are words without commas.", number, "tags")
+            raise EditError(f"{quoted(tag)} is not a valid tag. A tag is one word without commas.", number, "tags")
 
 
 def _name_problem(field: str, name: str) -> str:
     if not name:
-        return f"The {field}'s name is empty."
+        return f"The {field} name is empty."
     if name in UNNAMEABLE:
-        return f"The management API takes {quoted(name)} for a path, so Warren can't change it. Use rabbitmqctl."
+        return (
+            f"The management API treats the name {quoted(name)} as a path, so Warren can't change it. Use rabbitmqctl."
+        )
     if len(name.encode(errors="replace")) > _LONGEST_NAME:
-        return f"The {field}'s name is longer than {_LONGEST_NAME} bytes."
+        return f"The {field} name is longer than {_LONGEST_NAME} bytes."
     return ""
 
 
@@ -159,8 +163,8 @@ def _check_limits(edit: Edit, number: int) -> None:
     possible = USER_LIMITS if edit.operation == "set_user_limits" else VHOST_LIMITS
     for name, value in (edit.limits or {}).items():
         if name not in possible:
-            raise EditError(f"There is no limit {quoted(name)}. These are possible: {', '.join(possible)}.", number)
+            raise EditError(f"There is no limit {quoted(name)}. Valid limits: {', '.join(possible)}.", number)
         if value is not None and not 0 <= value <= _LARGEST_LIMIT:
-            raise EditError(f"{name} is a number from 0 on; null removes the limit.", number, "limits")
+            raise EditError(f"{name} must be 0 or greater. Use null to remove the limit.", number, "limits")
     if edit.limits == {}:
         raise EditError("`limits` is empty.", number, "limits")

@@ -84,8 +84,7 @@ class _Editor:
         key = self.known_user()
         if _PROTECTED in self.goal.records[key]["tags"] and version_of(self.access.rabbitmq) >= (4, 2):
             raise self.refuse(
-                f"{quoted(self.user)} has the tag protected, so the broker lets nobody change it over HTTP. "
-                "Use rabbitmqctl.",
+                f"{quoted(self.user)} has the protected tag and can't be changed over HTTP. Use rabbitmqctl.",
                 "user",
             )
         return key
@@ -109,8 +108,8 @@ class _Editor:
         """Raise EditError for an expression that the broker refuses."""
         if find(expression, "x", self.access.engine).invalid:
             if self.access.engine.bounded and len(expression.encode()) > LONGEST:
-                raise self.refuse(f"`{name}` is longer than {LONGEST:,} characters; the broker refuses that.", name)
-            raise self.refuse(f"`{name}` {quoted(expression)} is no valid regular expression.", name)
+                raise self.refuse(f"`{name}` is longer than RabbitMQ's limit of {LONGEST:,} characters.", name)
+            raise self.refuse(f"`{name}` {quoted(expression)} is not a valid regular expression.", name)
 
     def drop(self, gone: Callable[[Key], bool]) -> None:
         """Delete the records whose keys pass a test."""
@@ -173,7 +172,7 @@ class _Editor:
     def add_user(self) -> None:
         key = Key(RecordKind.USER, self.user)
         if key in self.goal.records:
-            raise self.refuse(f"The broker has a user {quoted(self.user)} already.", "user")
+            raise self.refuse(f"User {quoted(self.user)} already exists.", "user")
         self.goal.records[key] = {"tags": _tags(self.edit)}
         if not self.edit.without_password:
             self.goal.passwords.add(self.user)
@@ -199,9 +198,9 @@ class _Editor:
         for vhost in self.edit.vhosts:
             key = Key(RecordKind.VHOST, vhost=vhost)
             if key in self.goal.records:
-                raise self.refuse(f"The broker has a vhost {quoted(vhost)} already.", "vhost")
+                raise self.refuse(f"Vhost {quoted(vhost)} already exists.", "vhost")
             if vhost in self.access.vhosts:
-                raise self.refuse(f"Delete vhost {quoted(vhost)} in one plan, and make it anew in another.", "vhost")
+                raise self.refuse(f"Use separate plans to delete and recreate vhost {quoted(vhost)}.", "vhost")
             self.goal.records[key] = {name: value for name, value in described.items() if value}
             # Who signs in by a token may be no user of the broker's own.
             if Key(RecordKind.USER, self.acting) in self.goal.records:
@@ -211,7 +210,9 @@ class _Editor:
         vhosts = set(self.vhosts())
         for vhost in sorted(vhosts):
             if self.goal.records[Key(RecordKind.VHOST, vhost=vhost)].get("protected"):
-                raise self.refuse(f"Vhost {quoted(vhost)} is protected from deletion. Take that away first.", "vhost")
+                raise self.refuse(
+                    f"Vhost {quoted(vhost)} is protected from deletion. Disable deletion protection first.", "vhost"
+                )
         self.drop(lambda key: key.vhost in vhosts)
 
     def set_user_limits(self) -> None:

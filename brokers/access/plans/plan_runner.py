@@ -76,7 +76,7 @@ def claim(plan: Plan, by_whom: str) -> Lease:
     """Take a plan to apply it, or to go on with it. Raises PlanError, StaleError and BrokerError."""
     state = current_state(plan)
     if state is PlanState.APPLIED:
-        raise PlanError("This plan was applied already.")
+        raise PlanError("This plan has already been applied.")
     if state is PlanState.PLANNED:
         _check_fresh(plan)
     elif state is PlanState.STOPPED:
@@ -108,9 +108,13 @@ def _check_fresh(plan: Plan) -> None:
     except Exception as error:
         if not hasattr(error, "sentence"):
             raise
-        raise StaleError(f"The broker changed since this plan was made. {error.sentence} Make a new plan.") from error
+        raise StaleError(
+            f"The broker has changed since this plan was created. {error.sentence} Create a new plan."
+        ) from error
     if now != plan.fingerprint:
-        raise StaleError("The broker changed since this plan was made, so nothing was applied. Make a new plan.")
+        raise StaleError(
+            "The broker has changed since this plan was created, so nothing was applied. Create a new plan."
+        )
 
 
 def _check_deleted(plan: Plan) -> None:
@@ -124,8 +128,8 @@ def _check_deleted(plan: Plan) -> None:
     for vhost, digest in now.items():
         if vhost in state.access.vhosts and agreed.get(vhost) != digest:
             raise StaleError(
-                f"Vhost {quoted(vhost)} holds other queues or exchanges than when this plan was made, so nothing more "
-                "was applied. Make a new plan."
+                f"The queues or exchanges in vhost {quoted(vhost)} have changed since this plan was created, so "
+                "the remaining changes were not applied. Create a new plan."
             )
     listed = {step.key: step.change.before for step in map(step_in, gone)}
     deleted = {step.key for step in steps}
@@ -134,8 +138,8 @@ def _check_deleted(plan: Plan) -> None:
         if owners and key not in deleted and not same(key, value, listed.get(key)):
             owner = min(owners)
             raise StaleError(
-                f"{owner.kind.capitalize()} {quoted(owner.user or owner.vhost)} has other permissions or limits than "
-                "when this plan was made, so nothing more was applied. Make a new plan."
+                f"The permissions or limits of {owner.kind} {quoted(owner.user or owner.vhost)} have changed "
+                "since this plan was created, so the remaining changes were not applied. Create a new plan."
             )
 
 
@@ -171,14 +175,14 @@ def finish(plan: Plan, lease: Lease, problem: str = "") -> None:
     try:
         records = records_now(plan.broker)
     except BrokerError as error:
-        problem = problem or f"The changes could not be read back: {error.sentence}"
+        problem = problem or f"The changes could not be verified: {error.sentence}"
     if records is not None:
         _read_back(plan, records)
         noted = AccessChange.objects.filter(plan=plan, password=True).values("user")
         passwords = plan.steps.filter(password=True, outcome=StepOutcome.DONE).exclude(user__in=noted)
         history.record(plan.broker, records, plan=plan, passwords=[step_in(row).key for row in passwords])
     total, done = plan.steps.count(), plan.steps.filter(outcome=StepOutcome.DONE).count()
-    sentence = f"{done:,} of {total:,} changes are made." if done < total else f"{_changes(total)} made."
+    sentence = f"{done:,} of {total:,} changes applied." if done < total else f"{_changes(total)} applied."
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
     lease.release(state=state, sentence=f"{sentence} {problem}".strip(), ended_ms=leases.now_ms())
     plan.refresh_from_db()
@@ -195,7 +199,7 @@ def _read_back(plan: Plan, records: Records) -> None:
     for some in _batches(done):
         plan.steps.filter(pk__in=some, follows=True).update(outcome=StepOutcome.DONE, at_ms=now)
     for some in _batches(undone):
-        sentence = "The broker has another value now."
+        sentence = "The broker now has a different value."
         plan.steps.filter(pk__in=some, outcome=StepOutcome.DONE).update(outcome=StepOutcome.FAILED, sentence=sentence)
 
 
@@ -234,7 +238,7 @@ class _Run:
         for row in rows:
             self.check(done)
             if not self.lease.renew():
-                raise PlanError("Another process goes on with this plan.")
+                raise PlanError("Another process has taken over this plan.")
             self._patiently(row)
             done += 1
 
@@ -289,11 +293,11 @@ class _Run:
             return
         sent_ms = None if row.outcome == StepOutcome.FAILED else row.at_ms
         if step.password and step.change.before is None and now is not None and sent_ms is None:
-            self._write(row, StepOutcome.FAILED, "Somebody else added this user, so its password was left alone.")
+            self._write(row, StepOutcome.FAILED, "Someone else added this user, so its password was not changed.")
             return
         # With a password, a user that is there already may have been made by this step before a crash.
         if not same(step.key, now, step.change.before) and not same(step.key, now, step.change.after):
-            self._write(row, StepOutcome.FAILED, "Somebody else changed this meanwhile, so it was left as it is.")
+            self._write(row, StepOutcome.FAILED, "Skipped because someone else changed this setting in the meantime.")
             return
         self._carry_out(row, step, now, sent_ms)
 
@@ -336,4 +340,4 @@ def _batches(ids: list[int]) -> Iterable[list[int]]:
 
 
 def _changes(number: int) -> str:
-    return "1 change is" if number == 1 else f"{number:,} changes are"
+    return "1 change" if number == 1 else f"{number:,} changes"

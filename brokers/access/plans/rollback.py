@@ -28,7 +28,7 @@ _BY_NAME: Final = frozenset({RecordKind.PERMISSIONS, RecordKind.TOPIC_PERMISSION
 def undo(plan: Plan, by_whom: str) -> Plan:
     """Plan the way back from what a plan did so far. Raises PlanError and BrokerError."""
     if current_state(plan) is PlanState.APPLYING:
-        raise PlanError("This plan is being applied. Undo it once it has ended.")
+        raise PlanError("This plan is being applied. Wait until it finishes, then undo it.")
     state = state_of(plan.broker) if plan.applied_ms else None
     records = state.records if state else {}
     rows = list(plan.steps.order_by("number"))
@@ -42,16 +42,16 @@ def undo(plan: Plan, by_whom: str) -> Plan:
     edits, left_out = possible_edits(records, edits, state.access, state.acting)
     if not edits:
         if left_out:
-            raise PlanError(f"Nothing of this can come back. {left_out[0]}")
+            raise PlanError(f"None of these changes can be undone. {left_out[0]}")
         if any(step.password for step in done):
             raise PlanError("Warren can't restore the old password. Set a new one.")
-        raise PlanError("Others changed all of this since, so there is nothing left to undo.")
+        raise PlanError("All of these settings have been changed again since, so there is nothing left to undo.")
     changed = sum(rest is not step for rest, step in zip(left, done, strict=True))
     what = "1 change was" if changed == 1 else f"{changed:,} changes were"
-    says = f"{what} changed again since by somebody else. What they changed is left alone."
+    says = f"{what} later overwritten by someone else. Undo keeps the newer values."
     notes = [PlanWarning("changed_since", FindingSeverity.WARNING, says)] if changed else []
     if left_out:
-        says = f"Not everything can come back: {' '.join(left_out[:_NAMED])}"
+        says = f"Some changes can't be undone: {' '.join(left_out[:_NAMED])}"
         notes.append(PlanWarning("left_out", FindingSeverity.WARNING, says))
     try:
         return make(plan.broker, edits, by_whom, undo_of=plan, notes=notes)

@@ -43,8 +43,9 @@ def steps(records: Mapping[Key, Value], goal: Goal, acting: str) -> list[Planned
 def clears_others(user: str, vhost: str) -> str:
     """Say why topic permissions without an exchange can't be cleared, and what to do."""
     return (
-        f"{quoted(user)} has topic permissions in vhost {quoted(vhost)} that name no exchange. Over HTTP they can "
-        "only be cleared with all others there. Use rabbitmqctl clear_topic_permissions, with '' as the exchange."
+        f"{quoted(user)} has topic permissions with an empty exchange name in vhost {quoted(vhost)}. The "
+        "management API can only clear them together with the user's other topic permissions in that vhost. "
+        "Use rabbitmqctl clear_topic_permissions, with '' as the exchange."
     )
 
 

@@ -59,29 +59,34 @@ def _own_users(steps: Sequence[PlannedChange], after: Records, own: OwnUsers) ->
         user, change = step.key.user, step.change
         if step.key.kind is not RecordKind.USER or user not in {own.watching, own.acting} or change.before is None:
             continue
-        does = "watch" if user == own.watching else "change"
+        does = "monitor" if user == own.watching else "manage"
         if change.after is None:
-            says = f"Warren signs in as {user}: once it is deleted, Warren can't {does} this broker."
+            says = f"Warren signs in as {user}. If you delete this user, Warren can't {does} the broker."
             yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
             continue
         if step.password:
-            says = f"Warren signs in as {user}: enter the new password in the broker's settings right after."
+            says = (
+                f"Warren signs in as {user}. Enter the new password in the broker settings right after you apply "
+                "this plan."
+            )
             yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
         tags = set(change.after["tags"])
         if user == own.acting and _ADMINISTRATOR in change.before["tags"] and _ADMINISTRATOR not in tags:
-            says = f"Warren signs in as {user}: without the tag administrator it can't read or edit access any more."
+            says = f"Warren signs in as {user}. Without the administrator tag, Warren can't read or edit permissions."
             yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
         if user == own.watching and _WATCHING & set(change.before["tags"]) and not _WATCHING & tags:
-            says = f"Warren signs in as {user}: without the tag monitoring it can't watch this broker any more."
+            says = f"Warren signs in as {user}. Without the monitoring tag, Warren can't monitor this broker."
             yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
     # An administrator sees queues without permissions.
     sees = _ADMINISTRATOR in after.get(Key(RecordKind.USER, own.watching), {}).get("tags", ())
     closed = _closed(steps, own.watching)
     if closed and not sees:
-        says = f"Warren signs in as {own.watching}: without permissions it sees no queues of {listed(closed)}."
+        says = (
+            f"Warren signs in as {own.watching}. Without permissions, Warren can't see the queues in {listed(closed)}."
+        )
         yield PlanWarning("own_user", FindingSeverity.CRITICAL, says)
     if (own.acting != own.watching or sees) and (closed := _closed(steps, own.acting)):
-        says = f"Warren signs in as {own.acting}: without permissions it can't move messages in {listed(closed)}."
+        says = f"Warren signs in as {own.acting}. Without permissions, Warren can't move messages in {listed(closed)}."
         yield PlanWarning("own_user", FindingSeverity.WARNING, says)
 
 
@@ -103,13 +108,17 @@ def _last_administrator(steps: Iterable[PlannedChange], after: Records) -> Itera
     took = [key.user for key, old, new in changes if _is_admin(key, old) and not _is_admin(key, new)]
     left = any(_is_admin(key, value) for key, value in after.items())
     if took and not left:
-        says = f"{listed(took)} is the last administrator. Afterwards only rabbitmqctl can manage users."
+        says = (
+            f"{listed(took)} is the last administrator. After this change, you can manage users only with rabbitmqctl."
+        )
         yield PlanWarning("last_administrator", FindingSeverity.CRITICAL, says)
 
 
 def _promotions(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
     for name in new_administrators(steps):
-        says = f"{name} becomes an administrator: it can change everything on this broker, its own permissions too."
+        says = (
+            f"{name} becomes an administrator and can change everything on this broker, including its own permissions."
+        )
         yield PlanWarning("new_administrator", FindingSeverity.CRITICAL, says)
 
 
@@ -129,16 +138,16 @@ def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -
         rest = len(objects) - queues
         parts = [_counted(queues, "queue") + " with all messages"] if queues else []
         parts += [_counted(rest, "exchange")] if rest else []
-        what = " and ".join(parts) or "no queue"
-        says = f"Deleting vhost {vhost} deletes {what}. Undo makes the vhost again, but not what was in it."
+        what = " and ".join(parts) or "no queues"
+        says = f"Deleting vhost {vhost} deletes {what}. Undo recreates the vhost, but not its contents."
         yield PlanWarning("vhost_deleted", FindingSeverity.CRITICAL, says)
     users = [step.key.user for step in steps if step.key.kind is RecordKind.USER and step.change.after is None]
     if users:
-        says = f"Deleting {listed(users)} closes the connections. Undo gives a new password, not the old one."
+        says = f"Deleting {listed(users)} closes their connections. Undo generates a new password."
         yield PlanWarning("user_deleted", FindingSeverity.WARNING, says)
     changed = [step.key.user for step in steps if step.password and step.change.before is not None]
     if changed:
-        says = f"The old password of {listed(changed)} stops working, and undo can't bring it back."
+        says = f"The old password of {listed(changed)} stops working. Undo can't restore it."
         yield PlanWarning("password_changed", FindingSeverity.WARNING, says)
 
 
@@ -152,7 +161,7 @@ def _limits(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
         ):
             who = step.key.user or f"vhost {step.key.vhost}"
             what = " and ".join(name.removeprefix("max-") for name in zero)
-            yield PlanWarning("limit_zero", FindingSeverity.WARNING, f"A limit of 0 refuses all new {what} of {who}.")
+            yield PlanWarning("limit_zero", FindingSeverity.WARNING, f"A limit of 0 blocks all new {what} for {who}.")
 
 
 def _tags(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
@@ -160,7 +169,9 @@ def _tags(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
         if step.key.kind is RecordKind.USER and step.change.after is not None:
             strange = sorted({*step.change.after["tags"]} - {*(step.change.before or {}).get("tags", ())} - _TAGS)
             if strange:
-                says = f"RabbitMQ has no tag {listed(strange)}, so it gives {step.key.user} no right. Its tags are "
+                says = (
+                    f"RabbitMQ has no tag {listed(strange)}, so it grants {step.key.user} no permissions. Valid tags: "
+                )
                 yield PlanWarning("unknown_tag", FindingSeverity.WARNING, f"{says}{', '.join(sorted(_TAGS))}.")
 
 
@@ -178,7 +189,10 @@ def _exchanges(steps: Iterable[PlannedChange], access: Access) -> Iterator[PlanW
 def _creator_permissions(steps: Iterable[PlannedChange], own: OwnUsers) -> Iterator[PlanWarning]:
     vhosts = [step.key.vhost for step in steps if step.follows and step.change.before is None and step.change.after]
     if vhosts:
-        says = f"RabbitMQ gives {own.acting}, which makes {listed(vhosts)}, all permissions there."
+        says = (
+            f"RabbitMQ automatically grants {own.acting} full permissions in {listed(vhosts)}, because Warren "
+            "creates vhosts as that user."
+        )
         yield PlanWarning("creator", FindingSeverity.NOTICE, says)
 
 

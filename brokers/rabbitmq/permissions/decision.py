@@ -58,7 +58,7 @@ def decide(access: Access, question: Question) -> Answer:
         return Answer(False, (f"The broker has no user {question.user!r}.",))
     row = access.rows.get((question.user, question.vhost))
     if row is None:
-        return Answer(False, (f"{question.user} has no permissions in vhost {question.vhost}: no access.",))
+        return Answer(False, (f"{question.user} has no permissions in vhost {question.vhost}.",))
     if question.operation == "connect":
         return Answer(True, (f"{question.user} has permissions in vhost {question.vhost}.",))
     try:
@@ -74,7 +74,7 @@ def decide(access: Access, question: Question) -> Answer:
     if undecided is not None:
         return undecided
     why = tuple(reason for answer in answers for reason in answer.why)
-    return Answer(True, why or ("This takes no further permission.",))
+    return Answer(True, why or ("No other permission is required.",))
 
 
 def _is_direct_reply(question: Question) -> bool:
@@ -90,13 +90,13 @@ def _checks(access: Access, question: Question) -> Iterator[Check]:
     match question.operation:
         case "queue.declare" | "exchange.declare":
             if area == "queue" and question.queue.startswith("amq.") and not question.passive:
-                raise _DeniedError(f"Nobody can declare {queue}: names that begin with amq. are the broker's.")
+                raise _DeniedError(f"Nobody can declare {queue}: names that start with amq. are reserved.")
             yield from _declare(access, question, area, queue if area == "queue" else exchange)
         case "queue.delete":
             yield Check((CONFIGURE,), "queue", queue)
         case "exchange.delete":
             if exchange in {"", DEFAULT_EXCHANGE} or exchange.startswith("amq."):
-                raise _DeniedError("Nobody can delete the default exchange or one that begins with amq.")
+                raise _DeniedError("Nobody can delete the default exchange or an exchange whose name starts with amq.")
             yield Check((CONFIGURE,), "exchange", exchange)
         case "queue.bind" | "queue.unbind":
             _refuse_default(exchange)
@@ -128,7 +128,7 @@ def _declare(access: Access, question: Question, area: str, name: str) -> Iterat
         _refuse_default(name)
     exists = name in access.queues.get(question.vhost, ()) if area == "queue" else access.exchange(question.vhost, name)
     if area == "exchange" and name.startswith("amq.") and not exists:
-        raise _DeniedError(f"Nobody can declare {name}: names that begin with amq. are the broker's.")
+        raise _DeniedError(f"Nobody can declare {name}: names that start with amq. are reserved.")
     yield Check((CONFIGURE,), area, name)
     other = question.arguments.get(_DLX if area == "queue" else _AE)
     if isinstance(other, str) and not exists:
@@ -148,7 +148,7 @@ def _name(name: str, verb: str) -> str:
 def _check(access: Access, row: PermissionRow, check: Check) -> Answer:
     """Look for the object's name in the expression of the permission; of several permissions one is enough."""
     failures: list[tuple[bool | None, str]] = []
-    kind = "a queue that the broker names, such as" if check.name == _SERVER_NAMED else check.kind
+    kind = "a server-named queue such as" if check.name == _SERVER_NAMED else check.kind
     for permission in check.permissions:
         expression = getattr(row, permission)
         match = find(expression, check.name, access.engine)
@@ -160,7 +160,7 @@ def _check(access: Access, row: PermissionRow, check: Check) -> Answer:
                 continue
         if match.matches:
             # A match in the middle of a name is a surprise, and is spelled out.
-            part = "" if check.name.startswith(match.part) else f" by {match.part!r}"
+            part = "" if check.name.startswith(match.part) else f" (substring {match.part!r})"
             return Answer(True, (f"{what} matches {kind} {check.name!r}{part}.",))
         failures.append((match.matches, f"{what} does not match {kind} {check.name!r}: {match.why}"))
     undecided = next((reason for matches, reason in failures if matches is None), None)
@@ -185,12 +185,12 @@ def _topics(access: Access, question: Question) -> Sequence[Answer]:
     answers = []
     for key in keys:
         match = find(expression, key, access.engine)
-        what = f"topic {permission} {expression!r} of {exchange}"
+        what = f"topic {permission} {expression!r} on {exchange}"
         if match.matches:
-            answers.append(Answer(True, (f"{what} matches the key {key!r}.",)))
+            answers.append(Answer(True, (f"{what} matches routing key {key!r}.",)))
         else:
             verb = "may match" if match.matches is None else "does not match"
-            answers.append(Answer(match.matches, (f"{what} {verb} the key {key!r}: {match.why}",)))
+            answers.append(Answer(match.matches, (f"{what} {verb} routing key {key!r}: {match.why}",)))
     return answers
 
 

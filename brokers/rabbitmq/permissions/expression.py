@@ -66,15 +66,15 @@ def find(expression: str, name: str, engine: Engine) -> Match:
         pattern = _compiled(expression, engine)
         match = pattern.search(name.encode(errors="surrogatepass"))
     except BadExpressionError:
-        return Match(matches=False, why="The broker can't compile the expression, and denies.", invalid=True)
+        return Match(matches=False, why="The broker can't compile the expression and denies access.", invalid=True)
     except UndecidableError as error:
         return Match(matches=None, why=str(error))
     except pcre2.LibraryError:
         if engine.bounded:
-            return Match(matches=False, why="Matching takes too many steps, so the broker denies.")
-        return Match(matches=None, why="Matching takes very many steps; the broker may deny.")
+            return Match(matches=False, why="Matching exceeds the broker's step limit, so access is denied.")
+        return Match(matches=None, why="Matching may exceed the broker's step limit, so access may be denied.")
     if match is None:
-        return Match(matches=False, why="The expression is not in the name.")
+        return Match(matches=False, why="The expression matches no part of the name.")
     return Match(matches=True, part=match[0].decode(errors="replace"))
 
 

@@ -95,18 +95,24 @@ def _users(access: Access) -> Iterator[AccessFinding]:
     for name, user in sorted(access.users.items()):
         vhosts = reached.get(name, [])
         if name == "guest":
-            says = "The user guest exists, and everybody knows its first password. Delete it, or give it another one."
+            says = (
+                "The default user guest exists, and its default password is well known. Delete the user or change "
+                "its password."
+            )
             yield AccessFinding("guest", FindingSeverity.WARNING, says, user=name)
         if not vhosts and not user.tag_list:
             yield AccessFinding("no_access", FindingSeverity.NOTICE, f"{name} has no access to any vhost.", user=name)
         missing = sorted(access.vhosts - set(vhosts))
         if "monitoring" in user.tag_list and "administrator" not in user.tag_list and missing:
-            says = f"{name} can't monitor {listed(missing)}: it needs permissions there, even if they are empty."
+            says = (
+                f"{name} can't monitor {listed(missing)}. Monitoring requires permissions in each vhost, even empty "
+                "ones."
+            )
             yield AccessFinding("watcher", FindingSeverity.NOTICE, says, user=name, names=tuple(missing))
         open_ = sorted(everything.get(name, ()))
         if open_ and "administrator" not in user.tag_list:
             where = f"vhost {open_[0]}" if len(open_) == 1 else f"{len(open_)} vhosts: {listed(open_)}"
-            says = f"{name} may do everything in {where}."
+            says = f"{name} has full permissions in {where}."
             severity = FindingSeverity.NOTICE if len(open_) == 1 else FindingSeverity.WARNING
             yield AccessFinding("everything", severity, says, user=name, names=tuple(open_))
 
@@ -120,7 +126,9 @@ def _expression(access: Access, row: PermissionRow, permission: str, names: Sequ
     probe = find(text, "x", access.engine)
     if probe.invalid:
         fix = f"^{_literal(text.strip('^$*'))}.*$" if _GLOB.fullmatch(text) else ""
-        yield replace(template, code="invalid", says=f"{where} is no valid expression, so it allows nothing.", fix=fix)
+        yield replace(
+            template, code="invalid", says=f"{where} is not a valid regular expression, so it allows nothing.", fix=fix
+        )
         return
     if _GLOB.fullmatch(text):
         fix = f"^{_literal(text.strip('^$*'))}.*$"
@@ -128,17 +136,17 @@ def _expression(access: Access, row: PermissionRow, permission: str, names: Sequ
         yield replace(template, code="glob", says=says, fix=fix)
     elif _HALF.fullmatch(text):
         fix = f"^({text[1:-1]})$"
-        says = f"{where} binds ^ to the first alternative and $ to the last only; use {fix!r}."
+        says = f"{where} anchors only the start of the first alternative and the end of the last. Use {fix!r}."
         yield replace(template, code="half_anchored", says=says, fix=fix)
     elif _PLAIN.fullmatch(text):
         more = [name for name in names if name != text and find(text, name, access.engine).matches]
         if more and text not in names:
             # The name alone would open nothing: only who uses it knows what it should.
-            says = f"{where} matches {listed(more)}, since it may be anywhere in a name."
+            says = f"{where} matches {listed(more)} because it is not anchored."
             yield replace(template, code="unanchored", says=says)
         elif more:
             fix = f"^{_literal(text)}$"
-            says = f"{where} also matches {listed(more)}, since it may be anywhere in a name; use {fix!r}."
+            says = f"{where} also matches {listed(more)} because it is not anchored. Use {fix!r}."
             yield replace(template, code="unanchored", says=says, fix=fix)
     elif not text.startswith("^") or "|" in text:
         yield from _unanchored(access, template, where, names)
@@ -162,11 +170,11 @@ def _unanchored(access: Access, template: AccessFinding, where: str, names: Sequ
     if more and meant:
         alternatives = "|" in _GROUPS.sub("", text)
         fix = f"^({text.removeprefix('^')})" if alternatives else f"^{text}"
-        says = f"{where} also matches {listed(more)}, since it may be anywhere in a name; use {fix!r}."
+        says = f"{where} also matches {listed(more)} because it is not anchored. Use {fix!r}."
         yield replace(template, code="unanchored", says=says, fix=fix)
     elif more and not text.endswith("$"):
         # With $ it is meant for endings, such as -dlq$.
-        says = f"{where} matches {listed(more)}, since it may be anywhere in a name."
+        says = f"{where} matches {listed(more)} because it is not anchored."
         yield replace(template, code="unanchored", says=says)
 
 
@@ -190,7 +198,7 @@ def _upgrade(access: Access, template: AccessFinding, where: str, names: Sequenc
         if time.monotonic() > ends:
             break
     if differ:
-        says = f"{where} will be answered differently for {listed(differ)} once the broker runs on Erlang 28 or later."
+        says = f"{where} will give a different result for {listed(differ)} after an upgrade to Erlang 28 or later."
         yield replace(template, code="upgrade", says=says)
 
 
@@ -201,7 +209,10 @@ def _topic_slashes(access: Access) -> Iterator[AccessFinding]:
                 text = getattr(row, permission)
                 if "/" in text:
                     fix = text.replace("/", r"\.")
-                    says = f"{user} in {vhost}: topic {permission} {text!r} has a slash; MQTT topics have dots there."
+                    says = (
+                        f"{user} in {vhost}: topic {permission} {text!r} contains a slash, but RabbitMQ converts "
+                        "slashes in MQTT topics to dots."
+                    )
                     yield AccessFinding(
                         "topic_slash", FindingSeverity.WARNING, says, user, vhost, permission, text, fix
                     )

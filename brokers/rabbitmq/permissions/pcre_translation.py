@@ -81,7 +81,7 @@ class _Rewriter:
         elif byte in b"*+?" and self.behind:
             raise BadExpressionError
         elif byte == 0x7C and self.behind and self._is_deep():
-            raise UndecidableError("It looks behind at alternatives within a group.")
+            raise UndecidableError("The expression has a lookbehind with alternatives inside a group.")
         elif byte > 127 and self.caseless:
             self.at += 1
             self.out.append(written(any_case([byte])))
@@ -140,7 +140,7 @@ class _Rewriter:
         if self.old and not _OLD_OPTIONS.fullmatch(letters):
             raise BadExpressionError
         if self.old and b"X" in letters:
-            raise UndecidableError("It uses the option X.")
+            raise UndecidableError("The expression uses the X option.")
         if end == b":":
             self.groups.append((self.caseless, self.spaced, self.behind))
         on, _, off = letters.partition(b"-")
@@ -164,7 +164,7 @@ class _Rewriter:
             return
         if self.old and verb[1] not in _OLD_VERBS:
             if self.at == 0 and verb[1].isupper() and verb[1] != b"NOTEMPTY":
-                raise UndecidableError(f"It begins with (*{verb[1].decode()}).")
+                raise UndecidableError(f"The expression starts with (*{verb[1].decode()}).")
             raise BadExpressionError
         self._keep(len(verb[0]))
         if self.old:
@@ -188,7 +188,7 @@ class _Rewriter:
         elif letter == ord("E"):
             self.at += 2
             if self.old and self.text[self.at : self.at + 1] in {b"*", b"+", b"?", b"{"}:
-                raise UndecidableError("It repeats \\E.")
+                raise UndecidableError("The expression repeats \\E.")
         elif letter in b"uUlL" or (text[at + 1 : at + 3] == b"N{" and not _REPEATS.match(text, at + 2)):
             raise BadExpressionError
         elif letter == ord("x"):
@@ -221,10 +221,10 @@ class _Rewriter:
         elif letter == ord("K"):
             # It moves where the match begins, and is refused by PCRE 2 where something is looked for ahead.
             if self.text[self.at : self.at + 1] in {b"*", b"+", b"?", b"{"}:
-                raise UndecidableError("It repeats \\K.")
+                raise UndecidableError("The expression repeats \\K.")
             self.out.append(b"(?:)")
         elif letter in b"RX" and self.behind:
-            raise UndecidableError("It looks behind at something of no fixed length.")
+            raise UndecidableError("The expression has a variable-length lookbehind.")
         elif letter > 127:
             self.out.append(self._literal(letter))
         else:
@@ -332,7 +332,7 @@ class _Rewriter:
         if letter in (b"NuUlL" if self.old else b"BRXNuUlL"):
             raise BadExpressionError
         if letter in b"pPcokgCGKAzZ" and self.old:
-            raise UndecidableError(f"It has \\{chr(letter)} in brackets.")
+            raise UndecidableError(f"The expression has \\{chr(letter)} in brackets.")
         return [letter]
 
 

@@ -60,15 +60,13 @@ def question_of(fields: Mapping[str, Any]) -> Question:
     strange = next((name for name in fields if name not in Question.__struct_fields__), None)
     if strange is not None:
         names = ", ".join(Question.__struct_fields__)
-        raise QuestionError(f"A question has no field {strange!r}. These are possible: {names}.")
+        raise QuestionError(f"A question has no field {strange!r}. Valid fields: {names}.")
     try:
         question = msgspec.convert(fields, Question, strict=False)
     except msgspec.ValidationError as error:
         raise QuestionError(f"{error}.".replace("`$.", "`")) from error
     if question.operation not in OPERATIONS:
-        raise QuestionError(
-            f"There is no operation {question.operation!r}. These are possible: {', '.join(OPERATIONS)}."
-        )
+        raise QuestionError(f"There is no operation {question.operation!r}. Valid operations: {', '.join(OPERATIONS)}.")
     # An empty name is the default exchange, or a queue that the broker names.
     missing = [name for name in OPERATIONS[question.operation] if name not in fields]
     if missing:

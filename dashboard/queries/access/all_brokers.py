@@ -37,7 +37,7 @@ OBJECT_OPERATIONS: Final[Mapping[str, str]] = {
     "basic.publish": "publish to exchange",
     "exchange.delete": "delete exchange",
 }
-_MAY: Final = {"yes": "Yes", "no": "No", "undecidable": "Undecidable", "gives": "Can give itself the right"}
+_MAY: Final = {"yes": "Yes", "no": "No", "undecidable": "Undecidable", "gives": "Can grant itself access"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +114,7 @@ def everywhere(rights: Rights, params: Mapping[str, str]) -> FleetAnswer:
     if operation not in OBJECT_OPERATIONS:
         operation = ""
     if not operation and not user:
-        return FleetAnswer((), (), problem="Enter a user, or choose what is to be done.")
+        return FleetAnswer((), (), problem="Enter a user or select an operation.")
     if operation and not name:
         return FleetAnswer((), (), problem=f"Enter the name of the {_kind(operation)}.")
     read, unread = [], []
@@ -155,7 +155,7 @@ def _everything(visible: VisibleAccess, user: str) -> Iterator[Line]:
         yield Line(visible.broker, line.vhost, line.user, expressions=line.expressions, row=row)
     account = index.access.users.get(user)
     if account is not None and "administrator" in account.tag_list:
-        why = with_code("An administrator can give itself every permission in every vhost.")
+        why = with_code("An administrator can grant itself any permission in any vhost.")
         yield Line(visible.broker, "", account, "gives", why)
 
 
@@ -168,7 +168,7 @@ def _who(visible: VisibleAccess, vhost: str, user: str, operation: str, name: st
         yield Line(visible.broker, vhost, person.user, "yes" if person.sure else "undecidable", person.why)
     able = [admin for admin in can_give_themselves(visible.index, question) if user in {"", admin.name}]
     for account in able:
-        yield Line(visible.broker, vhost, account, "gives", with_code("It is an administrator of the broker."))
+        yield Line(visible.broker, vhost, account, "gives", with_code("This user is a broker administrator."))
     if user in access.users and not people and not able:
         why = with_code(" ".join(decide(access, question).why))
         yield Line(visible.broker, vhost, access.users[user], "no", why)

@@ -19,29 +19,32 @@ from dashboard.queries.access.levels import PERMISSIONS
 from dashboard.queries.access.words import with_code
 
 WHY: Final[Mapping[str, str]] = {
-    "administrators": "An administrator can read and delete everything. Take the tag from those who seldom need it.",
-    "everything": "Whoever has this password can read and delete every queue there. Allow only the names that it uses.",
-    "glob": "Permissions are regular expressions, in which * repeats the character before it.",
-    "guest": "RabbitMQ lets guest sign in from its own machine only, unless loopback_users was changed.",
-    "half_anchored": "It matches every name that begins with the first alternative or ends with the last.",
-    "invalid": "RabbitMQ denies access and does not say why: the application gets ACCESS_REFUSED.",
-    "no_access": "If nobody uses this account, delete it: nobody would notice that its password leaked.",
-    "topic_slash": "The broker checks MQTT topics with dots in place of slashes, so this never matches.",
-    "unanchored": "The user has the same rights on all of them. Read includes purging.",
-    "upgrade": "An application may lose access or gain it. Write [A-Za-z0-9_] in place of classes such as \\w.",
-    "watcher": "RabbitMQ hides the queues of that vhost from this user, so nobody monitors them.",
+    "administrators": "Administrators can read and delete everything. Remove the tag from users who rarely need it.",
+    "everything": (
+        "Anyone with this user's password can read and delete every queue there. Allow only the names that the "
+        "user needs."
+    ),
+    "glob": "Permissions are regular expressions, where * repeats the previous character.",
+    "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
+    "half_anchored": "The expression matches every name that starts with the first alternative or ends with the last.",
+    "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
+    "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
+    "topic_slash": "This expression never matches an MQTT topic.",
+    "unanchored": "The user has the same permission on every matching name. Read permission includes purging.",
+    "upgrade": "An application may lose or gain access. Use [A-Za-z0-9_] instead of classes such as \\w.",
+    "watcher": "RabbitMQ hides a vhost's queues from users without permissions there, so those queues are not monitored.",
 }
 TITLES: Final[Mapping[str, str]] = {
     "administrators": "Many administrators",
-    "everything": "Everything allowed",
+    "everything": "Full permissions",
     "glob": "Wildcards",
-    "guest": "User guest",
-    "half_anchored": "Anchored on one side",
+    "guest": "Default user",
+    "half_anchored": "Partly anchored",
     "invalid": "Invalid expressions",
     "no_access": "Unused users",
     "topic_slash": "Slashes in topics",
     "unanchored": "Not anchored",
-    "upgrade": "Changed by an upgrade",
+    "upgrade": "Upgrade risks",
     "watcher": "Monitoring gaps",
 }
 GROUPS_A_PAGE: Final = 50

@@ -45,24 +45,32 @@ class Operation:
         return {"basic": "Messages", "queue": "Queue", "exchange": "Exchange"}.get(self.name.partition(".")[0], "Vhost")
 
 
-_QUEUE_BOUND: Final = "takes write on the queue and read on the exchange."
-_EXCHANGE_BOUND: Final = "takes write on the destination and read on the source."
-_DECLARED: Final = "Declaring takes configure. With {} it also takes read, and write on that exchange."
+_QUEUE_BOUND: Final = "requires write permission on the queue and read permission on the exchange."
+_EXCHANGE_BOUND: Final = "requires write permission on the destination and read permission on the source."
+_DECLARED: Final = (
+    "Declaring requires configure permission. With {}, it also requires read permission, and write permission on "
+    "that exchange."
+)
 # Operation, words, fields that it may have, and what it takes.
 _OPERATIONS: Final = (
-    ("basic.publish", "publish to", ("routing_key",), "Publishing takes write on the exchange."),
-    ("basic.consume", "consume from", (), "Consuming takes read on the queue."),
-    ("basic.get", "get from", (), "Getting messages takes read on the queue."),
-    ("queue.purge", "purge", (), "Purging takes read on the queue: RabbitMQ has no permission for purging alone."),
+    ("basic.publish", "publish to", ("routing_key",), "Publishing requires write permission on the exchange."),
+    ("basic.consume", "consume from", (), "Consuming requires read permission on the queue."),
+    ("basic.get", "get from", (), "Getting messages requires read permission on the queue."),
+    (
+        "queue.purge",
+        "purge",
+        (),
+        "Purging requires read permission on the queue. RabbitMQ has no separate purge permission.",
+    ),
     ("queue.declare", "declare", ("dlx",), _DECLARED.format("a dead-letter exchange")),
-    ("queue.delete", "delete", (), "Deleting takes configure on the queue."),
+    ("queue.delete", "delete", (), "Deleting requires configure permission on the queue."),
     ("queue.bind", "bind", ("routing_key",), f"Binding {_QUEUE_BOUND}"),
     ("queue.unbind", "unbind", ("routing_key",), f"Unbinding {_QUEUE_BOUND}"),
     ("exchange.declare", "declare", ("ae",), _DECLARED.format("an alternate exchange")),
-    ("exchange.delete", "delete", (), "Deleting takes configure on the exchange."),
+    ("exchange.delete", "delete", (), "Deleting requires configure permission on the exchange."),
     ("exchange.bind", "bind", ("routing_key",), f"Binding {_EXCHANGE_BOUND}"),
     ("exchange.unbind", "unbind", ("routing_key",), f"Unbinding {_EXCHANGE_BOUND}"),
-    ("connect", "connect", (), "Connecting takes permissions in the vhost, even empty ones."),
+    ("connect", "connect", (), "Connecting requires permissions in the vhost, even empty ones."),
 )
 OPERATION_WORDS: Final = tuple(
     Operation(name, words, (*OPERATIONS[name], *more), takes) for name, words, more, takes in _OPERATIONS
@@ -166,8 +174,8 @@ def answer(visible: VisibleAccess, params: Mapping[str, str]) -> QuestionAnswer 
     if not fields["vhost"]:
         having = list(access.vhosts) if len(access.vhosts) == 1 else vhosts_with(visible.index, fields)
         if len(having) != 1:
-            more = f" These have it: {', '.join(having[:_NAMED_VHOSTS])}." if having else ""
-            return QuestionAnswer(None, problem=f"Enter a vhost.{more}")
+            more = f" The name exists in: {', '.join(having[:_NAMED_VHOSTS])}." if having else ""
+            return QuestionAnswer(None, problem=f"Select a vhost in the top bar.{more}")
         fields["vhost"] = having[0]
     try:
         question = question_of(fields)
@@ -192,12 +200,12 @@ def decide_in_full(
     if other := elsewhere(access, question, external, sees_all_vhosts=sees_all_vhosts):
         return Answer(None, (other,))
     if not sees_all_vhosts and question.vhost not in access.vhosts:
-        return Answer(None, (f"There is no vhost {question.vhost!r}, or you may not see it.",))
+        return Answer(None, (f"Vhost {question.vhost!r} does not exist, or you don't have permission to view it.",))
     if not sees_all_vhosts and question.user not in access.users:
-        return Answer(False, (f"{question.user!r} has no permissions in vhost {question.vhost!r}: no access.",))
+        return Answer(False, (f"{question.user!r} has no permissions in vhost {question.vhost!r}.",))
     decision = decide(access, question)
     if decision.allowed is False and not question.routing_key and decide(replace(access, topics={}), question).allowed:
-        return Answer(False, (*decision.why, "With another routing key it may be allowed."))
+        return Answer(False, (*decision.why, "A different routing key may be allowed."))
     return decision
 
 
@@ -209,10 +217,10 @@ def elsewhere(access: Access, question: Question, external: Sequence[str], *, se
     if not sees_all_vhosts:
         # It may be a user who reaches other vhosts only.
         return (
-            f"{question.user!r} has no permissions in vhost {question.vhost!r} in the broker's own database. "
-            f"{others} may decide otherwise, which Warren can't ask."
+            f"{question.user!r} has no permissions in vhost {question.vhost!r} in the broker's internal "
+            f"database. {others} may still allow access, but Warren can't check that."
         )
-    return f"{question.user!r} is no user of the broker itself. {others} decides, which Warren can't ask."
+    return f"{question.user!r} is not in the broker's internal database. {others} decides, and Warren can't query it."
 
 
 def _absent(visible: VisibleAccess, question: Question) -> SafeString | None:
@@ -262,4 +270,7 @@ def _for_user(visible: VisibleAccess, question: Question) -> QuestionAnswer:
 def _also(visible: VisibleAccess) -> str:
     if not visible.external:
         return ""
-    return f"{' or '.join(visible.external)} is enabled on this broker. Where it is asked too, it must also allow this."
+    return (
+        f"{' or '.join(visible.external)} is enabled on this broker. If the broker also uses it for authorization, "
+        "it must allow this operation too."
+    )

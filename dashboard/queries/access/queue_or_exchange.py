@@ -24,7 +24,7 @@ _HEADINGS: Final[Mapping[str, Sequence[tuple[str, Mapping[str, Any]]]]] = {
     ),
     "exchange": (
         ("Publish", {"operation": "basic.publish"}),
-        ("Bind queues to it", {"operation": _BINDS}),
+        ("Bind queues", {"operation": _BINDS}),
         ("Declare and delete", {"operation": "exchange.delete"}),
     ),
 }

@@ -18,7 +18,7 @@ _GOOD_FOR: Final = {
     ("queue", "read"): "consume, get, purge",
     ("exchange", "configure"): "declare, delete",
     ("exchange", "write"): "publish",
-    ("exchange", "read"): "bind queues to it",
+    ("exchange", "read"): "bind queues",
 }
 
 

@@ -61,7 +61,7 @@ def _line(index: Index, row: PermissionRow, user_url: str) -> UserLine:
     for permission in PERMISSIONS:
         text = getattr(row, permission)
         how = level(text, index.access.engine)
-        opens = ", ".join(_opens(index, row.vhost, permission, text, how)) or "nothing is declared yet"
+        opens = ", ".join(_opens(index, row.vhost, permission, text, how)) or "nothing declared yet"
         expressions.append(_drawn(text, opens, "" if how in {Level.NONE, Level.UNKNOWN} else address))
     return UserLine(index.access.users.get(row.user) or User(row.user), row.vhost, expressions)
 

@@ -58,14 +58,14 @@ def visible_access(rights: Rights, broker: Broker) -> VisibleAccess:
         raise RefusedError(refusal(rights, Role.OPERATOR, broker))
     sees_all_vhosts = rights.may(Role.OPERATOR, broker.pk)
     if broker.paused:
-        sentence = f"Polling of {broker.name} is paused: nothing is asked of it."
-        raise UnreadError(sentence, "Resume it to see who may do what.")
+        sentence = f"Polling is paused for {broker.name}."
+        raise UnreadError(sentence, "Resume polling to view permissions.")
     try:
         cached = cached_access(broker)
     except BrokerError as error:
         if sees_all_vhosts:
             raise UnreadError(error.sentence, error.remedy) from error
-        raise UnreadError(f"{broker.name} does not report its permissions at the moment.", "") from error
+        raise UnreadError(f"Permissions on {broker.name} are currently unavailable.", "") from error
     index = cached.value if sees_all_vhosts else limited(cached.value, rights.vhost_test(broker.pk, Role.OPERATOR))
     return VisibleAccess(broker, index, cached.ended_ms, external(broker.pk))
 

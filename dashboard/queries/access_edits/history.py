@@ -102,27 +102,27 @@ def _span(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> tuple[tupl
         began = dt.datetime.fromisoformat(start).replace(tzinfo=zone) if start else _EPOCH
         ended = dt.datetime.fromisoformat(end).replace(tzinfo=zone) if end else now
     except (ValueError, OverflowError):
-        return (0, 0), "Enter moments as 2026-12-24T18:00."
+        return (0, 0), "Enter a date and time such as 2026-12-24T18:00."
     if began >= ended:
-        return (0, 0), "The first moment must lie before the second."
+        return (0, 0), "The start time must be before the end time."
     return (int(began.timestamp() * 1000), int(ended.timestamp() * 1000)), ""
 
 
 def _unsure(reading: AccessSeen, began_ms: int, ended_ms: int) -> Iterator[str]:
     """Say what Warren can't know of the time between two moments, since it read nothing then."""
     if reading.first_ms is None or reading.at_ms is None:
-        yield "Warren has not read this broker's access yet."
+        yield "Warren has not read this broker's permissions yet."
         return
     if 0 < began_ms < reading.first_ms:
-        yield f"Warren first read access at {formats.full_time(reading.first_ms)}. What changed before is not known."
+        yield f"History starts at {formats.full_time(reading.first_ms)}. Earlier changes are unknown."
     if ended_ms > reading.at_ms + _SELDOM_MS:
-        yield f"Access was read last at {formats.full_time(reading.at_ms)}. What changed after that is not known."
+        yield f"Permissions were last read at {formats.full_time(reading.at_ms)}. Later changes are unknown."
     for moment in (began_ms, ended_ms):
         rows = AccessChange.objects.filter(broker=reading.broker, since_ms__lt=moment, at_ms__gt=moment)
         gap = rows.filter(at_ms__gt=F("since_ms") + _SELDOM_MS).first()
         if gap is not None:
             since, at = formats.full_time(gap.since_ms), formats.full_time(gap.at_ms)
-            yield f"Access was not read between {since} and {at}. When the changes of that time were made is not known."
+            yield f"Permissions were not read between {since} and {at}, so changes in that period have no exact time."
 
 
 def _change(row: AccessChange) -> HistoryEntry:
