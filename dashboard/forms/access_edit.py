@@ -16,37 +16,24 @@ from brokers.registry.models import Broker
 from dashboard.forms.base import Form
 from dashboard.forms.fields import Choice, Name, WholeNumber
 
-# The operations by what a person thinks of, each with its button.
-GROUPS: Final = (
-    (
-        "Permissions",
-        (
-            ("set_permissions", "Set permissions"),
-            ("clear_permissions", "Clear permissions"),
-            ("set_topic_permissions", "Set topic permissions"),
-            ("clear_topic_permissions", "Clear topic permissions"),
-        ),
-    ),
-    (
-        "Users",
-        (
-            ("add_user", "Add user"),
-            ("set_user_tags", "Set tags"),
-            ("change_password", "Change password"),
-            ("set_user_limits", "Set user limits"),
-            ("delete_user", "Delete user"),
-        ),
-    ),
-    (
-        "Vhosts",
-        (
-            ("add_vhost", "Add vhost"),
-            ("set_vhost_limits", "Set vhost limits"),
-            ("delete_vhost", "Delete vhost"),
-        ),
-    ),
-)
-TITLES: Final = {operation: title for _, listed in GROUPS for operation, title in listed}
+# The title of each operation, by the tab that offers it.
+_TABS: Final = {
+    "access": {
+        "set_permissions": "Set permissions",
+        "clear_permissions": "Clear permissions",
+        "set_topic_permissions": "Set topic permissions",
+        "clear_topic_permissions": "Clear topic permissions",
+    },
+    "access_users": {
+        "add_user": "Add user",
+        "set_user_tags": "Set tags",
+        "change_password": "Change password",
+        "set_user_limits": "Set user limits",
+        "delete_user": "Delete user",
+    },
+    "access_vhosts": {"add_vhost": "Add vhost", "set_vhost_limits": "Set vhost limits", "delete_vhost": "Delete vhost"},
+}
+TITLES: Final = {operation: title for titles in _TABS.values() for operation, title in titles.items()}
 _EXPRESSION: Final = "Regular expression. Leave blank to allow nothing."
 _MOST_NAMES: Final = 1_000
 _KEYS: Final = ("user", "vhost", "exchange")
@@ -64,7 +51,7 @@ class AccessEditForm(Form):
     user = Name("User", attrs={"list": "access-users"})
     vhost = Name("Vhost", attrs={"list": "access-vhosts"})
     exchange = Name("Exchange", "Must be a topic exchange.", example="amq.topic")
-    only = Choice("Change", "Permissions that you don't select keep their current value in each vhost.")
+    only = Choice("Permissions to change", "Permissions that you don't select keep their current value in each vhost.")
     configure = Name("Configure", _EXPRESSION)
     write = Name("Write", _EXPRESSION)
     read = Name("Read", _EXPRESSION)
@@ -115,6 +102,11 @@ class AccessEditForm(Form):
             names = EXPRESSIONS[self.operation]
             every = f"{', '.join(names[:-1])} and {names[-1]}".capitalize()
             only.choices = [("", every), *((name, f"Only {name}") for name in names)]
+
+    @property
+    def tab(self) -> str:
+        """The URL name of the tab that offers this operation."""
+        return next(f"pages:{name}" for name, titles in _TABS.items() if self.operation in titles)
 
     @property
     def has_current(self) -> bool:

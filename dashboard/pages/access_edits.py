@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from urllib.parse import urlencode
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
@@ -24,7 +23,8 @@ from dashboard.accounts.guards import broker_for, plan_or_404
 from dashboard.accounts.rights import Role, rights_for
 from dashboard.acting import access as acting
 from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.forms.access_edit import GROUPS, AccessEditForm, read_problem, stored_records
+from dashboard.forms.access import NewPasswordForm
+from dashboard.forms.access_edit import AccessEditForm, read_problem, stored_records
 from dashboard.pages.confirmation import consent_of, prompt_for
 from dashboard.queries.access_edits.history import history_page
 from dashboard.queries.access_edits.plan import plan_page
@@ -33,7 +33,7 @@ from dashboard.queries.access_edits.plan import plan_page
 @never_cache
 @require_http_methods(["GET", "POST"])
 def edit(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Enter an edit and plan it. The address fills the form: `operation`, and the edit's own fields."""
+    """Enter an edit and plan it. The query string fills the form: `operation`, and the edit's own fields."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     entered = (request.POST if request.method == "POST" else request.GET).dict()
     operation = entered.get("operation", "")
@@ -59,9 +59,6 @@ def edit(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {
         "broker": broker,
         "form": form,
-        "groups": GROUPS,
-        # What the other operations are offered for.
-        "same": urlencode({name: request.GET[name] for name in ("user", "vhost") if request.GET.get(name)}, safe=""),
         "problem": problem or " ".join(map(str, form.non_field_errors())),
         "unread": read_problem(broker),
     }
@@ -97,7 +94,7 @@ def apply(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
 
 @require_POST
 def again(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
-    """Plan the same edits anew, by what the broker has now."""
+    """Plan the same edits again, against the broker's current state."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     try:
         plan = acting.plan_edits(by_request(request), broker, edits_in(plan_or_404(broker, plan_id)))
@@ -109,7 +106,7 @@ def again(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
 
 @require_POST
 def undo(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
-    """Plan the way back, and show that plan."""
+    """Create the plan that undoes this one, and show it."""
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     try:
         plan = acting.undo(by_request(request), plan_or_404(broker, plan_id))
@@ -123,11 +120,9 @@ def undo(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
 @require_safe
 def history(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List changes of access, or with `from` and `to` the difference between two moments."""
-    rights = rights_for(request)
-    broker = broker_for(rights, broker_id, Role.OPERATOR)
+    broker = broker_for(rights_for(request), broker_id, Role.OPERATOR)
     changes = history_page(broker, request.GET.dict(), timezone.get_current_timezone(), timezone.now())
-    context = {"broker": broker, "history": changes, "may_edit": rights.may(Role.ADMINISTRATOR, broker.pk)}
-    return render(request, "access_edits/history.html", context)
+    return render(request, "access_edits/history.html", {"broker": broker, "history": changes})
 
 
 def _plan(
@@ -150,7 +145,7 @@ def _plan(
         "page": plan_page(plan),
         "prompt": prompt,
         "may_edit": may_edit,
-        "gets_password": acting.gets_password(plan),
+        "password_form": NewPasswordForm() if acting.gets_password(plan) else None,
         "passwords": sorted((passwords or {}).items()),
         "problem": problem,
     }

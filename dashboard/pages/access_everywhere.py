@@ -13,6 +13,7 @@ from django.views.decorators.http import require_POST, require_safe
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import rights_for
 from dashboard.charts.table import csv_line
+from dashboard.forms.access import AllBrokersCheckForm
 from dashboard.ids import id_of
 from dashboard.pages.responses import CSV, download, local_path
 from dashboard.queries.access import permission_cache
@@ -22,7 +23,7 @@ from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, brokers_seen
 @never_cache
 @require_safe
 def access_everywhere(request: HttpRequest) -> HttpResponse:
-    """Answer what the address asks: `user`, `operation` and `name`; with `format=csv` as a file."""
+    """List the brokers, and answer the check in `user`, `operation`, `name` and `vhost`. `format=csv` exports it."""
     rights = rights_for(request)
     brokers = brokers_seen(rights)
     if not brokers:
@@ -34,13 +35,14 @@ def access_everywhere(request: HttpRequest) -> HttpResponse:
         lines = ["\ufeff", *map(csv_line, table(matches))]
         return download(lines, CSV, f"access-{timezone.now():%Y%m%dT%H%M%SZ}.csv")
     verb = OBJECT_OPERATIONS.get(params.get("operation", ""), "")
-    context = {"brokers": brokers, "asked": params, "operations": OBJECT_OPERATIONS, "verb": verb, "found": matches}
+    form = AllBrokersCheckForm(initial=params)
+    context = {"brokers": brokers, "asked": params, "form": form, "verb": verb, "found": matches}
     return render(request, "access/everywhere.html", context)
 
 
 @require_POST
 def read_now(request: HttpRequest) -> HttpResponse:
-    """Let permissions be read anew: those of `broker`, or of all brokers that the person sees."""
+    """Clear the cached permissions of `broker`, or of all brokers that the member sees."""
     broker_id = id_of(request.POST.get("broker", "")) if request.POST.get("broker") else None
     for broker in brokers_seen(rights_for(request)):
         if broker_id in {None, broker.pk}:

@@ -9,10 +9,12 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from brokers import leases
 from brokers.rabbitmq.permissions.model import User
 from dashboard.accounts.rights import rights_for
 from dashboard.pages.access import access_or_page, as_file
 from dashboard.pages.access_findings import findings_context
+from dashboard.pages.queue_header import queue_header
 from dashboard.queries.access.csv_export import of_object, of_permitted, permissions
 from dashboard.queries.access.existence import existence
 from dashboard.queries.access.queue_or_exchange import object_access
@@ -20,6 +22,7 @@ from dashboard.queries.access.user_in_vhost import objects
 from dashboard.queries.access.user_or_vhost import of_user, of_vhost
 from dashboard.queries.access.visible_permissions import VisibleAccess
 from dashboard.queries.operations.vhost import vhost_settings
+from dashboard.queries.queue_page.visible_queue import find_queue
 
 
 @never_cache
@@ -42,7 +45,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {
         "user": user,
         "reach": of_user(access.index, name, request.path),
-        **findings_context(request, access, "user", name),
+        **findings_context(request, access, user=name),
     }
     return render(request, "access/user.html", context)
 
@@ -61,7 +64,7 @@ def _in_vhost(request: HttpRequest, access: VisibleAccess, user: User) -> HttpRe
         "vhost": vhost,
         "objects": permitted,
         "topics": access.index.access.topics.get((user.name, vhost), ()),
-        **findings_context(request, access, "user", user.name, vhost),
+        **findings_context(request, access, user=user.name, vhost=vhost),
     }
     return render(request, "access/objects.html", context)
 
@@ -79,7 +82,7 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         topics = [row for user in rows for row in access.index.access.topics.get((user, vhost), ())]
         return as_file(access, permissions(access, rows.values(), topics), "vhost")
     address = reverse("pages:access_user", args=[broker_id])
-    findings = findings_context(request, access, "vhost", vhost)
+    findings = findings_context(request, access, vhost=vhost)
     settings = vhost_settings(rights_for(request), access.broker, vhost)
     context = {"vhost": vhost, "reach": of_vhost(access.index, vhost, address), "settings": settings, **findings}
     return render(request, "access/vhost.html", context)
@@ -100,6 +103,8 @@ def object_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return as_file(access, of_object(vhost, kind, name, users), kind)
     context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
     context["there"] = existence(access, vhost, kind, name)
+    if kind == "queue" and (queue := find_queue(rights_for(request), broker_id, vhost, name, leases.now_ms())):
+        context |= queue_header(request, queue, "access")
     return render(request, "access/object.html", context)
 
 

@@ -109,8 +109,10 @@ def everywhere(rights: Rights, params: Mapping[str, str]) -> FleetAnswer:
     """Answer a question over all brokers.
 
     `params` has `user`, `operation` and `name`. Without the last two, the question is everything that the user may do.
+    `vhost` limits the answer to one vhost.
     """
     user, operation, name = (params.get(field, "").strip() for field in ("user", "operation", "name"))
+    only = params.get("vhost", "")
     if operation not in OBJECT_OPERATIONS:
         operation = ""
     if not operation and not user:
@@ -124,11 +126,12 @@ def everywhere(rights: Rights, params: Mapping[str, str]) -> FleetAnswer:
         except UnreadError as error:
             unread.append((broker, f"{error.sentence} {error.remedy}".strip()))
     if not operation:
-        lines = tuple(line for visible in read for line in _everything(visible, user))
+        lines = tuple(line for visible in read for line in _everything(visible, user) if not only or line.vhost in {"", only})
         return FleetAnswer(tuple(read), tuple(unread), lines)
     places = [(visible, vhost) for visible in read for vhost in vhosts_with(visible.index, {_kind(operation): name})]
+    places = [(visible, vhost) for visible, vhost in places if only in {"", vhost}]
     lines = tuple(line for visible, vhost in places for line in _who(visible, vhost, user, operation, name))
-    similar = () if places else tuple(_similar(read, user, operation, name))
+    similar = () if places else tuple(_similar(read, user, operation, name, only))
     return FleetAnswer(tuple(read), tuple(unread), lines, objects=len(places), similar=similar)
 
 
@@ -174,17 +177,18 @@ def _who(visible: VisibleAccess, vhost: str, user: str, operation: str, name: st
         yield Line(visible.broker, vhost, access.users[user], "no", why)
 
 
-def _similar(read: Iterable[VisibleAccess], user: str, operation: str, name: str) -> Iterator[SimilarName]:
+def _similar(read: Iterable[VisibleAccess], user: str, operation: str, name: str, only: str) -> Iterator[SimilarName]:
     search, of_queues = name.casefold(), _kind(operation) == "queue"
     names = {
         other
         for visible in read
-        for names in (visible.index.queues if of_queues else visible.index.exchanges).values()
+        for vhost, names in (visible.index.queues if of_queues else visible.index.exchanges).items()
+        if only in {"", vhost}
         for other in names.all
         if search in other.casefold()
     }
     for other in islice(sorted(names, key=natural), _SIMILAR):
-        params = {"user": user, "operation": operation, "name": other}
+        params = {"user": user, "operation": operation, "name": other} | ({"vhost": only} if only else {})
         yield SimilarName(other, f"{reverse('pages:access_everywhere')}?{urlencode(params)}")
 
 

@@ -32,7 +32,7 @@ WHY: Final[Mapping[str, str]] = {
     "topic_slash": "This expression never matches an MQTT topic.",
     "unanchored": "The user has the same permission on every matching name. Read permission includes purging.",
     "upgrade": "An application may lose or gain access. Use [A-Za-z0-9_] instead of classes such as \\w.",
-    "watcher": "RabbitMQ hides a vhost's queues from users without permissions there, so those queues are not monitored.",
+    "watcher": "RabbitMQ hides a vhost's queues from users without permissions there, so they are not monitored.",
 }
 TITLES: Final[Mapping[str, str]] = {
     "administrators": "Many administrators",
@@ -136,6 +136,18 @@ def open_findings(
         else:
             risks.append(risk)
     return still, risks
+
+
+def vhosts_of(finding: AccessFinding) -> Sequence[str]:
+    """Return the vhosts that a finding concerns; none for a finding about a user alone."""
+    if finding.code in {"everything", "watcher"}:
+        return finding.names
+    return (finding.vhost,) if finding.vhost else ()
+
+
+def in_vhost(findings: Sequence[AccessFinding], vhost: str) -> Sequence[AccessFinding]:
+    """Return the findings that concern a vhost, or all of them if `vhost` is empty."""
+    return [finding for finding in findings if vhost in vhosts_of(finding)] if vhost else findings
 
 
 def alike_of(finding: AccessFinding, findings: Iterable[AccessFinding]) -> list[AccessFinding]:

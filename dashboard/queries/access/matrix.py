@@ -57,8 +57,8 @@ class Matrix:
 def matrix(index: Index, params: Mapping[str, str], user_url: str, findings: Sequence[AccessFinding]) -> Matrix:
     """Return the part of the matrix that an address asks for. `user_url` is the page of users, without its query."""
     wanted_user, wanted_vhost = params.get("find_user", ""), params.get("find_vhost", "")
-    users, vhosts = _filtered(index, wanted_user, wanted_vhost)
-    kept = {"find_user": wanted_user, "find_vhost": wanted_vhost}
+    users, vhosts = _filtered(index, params)
+    kept = {"vhost": params.get("vhost", ""), "find_user": wanted_user, "find_vhost": wanted_vhost}
     pages = {"users": params.get("users", ""), "vhosts": params.get("vhosts", "")}
     users_part = _part(len(users), USERS_A_PAGE, "users", kept | pages)
     vhosts_part = _part(len(vhosts), VHOSTS_A_PAGE, "vhosts", kept | pages)
@@ -79,15 +79,21 @@ def matrix(index: Index, params: Mapping[str, str], user_url: str, findings: Seq
 
 def matching_rows(index: Index, params: Mapping[str, str]) -> Iterator[PermissionRow]:
     """Return the rows of the whole matrix as filtered, user by user."""
-    users, vhosts = _filtered(index, params.get("find_user", ""), params.get("find_vhost", ""))
+    users, vhosts = _filtered(index, params)
     for user in users:
         rows = index.by_user[user]
         yield from (rows[vhost] for vhost in vhosts if vhost in rows)
 
 
-def _filtered(index: Index, user: str, vhost: str) -> tuple[list[str], list[str]]:
-    """Return the users and vhosts that match. Filtered by one, only those of the other that it reaches are left."""
-    users, vhosts = _matching(index.by_user, user), _matching(index.by_vhost, vhost)
+def _filtered(index: Index, params: Mapping[str, str]) -> tuple[list[str], list[str]]:
+    """Return the matching users and vhosts. With a filter on only one of the two, empty lines are left out.
+
+    `vhost` is the selected vhost, and replaces the filter `find_vhost`.
+    """
+    user, selected = params.get("find_user", ""), params.get("vhost", "")
+    vhost = selected or params.get("find_vhost", "")
+    users = _matching(index.by_user, user)
+    vhosts = [name for name in index.by_vhost if name == selected] if selected else _matching(index.by_vhost, vhost)
     if user and not vhost:
         reached = {vhost for user in users for vhost in index.by_user[user]}
         vhosts = [vhost for vhost in vhosts if vhost in reached]

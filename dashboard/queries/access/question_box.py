@@ -40,6 +40,14 @@ class Operation:
     takes: str
 
     @property
+    def label(self) -> str:
+        """The text of its option: `Purge queue`."""
+        noun = {"basic.publish": "exchange", "connect": "to vhost"}.get(self.name) or (
+            "exchange" if self.name.startswith("exchange.") else "queue"
+        )
+        return f"{self.words} {noun}".capitalize()
+
+    @property
     def area(self) -> str:
         """The heading that it stands under."""
         return {"basic": "Messages", "queue": "Queue", "exchange": "Exchange"}.get(self.name.partition(".")[0], "Vhost")
@@ -86,7 +94,7 @@ _NAMED: Final = {
     "exchange": "exchange",
     "destination": "exchange",
     "source": "exchange",
-    "routing_key": "with key",
+    "routing_key": "with routing key",
     "dlx": "with dead-letter exchange",
     "ae": "with alternate exchange",
 }
@@ -105,7 +113,8 @@ class QuestionAnswer:
     """A question's answer. `problem` says what the question lacks where there is none.
 
     `people`: everybody who may, where the question names no user. `administrators`: administrators who may not, and can
-    give themselves the permission. `absent`: what it is about and does not exist.
+    give themselves the permission. `absent`: what it is about and does not exist. `vhosts`: the vhosts to choose
+    from, if the name exists in several.
     """
 
     question: Question | None
@@ -116,6 +125,7 @@ class QuestionAnswer:
     people: tuple[AllowedUser, ...] | None = None
     administrators: tuple[User, ...] = ()
     absent: SafeString | None = None
+    vhosts: tuple[str, ...] = ()
 
     @property
     def sure(self) -> int:
@@ -174,8 +184,8 @@ def answer(visible: VisibleAccess, params: Mapping[str, str]) -> QuestionAnswer 
     if not fields["vhost"]:
         having = list(access.vhosts) if len(access.vhosts) == 1 else vhosts_with(visible.index, fields)
         if len(having) != 1:
-            more = f" The name exists in: {', '.join(having[:_NAMED_VHOSTS])}." if having else ""
-            return QuestionAnswer(None, problem=f"Select a vhost in the top bar.{more}")
+            problem = "Select a vhost in the top bar."
+            return QuestionAnswer(None, problem=problem, vhosts=tuple(having[:_NAMED_VHOSTS]))
         fields["vhost"] = having[0]
     try:
         question = question_of(fields)

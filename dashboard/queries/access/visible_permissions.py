@@ -45,6 +45,10 @@ class UnreadError(Exception):
         super().__init__(sentence)
         self.sentence = sentence
         self.remedy = remedy
+        # A remedy may end with a command, which pages show separately so that it can be copied.
+        self.advice, found, arguments = remedy.rpartition(": rabbitmq")
+        self.command = f"rabbitmq{arguments}" if found and ". " not in arguments else ""
+        self.advice = f"{self.advice}:" if self.command else remedy
 
 
 def may_see(rights: Rights, broker_id: int) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from django.db.models import F
+from django.db.models import F, Q
 
 from brokers.access import history
 from brokers.access.models import AccessChange, AccessSeen
@@ -19,7 +19,7 @@ from dashboard.queries.access_edits.words import ChangeText, worded
 A_PAGE: Final = 100
 MOST_DIFFERENCES: Final = 500
 OUTSIDE: Final = "Outside Warren"
-_SPANS: Final = (("Last 24 hours", 1), ("7 days", 7), ("30 days", 30))
+_SPANS: Final = (("Last 24 hours", 1), ("Last 7 days", 7), ("Last 30 days", 30))
 _LOCAL: Final = "%Y-%m-%dT%H:%M"
 # Access is read once a minute, and on a large broker every ten.
 _SELDOM_MS: Final = 900_000
@@ -70,7 +70,11 @@ class HistoryPage:
 
 
 def history_page(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryPage:
-    """Return the history; `from` and `to` ask for a difference (`to` blank: now), `before` for older changes."""
+    """Return the history; `from` and `to` ask for a difference (`to` blank: now), `before` for older changes.
+
+    `vhost` keeps only the changes in that vhost.
+    """
+    vhost = params.get("vhost", "")
     reading = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)
     start, end = params.get("from", ""), params.get("to", "")
     spans = tuple(_spans(start, end, zone, now))
@@ -78,16 +82,23 @@ def history_page(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now
     if start or end:
         span, error = _span(start, end, zone, now)
         changes = history.difference(broker, *span) if not error else []
+        changes = [change for change in changes if vhost in {"", change.key.vhost}]
         first = tuple(map(worded, changes[:MOST_DIFFERENCES]))
         unsure = () if error else tuple(_unsure(reading, *span))
         return replace(page, difference=first, more=len(changes) - len(first), error=error, unsure=unsure)
-    rows = AccessChange.objects.filter(broker=broker).order_by("-id")
+    rows = AccessChange.objects.filter(Q(vhost=vhost.replace("\x00", "")) if vhost else Q(), broker=broker).order_by("-id")
     before = params.get("before", "")
     if before.isascii() and before.isdigit() and len(before) < 19:
         rows = rows.filter(id__lt=int(before))
     listed = list(rows[: A_PAGE + 1])
     older = listed[A_PAGE - 1].pk if len(listed) > A_PAGE else None
     return replace(page, changes=tuple(map(_change, listed[:A_PAGE])), older=older)
+
+
+def count_outside_changes(broker: Broker, now: dt.datetime) -> int:
+    """Count the changes made outside Warren in the last 7 days, up to 1,000."""
+    since = int((now - dt.timedelta(days=7)).timestamp() * 1000)
+    return AccessChange.objects.filter(broker=broker, by_whom="", at_ms__gte=since)[:1_000].count()
 
 
 def _spans(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> Iterator[Span]:

@@ -1,0 +1,95 @@
+"""The small forms of the Access pages: permission checks, accepting a risk, and a new password."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import groupby
+from operator import attrgetter
+from typing import Final
+
+from django import forms
+from django.urls import reverse
+
+from dashboard.forms.base import Form
+from dashboard.forms.fields import PROSE, Checkbox, Choice, Name, Secret, Text
+from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS
+from dashboard.queries.access.question_box import OPERATION_WORDS
+
+_SUGGESTED: Final = ("user", "queue", "destination", "source", "exchange", "dlx", "ae")
+_OPERATIONS: Final = [
+    (area, [(operation.name, operation.label) for operation in operations])
+    for area, operations in groupby(OPERATION_WORDS, attrgetter("area"))
+]
+
+
+class AccessCheckForm(Form):
+    """A permission check on one broker. access.css shows only the fields of the selected operation.
+
+    The form is never bound: `question_box.answer` validates the question, as it does for the API.
+    """
+
+    user = Name("User", example="Any user")
+    operation = Choice("Operation", choices=_OPERATIONS)
+    queue = Name("Queue")
+    source = Name("Source exchange")
+    destination = Name("Destination exchange")
+    exchange = Name("Exchange", example="Default exchange")
+    routing_key = Name("Routing key")
+    dlx = Name("Dead-letter exchange", example="None")
+    ae = Name("Alternate exchange", example="None")
+    vhost = Name(widget=forms.HiddenInput)
+
+    def __init__(self, broker_id: int, params: Mapping[str, str]) -> None:
+        # The edit dialog opens over this form and has fields with the same names.
+        super().__init__(initial=dict(params), auto_id="ask-%s")
+        url = reverse("pages:access_names", args=[broker_id])
+        for name in _SUGGESTED:
+            self.fields[name].widget.attrs |= {
+                "list": f"names-{name}",
+                "dir": "auto",
+                "hx-get": f"{url}?field={name}",
+                "hx-trigger": "focus once, input changed delay:150ms",
+                "hx-include": "closest form",
+                "hx-target": f"#names-{name}",
+                "hx-swap": "innerHTML",
+                "hx-push-url": "false",
+                "hx-sync": "this:queue last",
+            }
+
+
+class AllBrokersCheckForm(Form):
+    """A permission check on all brokers. Never bound: `all_brokers.everywhere` validates the question."""
+
+    user = Name("User", example="Any user")
+    operation = Choice(
+        "Operation",
+        choices=[("", "Any operation"), *((name, words.capitalize()) for name, words in OBJECT_OPERATIONS.items())],
+    )
+    name = Name("Queue or exchange")
+    vhost = Name(widget=forms.HiddenInput)
+
+
+class AcceptRiskForm(Form):
+    """Why a finding is accepted, and for how long."""
+
+    reason = Text("Reason", required=True, max_length=2000, attrs=PROSE, error_messages={"required": "Enter a reason."})
+    days = Choice(
+        "Accept for",
+        "The finding reopens after this period.",
+        required=True,
+        choices=[(days, f"{days} days") for days in (30, 90, 365)],
+    )
+    alike = Checkbox()
+
+    def __init__(self, data: Mapping[str, str] | None, alike: int) -> None:
+        super().__init__(data)
+        if alike > 1:
+            self.fields["alike"].label = f"Accept all {alike:,} findings with this expression"
+        else:
+            del self.fields["alike"]
+
+
+class NewPasswordForm(Form):
+    """The optional password of the one user whose password a plan sets."""
+
+    password = Secret("New password", "Leave blank to generate a password. It is shown only once.")
