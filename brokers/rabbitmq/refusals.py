@@ -201,7 +201,7 @@ def _unauthorised(where: str, who: str, reason: str, endpoint: Endpoint) -> Answ
         return UnauthorisedError(
             ErrorKind.UNAUTHORISED,
             f"{where} allows {who} to sign in from localhost only.",
-            "Create a user for Warren: rabbitmqctl add_user warren, then set_user_tags warren monitoring.",
+            "Create a user for Warren: rabbitmqctl add_user warren && rabbitmqctl set_user_tags warren monitoring",
             status=401,
         )
     return UnauthorisedError(

@@ -74,7 +74,7 @@ def test_it_knows_what_the_broker_names(broker: TestBroker, vhost: str) -> None:
         ({"operation": "connect", "vhost": "other"}, False, "no vhost"),
         ({"operation": "connect", "user": "nobody"}, False, "no user"),
         ({"operation": "basic.publish", "exchange": "hidden"}, False, "internal"),
-        ({"operation": "queue.declare", "queue": "amq.mine"}, False, "begin with amq."),
+        ({"operation": "queue.declare", "queue": "amq.mine"}, False, "start with amq."),
     ],
 )
 def test_it_says_why(question: dict[str, str], allowed: bool, why: str) -> None:

@@ -65,4 +65,4 @@ def test_it_says_where_another_routing_key_may_be_allowed(tmp_path: Path, monkey
     lines = [json.dumps(one).encode() for one in (publish, {**publish, "routing_key": "eu.created"})]
     (without, with_key), _, _ = asked(b"\n".join(lines), tmp_path, monkeypatch)
     assert (without["allowed"], with_key["allowed"]) == (False, True)
-    assert str(without["why"]).endswith("With another routing key it may be allowed.")
+    assert str(without["why"]).endswith("A different routing key may be allowed.")

@@ -70,7 +70,7 @@ def test_a_plan_that_stopped_deletes_no_vhost_that_is_in_use_by_now(any_place: P
     assert plan.state == PlanState.STOPPED, told(plan)
     (left,) = [name for name in vhosts if place.is_there(name)]
     place.real.api("PUT", f"queues/{left}/payments", {"durable": True})
-    with pytest.raises(StaleError, match="holds other queues"):
+    with pytest.raises(StaleError, match="The queues or exchanges in vhost"):
         plan_runner.claim(plan, "tester")
     place.real.api("DELETE", f"queues/{left}/payments")
     apply(plan, "another")
@@ -96,7 +96,7 @@ def test_a_plan_that_stopped_takes_no_permissions_that_were_given_since(any_plac
     plan_runner.finish(plan, lease, plan_runner.run(plan, lease, lambda *_: None, check=check).problem)
     for user, vhost, says in ((gone[0], stays[1], "User"), (stays[0], gone[1], "Vhost")):
         place.permit(user, vhost, read="^payments$")
-        with pytest.raises(StaleError, match=f"{says} .old-.* has other permissions"):
+        with pytest.raises(StaleError, match=f"permissions or limits of {says.lower()} .old-.* have changed"):
             plan_runner.claim(plan, "tester")
         place.real.api("DELETE", f"permissions/{vhost}/{user}")
     apply(plan)

@@ -26,7 +26,7 @@ ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
 def state() -> AccessState:
-    """One user may do everything in three vhosts; Warren changes things as `acting`."""
+    """One user has full permissions in three vhosts; Warren changes things as `acting`."""
     told = {
         "users": [{"name": "app", "tags": ""}, {"name": "acting", "tags": "administrator"}],
         "vhosts": [{"name": name} for name in VHOSTS],
@@ -47,9 +47,9 @@ def drawn(*edits: dict[str, Any]) -> Draft:
 def test_a_finding_that_stays_in_part_is_not_solved() -> None:
     preview = drawn({"operation": "clear_permissions", "user": "app", "vhost": "a"}).preview
     assert preview.solved == ()
-    assert [one.says for one in preview.warnings] == ["app may do everything in 2 vhosts: b, c."]
+    assert [one.says for one in preview.warnings] == ["app has full permissions in 2 vhosts: b, c."]
     preview = drawn({"operation": "clear_permissions", "user": "app", "vhost": ["a", "b", "c"]}).preview
-    assert preview.solved == ("app may do everything in 3 vhosts: a, b, c.",)
+    assert preview.solved == ("app has full permissions in 3 vhosts: a, b, c.",)
 
 
 def test_it_says_when_warren_s_acting_user_loses_a_vhost() -> None:
@@ -74,7 +74,7 @@ def test_it_counts_all_administrators() -> None:
 
 def test_warren_s_own_password_changes_alone() -> None:
     edit = {"operation": "change_password", "user": "acting"}
-    with pytest.raises(EditError, match="in a plan of its own"):
+    with pytest.raises(EditError, match="in a separate plan"):
         drawn(edit, {"operation": "clear_permissions", "user": "app", "vhost": "a"})
     assert len(drawn(edit).steps) == 1
 
@@ -89,7 +89,7 @@ def test_connections_may_lose_routing_keys() -> None:
 
 def test_topic_permissions_name_an_exchange() -> None:
     edit = {"operation": "set_topic_permissions", "user": "app", "vhost": "a", "exchange": "", "write": "", "read": ""}
-    with pytest.raises(EditError, match="limit nothing"):
+    with pytest.raises(EditError, match="have no effect"):
         edits_of([edit])
 
 
@@ -118,7 +118,7 @@ def test_temporary_queues_take_one_query(django_assert_num_queries: DjangoAssert
 
 
 def test_a_vhost_is_not_deleted_and_made_anew_in_one_plan() -> None:
-    with pytest.raises(EditError, match="in one plan, and make it anew in another"):
+    with pytest.raises(EditError, match="Use separate plans"):
         drawn({"operation": "delete_vhost", "vhost": "a"}, {"operation": "add_vhost", "vhost": "a"})
 
 

@@ -148,7 +148,7 @@ def test_undo_takes_back_what_a_crash_left_unwritten_and_leaves_out_what_can_t_c
     assert place.row(user, vhost) == {"configure": "", "write": "", "read": "^orders$"}
     plan, _ = place.apply({**clear, "vhost": vhost})
     place.real.api("DELETE", f"users/{user}")
-    with pytest.raises(PlanError, match="Nothing of this can come back"):
+    with pytest.raises(PlanError, match="None of these changes can be undone"):
         undo(plan, "tester")
 
 

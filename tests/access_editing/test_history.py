@@ -93,10 +93,10 @@ def test_a_difference_says_what_of_it_is_not_known() -> None:
         return str(browser.get(asked).content.decode())
 
     page = shown("2023-11-15T00:00", "2023-11-15T12:00")
-    assert "Access was not read between" in page
+    assert "Permissions were not read between" in page
     assert "No difference is known" in page
-    assert "Warren first read access at" in shown("2023-11-01T00:00", "2023-11-02T00:00")
-    assert "Access was read last at" in shown("2023-11-20T00:00", "2023-11-21T00:00")
+    assert "History starts at" in shown("2023-11-01T00:00", "2023-11-02T00:00")
+    assert "Permissions were last read at" in shown("2023-11-20T00:00", "2023-11-21T00:00")
 
 
 def test_it_reads_seldom_and_asks_nothing_that_is_refused(any_place: Place) -> None:
@@ -112,7 +112,7 @@ def test_it_reads_seldom_and_asks_nothing_that_is_refused(any_place: Place) -> N
             BrokerInput(name="limited", management_url=place.real.management, username=name, password=password)
         )
         change_detection.follow(limited.pk)
-        assert "takes the tag administrator" in AccessSeen.objects.get(broker=limited).problem
+        assert "needs the administrator tag" in AccessSeen.objects.get(broker=limited).problem
     finally:
         place.real.delete_user(name)
 
@@ -130,6 +130,6 @@ def test_its_page_shows_both(any_place: Place) -> None:
         shown = browser.get(page + query).content.decode()
         assert "^a$" in shown
         assert "<b>billing</b>" not in shown
-    assert "Enter moments as" in browser.get(f"{page}?from=yesterday").content.decode()
+    assert "Enter a date and time" in browser.get(f"{page}?from=yesterday").content.decode()
     empty = make_broker("empty")
     assert "has not read" in browser.get(f"/brokers/{empty.pk}/access/history").content.decode()

@@ -87,7 +87,7 @@ def test_it_resumes_and_undoes_after_the_broker_was_killed(
     undo.refresh_from_db()
     made = undo.steps.filter(outcome=StepOutcome.DONE).count()
     assert (undo.state, undo.job.state) == (PlanState.STOPPED, JobState.FAILED)
-    assert f"{made} of {VHOSTS} changes are made" in undo.sentence
+    assert f"{made} of {VHOSTS} changes applied" in undo.sentence
     own_broker.start()
     assert VHOSTS - len(rows(real)) in {made, made + 1}
     acting.apply(by_command(), undo, UNCHECKED)

@@ -35,15 +35,15 @@ def test_it_follows_a_plan_at_work_and_offers_the_rest_of_one_that_died() -> Non
     page = f"/brokers/{plan.broker_id}/access/plans/{plan.pk}"
     shown = browser.get(page).content.decode()
     assert 'hx-trigger="every 2s"' in shown
-    assert "1 of 3 changes are made" in shown
-    assert "Make the other" not in shown
+    assert "1 of 3 changes applied" in shown
+    assert "remaining change" not in shown
 
     Plan.objects.filter(pk=plan.pk).update(claimed_until_ms=now - 1)
     shown = browser.get(page).content.decode()
     assert "hx-trigger" not in shown
-    assert "Make the other 2 changes" in shown
+    assert "Apply 2 remaining changes" in shown
     assert "Undo 1 change" in shown
-    assert "Not made: Too long." in shown
+    assert "Failed: Too long." in shown
 
 
 def test_the_way_back_is_named_after_what_it_undoes() -> None:

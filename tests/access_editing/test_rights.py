@@ -151,7 +151,7 @@ def test_a_stale_plan_is_refused(any_place: Place) -> None:
     made = json.loads(admin.call("POST", path, {"edits": [edit]}).content)
     place.permit(user, vhost, read="c")
     answer = admin.call("POST", f"{path}/{made['id']}/apply")
-    assert (answer.status_code, "Make a new plan" in answer.content.decode()) == (409, True)
+    assert (answer.status_code, "Create a new plan" in answer.content.decode()) == (409, True)
     browser = Client()
     browser.force_login(admin.user)
     assert "Plan again" in browser.post(f"{path}/{made['id']}/apply").content.decode()

@@ -34,7 +34,7 @@ def test_it_says_what_a_user_may_do_anywhere(everybody: Client, shop: Broker) ->
     make_broker("away", paused=True)
     page = words(ask(everybody, user="shipping"))
     assert "depot mail nothing welcome*" in page
-    assert "away is missing from this answer." in page
+    assert "away was not checked." in page
     rows = list(csv.DictReader(io.StringIO(ask(everybody, user="shipping", format="csv"))))
     assert [(row["broker"], row["vhost"], row["read"]) for row in rows] == [
         ("depot", "mail", ""),
@@ -44,10 +44,10 @@ def test_it_says_what_a_user_may_do_anywhere(everybody: Client, shop: Broker) ->
 
 def test_it_says_who_may_purge_a_queue(everybody: Client, shop: Broker) -> None:
     page = words(ask(everybody, operation="queue.purge", name="orders.paid"))
-    assert "Who may purge queue orders.paid ?" in page
+    assert "Who can purge queue orders.paid ?" in page
     assert "depot shop billing Yes" in page
     # It has no permissions in this vhost, and needs none to get them.
-    assert "depot shop guest administrator Can give itself the right" in page
+    assert "depot shop guest administrator Can grant itself access" in page
     assert "warren" not in page
 
 

@@ -53,7 +53,7 @@ def test_the_quick_audit_finds_what_the_engine_finds(rabbitmq: str, erlang: str)
 def test_a_finding_says_why_and_leads_to_its_fix(administrator: Client, operator: Client, shop: Broker) -> None:
     html = page(administrator, shop, "/findings")
     assert "shipping in shop: read orders also matches" in words(html)
-    assert "Read includes purging." in html
+    assert "Read permission includes purging." in html
     assert "user=shipping&amp;vhost=shop&amp;configure=&amp;write=&amp;read=%5Eorders%24" in html
     assert "Fix…" not in page(operator, shop, "/findings")
 
@@ -92,15 +92,15 @@ def test_an_accepted_risk_that_grew_is_shown_again(administrator: Client, shop: 
     everything = {"user": "unused", "configure": ".*", "write": ".*", "read": ".*"}
     told["permissions"] += [{**everything, "vhost": vhost} for vhost in ("shop", "mail")]
     html = page(administrator, shop, "/findings")
-    assert "unused may do everything in 2 vhosts" in words(html)
+    assert "unused has full permissions in 2 vhosts" in words(html)
     (address,) = re.findall(r'href="([^"]*accept\?code=everything[^"]*)"', html)
     entered = parse_qs(unescape(address).partition("?")[2])
     administrator.post(address.partition("?")[0], {**entered, "days": "30", "reason": "Known"})
-    assert "may do everything" not in words(page(administrator, shop, "/findings"))
+    assert "has full permissions" not in words(page(administrator, shop, "/findings"))
     told["vhosts"].append({"name": "payments"})
     told["permissions"].append({**everything, "vhost": "payments"})
     permission_cache.forget()
-    assert "unused may do everything in 3 vhosts" in words(page(administrator, shop, "/findings"))
+    assert "unused has full permissions in 3 vhosts" in words(page(administrator, shop, "/findings"))
 
 
 def test_two_clicks_accept_a_risk_once(shop: Broker) -> None:

@@ -31,7 +31,7 @@ def test_a_user_s_page_counts_what_each_expression_opens(operator: Client, shop:
 def test_it_lists_what_a_user_may_do_with_each_queue_and_exchange(operator: Client, shop: Broker) -> None:
     found = rows(page(operator, shop, "/user", name="shipping", vhost="shop", format="csv"))
     assert {one["name"]: one["may"] for one in found} == {
-        "orders": "bind queues to it",
+        "orders": "bind queues",
         "old-orders": "consume, get, purge",
         "orders.created": "consume, get, purge",
         "orders.paid": "consume, get, purge",
@@ -55,7 +55,7 @@ def test_it_lists_no_right_that_nobody_has(operator: Client, shop: Broker, clust
     told["permissions"].append(row("unused", "mail", r"^amq\.topic$", "", ""))
     found = rows(page(operator, shop, "/user", name="deploy", vhost="/", format="csv"))
     built_in = ("amq.direct", "amq.fanout", "amq.headers", "amq.match", "amq.topic")
-    expected = [("", "publish"), *((name, "publish, bind queues to it") for name in built_in)]
+    expected = [("", "publish"), *((name, "publish, bind queues") for name in built_in)]
     assert [(one["name"], one["may"]) for one in found] == expected
     assert "do nothing else there" in words(page(operator, shop, "/user", name="unused", vhost="mail"))
 

@@ -32,21 +32,21 @@ def words(html: str) -> str:
 def test_it_answers_with_the_chain_of_reasons(operator: Client, shop: Broker) -> None:
     asked = {"user": "billing", "operation": "basic.publish", "exchange": "orders", "vhost": "shop"}
     said = words(page(operator, shop, **asked, routing_key="eu.created"))
-    assert "Yes. billing may publish to exchange orders with key eu.created in vhost shop." in said
+    assert "Yes. billing can publish to exchange orders with routing key eu.created in vhost shop." in said
     assert "write ^orders matches exchange orders." in said
-    assert r"topic write ^eu\. of orders matches the key eu.created." in said
+    assert r"topic write ^eu\. on orders matches routing key eu.created." in said
     said = words(page(operator, shop, **asked, routing_key="us.created"))
-    assert "No. billing may not publish" in said
-    assert r"topic write ^eu\. of orders does not match the key us.created" in said
+    assert "No. billing cannot publish" in said
+    assert r"topic write ^eu\. on orders does not match routing key us.created" in said
 
 
 def test_without_a_routing_key_it_says_which_keys_are_allowed(operator: Client, shop: Broker) -> None:
     asked = {"operation": "basic.publish", "exchange": "orders", "vhost": "shop"}
     said = words(page(operator, shop, **asked, user="billing"))
-    assert "With some keys. billing may publish to exchange orders in vhost shop." in said
+    assert "Only with some routing keys. billing can publish to exchange orders in vhost shop." in said
     assert r"Only with routing keys that match ^eu\.." in said
     said = words(page(operator, shop, **asked))
-    assert "2 users may publish to exchange orders" in said
+    assert "2 users can publish to exchange orders" in said
     assert r"Only with routing keys that match ^eu\.." in said
 
 
@@ -56,16 +56,16 @@ def test_keys_that_are_forbidden_are_not_hidden_by_a_blank_one(
     _, told = cluster.refuses["/api/definitions"]
     told["topic_permissions"][0]["write"] = r"^(?!secret\.)"
     asked = {"operation": "basic.publish", "exchange": "orders", "vhost": "shop", "user": "billing"}
-    assert "With some keys. billing may publish" in words(page(operator, shop, **asked))
+    assert "Only with some routing keys. billing can publish" in words(page(operator, shop, **asked))
 
 
 @all_cases(
     ("asked", "says"),
     [
-        ({"operation": "queue.purge", "queue": ""}, "Enter a vhost."),
+        ({"operation": "queue.purge", "queue": ""}, "Select a vhost in the top bar."),
         ({"operation": "queue.purge", "vhost": "nowhere"}, "There is no vhost"),
-        ({"operation": "basic.publish", "exchange": "amq.topic"}, "These have it: /, mail, shop."),
-        ({"operation": "queue.purge", "user": "billing"}, "Enter a vhost."),
+        ({"operation": "basic.publish", "exchange": "amq.topic"}, "The name exists in: /, mail, shop"),
+        ({"operation": "queue.purge", "user": "billing"}, "Select a vhost in the top bar."),
         ({"operation": "queue.burn", "user": "billing", "vhost": "shop"}, "There is no operation"),
         ({"operation": "connect", "user": "nobody", "vhost": "shop"}, "The broker has no user nobody."),
     ],
@@ -77,9 +77,9 @@ def test_it_says_what_a_question_lacks(operator: Client, shop: Broker, asked: di
 def test_a_question_without_a_user_is_about_everybody(operator: Client, shop: Broker) -> None:
     # Only one vhost has the queue, so that none need be entered.
     said = words(page(operator, shop, operation="queue.purge", queue="old-orders"))
-    assert "2 users may purge queue old-orders in vhost shop." in said
-    assert "read orders matches queue old-orders by orders." in said
-    assert "Nobody may" in words(
+    assert "2 users can purge queue old-orders in vhost shop." in said
+    assert "read orders matches queue old-orders (substring orders)." in said
+    assert "Nobody can" in words(
         page(operator, shop, operation="basic.publish", exchange="amq.rabbitmq.trace", vhost="shop")
     )
     assert "There is no queue old-order yet." in words(
@@ -125,7 +125,7 @@ def test_viewers_are_refused(shop: Broker) -> None:
 def test_it_says_who_decides_elsewhere(operator: Client, shop: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dashboard.queries.access.visible_permissions.external", lambda _: ("OAuth 2",))
     said = words(page(operator, shop, operation="connect", user="partner", vhost="shop"))
-    assert "Decided elsewhere." in said
+    assert "Depends on an external backend." in said
     assert "OAuth 2 decides" in said
 
 
@@ -135,8 +135,8 @@ def test_a_user_of_other_vhosts_is_not_called_unknown(
     monkeypatch.setattr("dashboard.queries.access.visible_permissions.external", lambda _: ("OAuth 2",))
     said = words(page(of_mail, shop, operation="queue.purge", queue="welcome", user="billing", vhost="mail"))
     assert "billing has no permissions in vhost mail" in said
-    assert "OAuth 2 may decide otherwise" in said
-    assert "no user of the broker" not in said
+    assert "OAuth 2 may still allow access" in said
+    assert "is not in the broker" not in said
 
 
 def test_it_reads_again_after_an_edit(operator: Client, shop: Broker, cluster: PlayedCluster) -> None:
@@ -156,8 +156,8 @@ def test_it_says_what_to_do_without_the_tag_administrator(broker: TestBroker) ->
         client = Client()
         client.force_login(make_user("olga", Role.OPERATOR))
         said = words(page(client, known))
-        assert f"{name} may not read the permissions" in said
-        assert "Enter a user with this tag" in said
+        assert f"{name} needs the administrator tag" in said
+        assert "enter a management user" in said
     finally:
         broker.delete_user(name)
 
@@ -166,13 +166,13 @@ def test_the_pages_do_not_wait_for_findings(operator: Client, shop: Broker, monk
     for module in ("access", "access_findings"):
         monkeypatch.setattr(f"dashboard.pages.{module}.findings_within", lambda _index, _patience: None)
     assert "6 users, 3 vhosts." in words(page(operator, shop))
-    assert "Checking 7 rows of permissions" in words(page(operator, shop, "/findings"))
-    assert "Findings are being worked out." in words(page(operator, shop, "/user", name="shipping"))
+    assert "Checking 7 permission entries" in words(page(operator, shop, "/findings"))
+    assert "Still checking for findings." in words(page(operator, shop, "/user", name="shipping"))
 
 
 def test_a_paused_broker_is_asked_nothing(operator: Client, shop: Broker, cluster: PlayedCluster) -> None:
     Broker.objects.filter(pk=shop.pk).update(paused=True)
     said = page(operator, shop)
-    assert "Polling of depot is paused" in words(said)
+    assert "Polling is paused for depot" in words(said)
     assert f"/brokers/{shop.pk}/access/history" in said
     assert not cluster.nodes["rabbit@localhost"].asked

@@ -37,6 +37,7 @@ _NEEDED: dict[tuple[int, ...], dict[str, str]] = {
     (60, 40): {"exchange": "write", "topic": "write"},  # basic.publish
     (60, 70): {"queue": "read"},  # basic.get
 }
+_DENIED = "denied the operation: "
 _ENTER_URL = "Enter the AMQP URL in the broker settings, such as amqp://rabbit.example.org:5673."
 
 
@@ -61,7 +62,7 @@ def closed(code: int, text: str, where: str, *, connection: bool, method: tuple[
     reason = unwrapped(text, 300)
     if code == 403:
         return permission_refused(text, where, method) or ForbiddenError(
-            f"{where} denied the operation: {reason}",
+            f"{where} {_DENIED}{reason}",
             "Check the management user's permissions in this vhost, and the broker's log.",
             missing_tag="",
             status=code,
@@ -159,6 +160,7 @@ def no_amqp(where: str) -> AnswerError:
 
 def not_signed_in(where: str, username: str, reason: str) -> UnauthorisedError:
     """Return the error for a sign-in that was refused."""
+    reason = reason.removeprefix(f"{where} {_DENIED}")
     return UnauthorisedError(
         ErrorKind.UNAUTHORISED,
         f"{where} refused the AMQP login of {username or 'this user'}: {unwrapped(reason)}",

@@ -126,7 +126,9 @@ def everywhere(rights: Rights, params: Mapping[str, str]) -> FleetAnswer:
         except UnreadError as error:
             unread.append((broker, f"{error.sentence} {error.remedy}".strip()))
     if not operation:
-        lines = tuple(line for visible in read for line in _everything(visible, user) if not only or line.vhost in {"", only})
+        lines = tuple(
+            line for visible in read for line in _everything(visible, user) if not only or line.vhost in {"", only}
+        )
         return FleetAnswer(tuple(read), tuple(unread), lines)
     places = [(visible, vhost) for visible in read for vhost in vhosts_with(visible.index, {_kind(operation): name})]
     places = [(visible, vhost) for visible, vhost in places if only in {"", vhost}]

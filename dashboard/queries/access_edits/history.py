@@ -86,7 +86,9 @@ def history_page(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now
         first = tuple(map(worded, changes[:MOST_DIFFERENCES]))
         unsure = () if error else tuple(_unsure(reading, *span))
         return replace(page, difference=first, more=len(changes) - len(first), error=error, unsure=unsure)
-    rows = AccessChange.objects.filter(Q(vhost=vhost.replace("\x00", "")) if vhost else Q(), broker=broker).order_by("-id")
+    rows = AccessChange.objects.filter(Q(vhost=vhost.replace("\x00", "")) if vhost else Q(), broker=broker).order_by(
+        "-id"
+    )
     before = params.get("before", "")
     if before.isascii() and before.isdigit() and len(before) < 19:
         rows = rows.filter(id__lt=int(before))

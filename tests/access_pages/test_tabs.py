@@ -1,0 +1,83 @@
+"""The Users and Vhosts tabs, the totals on /access, and the vhost scope of all tabs."""
+
+from __future__ import annotations
+
+import re
+
+from django.test import Client
+
+from brokers import leases
+from brokers.access.models import AccessChange
+from brokers.access.plans.edits import OPERATIONS
+from brokers.registry.models import Broker
+from dashboard.accounts.rights import Role
+from dashboard.queries.access.visible_permissions import UnreadError
+from tests.access_pages.conftest import row
+from tests.access_pages.test_page import page, words
+from tests.support.builders import make_user
+from tests.support.played_cluster import PlayedCluster
+
+
+def rows(html: str) -> list[str]:
+    """Return the name in the first cell of each row."""
+    return re.findall(r'<tr>\s*<td class="wrap-any">\s*<a [^>]*><bdi>(.*?)</bdi>', html)
+
+
+def test_lists_filter_by_name_and_by_vhost(operator: Client, shop: Broker) -> None:
+    assert rows(page(operator, shop, "/users")) == ["billing", "deploy", "guest", "shipping", "unused", "warren"]
+    assert rows(page(operator, shop, "/users", vhost="mail")) == ["deploy", "shipping"]
+    assert rows(page(operator, shop, "/users", q="ING", page="99")) == ["billing", "shipping"]
+    assert rows(page(operator, shop, "/vhosts", vhost="mail")) == ["/", "mail", "shop"]
+    assert "No matching vhosts" in page(operator, shop, "/vhosts", q="nowhere")
+
+
+def test_a_vhost_operator_sees_no_other_users_vhosts_or_tags(of_mail: Client, shop: Broker) -> None:
+    for tab in ("/users", "/vhosts", "/totals"):
+        html = page(of_mail, shop, tab)
+        assert not [hidden for hidden in ("billing", "shop", "administrator") if hidden in html]
+    assert rows(page(of_mail, shop, "/users", vhost="shop")) == []
+
+
+def test_tabs_offer_every_edit_to_administrators_only(operator: Client, shop: Broker) -> None:
+    administrator = Client()
+    administrator.force_login(make_user("anna", (Role.ADMINISTRATOR, shop)))
+    for client, expected in ((administrator, set(OPERATIONS)), (operator, set())):
+        html = "".join(page(client, shop, tab) for tab in ("", "/users", "/vhosts"))
+        assert set(re.findall(r"/access/edit\?operation=(\w+)", html)) == expected
+
+
+def test_the_vhost_narrows_matrix_findings_and_history(operator: Client, shop: Broker, cluster: PlayedCluster) -> None:
+    _, definitions = cluster.refuses["/api/definitions"]
+    definitions["vhosts"].append({"name": "mail-2"})
+    definitions["permissions"].append(row("unused", "mail-2", ".*", ".*", ".*"))
+    exported = page(operator, shop, vhost="mail", format="csv")
+    assert [name in exported for name in ("welcome*", "billing", "mail-2")] == [True, False, False]
+
+    findings = words(page(operator, shop, "/findings", vhost="mail-2"))
+    assert "unused has full permissions in vhost mail-2" in findings
+    assert not [other for other in ("shipping in", "user guest") if other in findings]
+
+    now = leases.now_ms()
+    for user, vhost in (("anna", "mail"), ("bert", "shop")):
+        change = {"kind": "permissions", "user": user, "vhost": vhost, "after": {"read": ".*"}}
+        AccessChange.objects.create(broker=shop, since_ms=now - 2, at_ms=now - 1, **change)
+    for period in ({}, {"from": "2020-01-01T00:00"}):
+        history = words(page(operator, shop, "/history", vhost="mail", **period))
+        assert ("of anna in mail" in history, "bert" in history) == (True, False)
+
+
+def test_totals_count_findings_or_give_the_reason(operator: Client, shop: Broker) -> None:
+    assert f"/brokers/{shop.pk}/access/totals" in operator.get("/access").content.decode()
+    html = page(operator, shop, "/totals", vhost="mail")
+    assert ('aria-label="2 findings"' in html, "hx-get" in html) == (True, False)
+    Broker.objects.filter(pk=shop.pk).update(paused=True)
+    html = page(operator, shop, "/totals")
+    assert ("Polling is paused" in html, "hx-get" in html) == (True, False)
+
+
+def test_only_a_trailing_command_is_offered_for_copying() -> None:
+    error = UnreadError("", "Give the user the monitoring tag: rabbitmqctl set_user_tags warren monitoring")
+    assert error.advice == "Give the user the monitoring tag:"
+    assert error.command == "rabbitmqctl set_user_tags warren monitoring"
+    remedy = "Enable the plugin: rabbitmq-plugins enable rabbitmq_management. If you use a proxy, add its path."
+    assert (UnreadError("", remedy).advice, UnreadError("", remedy).command) == (remedy, "")
