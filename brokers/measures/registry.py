@@ -1,7 +1,6 @@
-"""The one registry of measures: everything that pages, charts, API, exports and alerts may show or ask for, by name.
+"""The registry of every metric that pages, charts, the API, exports and alert rules can use.
 
-Stored gauges, counters and states, rates read from counters, and what is derived from them here. A measure's name,
-unit, formula and origin stand here once; docs/measures.md is held equal to it by a test.
+It covers stored gauges, counters and states, rates, and derived metrics. docs/measures.md is generated from it.
 """
 
 from __future__ import annotations
@@ -16,13 +15,13 @@ from brokers.measures.derive import Values, drain_time, growth, ratio
 from brokers.series.current import total
 from brokers.series.metrics import METRICS, RATES, STOCKS, Kind, Metric, Shape
 
-# What a measure of pace looks back on.
+# The windows of growth and drain time.
 NOW_SPAN_S = 60
 RECENT_SPAN_S = 600
 
 
 class Form(StrEnum):
-    """Where a measure's values come from."""
+    """Where a metric's values come from."""
 
     GAUGE = "gauge"
     COUNTER = "counter"
@@ -32,7 +31,7 @@ class Form(StrEnum):
 
 
 class Over(StrEnum):
-    """What a measure of several objects at once means."""
+    """How a metric is aggregated over several objects."""
 
     SUM = "sum"
     # The greatest or the least of those that are known.
@@ -47,10 +46,10 @@ Columns = Mapping[str, Values]
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One measure of some kinds of objects.
+    """One metric for some kinds of objects.
 
     `unit` is `messages`, `messages/s`, `messages/min`, `count`, `count/s`, `bytes`, `ratio`, `offsets`, `s`, `flag`
-    (0 or 1) or `code`. Derived ones have `needs` (names of stored measures and rates) and `compute`, a function of
+    (0 or 1) or `code`. Derived ones have `needs` (names of stored metrics and rates) and `compute`, a function of
     columns by those names. With a `span_s` they also need the pace of `total` over so long: the column `pace`.
     `bounds` gives its least and greatest value within a step; without it a step has only one value.
     """
@@ -280,7 +279,7 @@ DERIVED: tuple[Measure, ...] = (
     ),
 )
 
-# Of several objects these are not added up.
+# These metrics are aggregated by maximum or minimum instead of by sum.
 _GREATEST = frozenset(
     {
         "statistics_interval",
@@ -403,15 +402,15 @@ _REGISTRY: dict[Kind, dict[str, Measure]] = {kind: _all_of(kind) for kind in Kin
 
 
 def measures_of(kind: Kind) -> tuple[Measure, ...]:
-    """Return all measures of a kind: stored ones, rates, derived ones."""
+    """Return a kind's stored metrics, rates and derived metrics."""
     return tuple(_REGISTRY[kind].values())
 
 
 def measure(kind: Kind, name: str) -> Measure | None:
-    """Return one measure of a kind by its name, None where the kind has none of it."""
+    """Return a kind's metric by name, or None if it has no such metric."""
     return _REGISTRY[kind].get(name)
 
 
 def names_of(kind: Kind) -> tuple[str, ...]:
-    """Return the names of a kind's measures."""
+    """Return the names of a kind's metrics."""
     return tuple(_REGISTRY[kind])

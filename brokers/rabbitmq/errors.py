@@ -1,4 +1,4 @@
-"""What can go wrong between Warren and a broker: a stable kind, a sentence for a person, and what to do about it."""
+"""Broker errors. Each has a stable kind, a message and a remedy."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class ErrorKind(StrEnum):
 
 
 class BrokerError(Exception):
-    """A call failed. `sentence` says what happened and where, `remedy` what to do; neither holds a credential."""
+    """A request failed. `sentence` is the error message and `remedy` the fix. Neither contains credentials."""
 
     def __init__(self, kind: ErrorKind, sentence: str, remedy: str, *, status: int | None = None) -> None:
         super().__init__(sentence)
@@ -68,19 +68,19 @@ class BrokerError(Exception):
 
 
 class BadEndpointError(BrokerError):
-    """The address or the certificates that a person entered can't be used."""
+    """The configured URL or certificates are invalid."""
 
 
 class UnreachableError(BrokerError):
-    """No answer came: name, route, TCP, time."""
+    """No response, because of DNS, routing, TCP or a timeout."""
 
 
 class TLSError(UnreachableError):
-    """TCP stood, TLS did not."""
+    """The TCP connection succeeded, but TLS failed."""
 
 
 class AnswerError(BrokerError):
-    """An answer came, and it is not what was asked for."""
+    """The broker sent an error or an unexpected response."""
 
 
 class UnauthorisedError(AnswerError):
@@ -88,7 +88,7 @@ class UnauthorisedError(AnswerError):
 
 
 class ForbiddenError(AnswerError):
-    """The user may not ask that. `missing_tag` is the tag that would allow it."""
+    """The user is not allowed to make the request. `missing_tag` is the tag that would allow it."""
 
     def __init__(self, sentence: str, remedy: str, *, missing_tag: str, status: int | None = None) -> None:
         super().__init__(ErrorKind.FORBIDDEN, sentence, remedy, status=status)
@@ -104,11 +104,11 @@ class PermissionRefusedError(ForbiddenError):
 
 
 class NotFoundError(AnswerError):
-    """The API is there, the object is not."""
+    """The API is reachable, but the object does not exist."""
 
 
 class RejectedError(AnswerError):
-    """RabbitMQ does not take what was sent. `reason` has its own words, and no address."""
+    """RabbitMQ rejected the request. `reason` is its own message, without the host."""
 
     def __init__(self, where: str, reason: str) -> None:
         super().__init__(
@@ -121,7 +121,7 @@ class RejectedError(AnswerError):
 
 
 class NoPermissionRowError(AnswerError):
-    """The user has no permission row in the vhost, so it can't look into it.
+    """The user has no permission row in the vhost, so it can't list the vhost's objects.
 
     RabbitMQ 3.10 and 4.0 answer 401, 4.3 answers 404 [measured].
     """
@@ -145,7 +145,7 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]+")
 
 
 def unwrapped(reason: object, limit: int = 200) -> str:
-    """Return a broker's reason as a person can read it, on one line and at most `limit` characters long.
+    """Return a broker's error as readable text, on one line and at most `limit` characters long.
 
     Undoes Erlang's `<<"…">>` and the HTML escaping that 4.0 puts inside it [measured].
     """

@@ -103,7 +103,7 @@ def test_a_tag_that_rabbitmq_does_not_know_is_named() -> None:
 def test_a_plan_makes_as_many_passwords_as_one_can_wait_for() -> None:
     people = [{"operation": "add_user", "user": f"user-{number}"} for number in range(201)]
     assert len(edits_of(people[:200])) == 200
-    with pytest.raises(EditError, match="200 new passwords"):
+    with pytest.raises(EditError, match="200 passwords"):
         edits_of(people)
 
 

@@ -1,4 +1,4 @@
-"""One question over all brokers and vhosts: what may a user do, or who may do this to a queue or an exchange?"""
+"""A permission check on all brokers: a user's permissions, or who can act on a queue or exchange."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class SimilarName:
 
 @dataclass(frozen=True, slots=True)
 class FleetAnswer:
-    """An answer over all brokers. `unread`: brokers that don't tell their permissions, each with the reason.
+    """An answer over all brokers. `unread`: brokers whose permissions can't be read, each with the reason.
 
     `objects`: in how many vhosts there is such a queue or exchange; None where everything is asked for.
     """
@@ -86,7 +86,7 @@ class FleetAnswer:
 
     @property
     def shown(self) -> tuple[Line, ...]:
-        """The lines that a page has room for."""
+        """The lines that the page shows."""
         return self.lines[:_SHOWN]
 
     @property
@@ -96,12 +96,12 @@ class FleetAnswer:
 
     @property
     def external(self) -> tuple[str, ...]:
-        """Authorities outside the brokers that may decide otherwise."""
+        """The external auth backends that may decide differently."""
         return tuple(sorted({name for visible in self.read for name in visible.external}))
 
 
 def brokers_seen(rights: Rights) -> list[Broker]:
-    """Return the brokers of which a person may see permissions."""
+    """Return the brokers whose permissions the member may see."""
     return [broker for broker in Broker.objects.order_by("name") if may_see(rights, broker.pk)]
 
 

@@ -1,4 +1,4 @@
-"""Findings as a page shows them: those alike together, each with why it matters and where its fix begins."""
+"""Findings for display: grouped by expression, each with an explanation and a link to its fix."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _Key = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class FindingRow:
-    """One finding. `edit` is the query string of the form that fixes it, empty where no single edit does."""
+    """One finding. `edit` is the query string of the form that fixes it, empty if no single edit does."""
 
     finding: AccessFinding
     says: SafeString
@@ -73,7 +73,7 @@ class FindingRow:
 
 @dataclass(frozen=True, slots=True)
 class FindingGroup:
-    """Findings alike: the same thing wrong with the same expression. `more` are not shown one by one."""
+    """Findings with the same problem in the same expression. `more` counts those that are not listed."""
 
     first: FindingRow
     others: Sequence[FindingRow]
@@ -117,14 +117,14 @@ class Findings:
 
 
 def key_of(finding: AccessFinding | AcceptedRisk) -> _Key:
-    """Return what tells a finding from others."""
+    """Return the values that identify a finding."""
     return tuple(getattr(finding, name) for name in KEY)
 
 
 def open_findings(
     broker: Broker, findings: Iterable[AccessFinding], now: dt.datetime
 ) -> tuple[list[AccessFinding], list[AcceptedRisk]]:
-    """Return the findings that nobody accepted, and the accepted risks among the others."""
+    """Split findings into open ones and accepted risks."""
     accepted = {key_of(risk): risk for risk in AcceptedRisk.objects.filter(broker=broker, until__gt=now)}
     if not accepted:
         return list(findings), []
@@ -151,7 +151,7 @@ def in_vhost(findings: Sequence[AccessFinding], vhost: str) -> Sequence[AccessFi
 
 
 def alike_of(finding: AccessFinding, findings: Iterable[AccessFinding]) -> list[AccessFinding]:
-    """Return the findings that say the same of the same expression, the one itself among them."""
+    """Return all findings with the same problem and expression, including `finding`."""
     if not finding.expression:
         return [finding]
     return [other for other in findings if _alike(other) == _alike(finding)]
@@ -166,7 +166,7 @@ def _alike(finding: AccessFinding) -> tuple[str, ...]:
 def findings_page(
     index: Index, findings: Sequence[AccessFinding], accepted: Sequence[AcceptedRisk], params: Mapping[str, str]
 ) -> Findings:
-    """Return the findings that an address asks for: `kind`, `user`, `vhost` and `page`."""
+    """Return one `page` of findings, filtered by `kind`, `user` and `vhost`."""
     counts = Counter(finding.code for finding in findings)
     alike: dict[tuple[str, ...], list[AccessFinding]] = {}
     for finding in matching(findings, params):
@@ -187,7 +187,7 @@ def findings_page(
 
 
 def matching(findings: Iterable[AccessFinding], params: Mapping[str, str]) -> list[AccessFinding]:
-    """Return the findings of the `kind`, `user` and `vhost` that are asked for."""
+    """Filter findings by `kind`, `user` and `vhost`."""
     filters = [(field, params[name]) for name, field in _FILTERS if params.get(name)]
     return [finding for finding in findings if all(getattr(finding, field) == value for field, value in filters)]
 
@@ -203,7 +203,7 @@ def _group(index: Index, alike: Sequence[AccessFinding]) -> FindingGroup:
 
 
 def _edit(index: Index, finding: AccessFinding) -> str:
-    """Return how the form for edits is filled to fix a finding."""
+    """Return the query string that prefills the edit form with a finding's fix."""
     access, row = index.access, index.access.rows.get((finding.user, finding.vhost))
     place = {"user": finding.user, "vhost": finding.vhost}
     if finding.code != "topic_slash" and finding.permission in PERMISSIONS and row is not None:

@@ -1,4 +1,4 @@
-"""The matrix of users and vhosts: a part of it at a time, so that 500 users in 200 vhosts stay quick to look at."""
+"""The permission matrix, paged in both directions so that 500 users in 200 vhosts render quickly."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ VHOSTS_A_PAGE: Final = 30
 
 @dataclass(frozen=True, slots=True)
 class MatrixPart:
-    """Which of how many are shown. `before` and `after` are the addresses of the neighbouring parts."""
+    """The visible range of one axis. `before` and `after` are the URLs of the previous and next page."""
 
     first: int
     last: int
@@ -55,7 +55,7 @@ class Matrix:
 
 
 def matrix(index: Index, params: Mapping[str, str], user_url: str, findings: Sequence[AccessFinding]) -> Matrix:
-    """Return the part of the matrix that an address asks for. `user_url` is the page of users, without its query."""
+    """Return the requested part of the matrix. `user_url` is the user page's URL without a query string."""
     wanted_user, wanted_vhost = params.get("find_user", ""), params.get("find_vhost", "")
     users, vhosts = _filtered(index, params)
     kept = {"vhost": params.get("vhost", ""), "find_user": wanted_user, "find_vhost": wanted_vhost}

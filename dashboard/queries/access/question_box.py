@@ -1,4 +1,4 @@
-"""The question box: may this user do this here? Answered with the chain of reasons."""
+"""The permission check: whether a user can perform an operation, with the reasons."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """How an operation is asked for, and what it takes. `fields` are the names that it is asked with."""
+    """An operation that can be checked, with its form `fields` and the permissions that it `requires`."""
 
     name: str
     words: str
     fields: tuple[str, ...]
-    takes: str
+    requires: str
 
     @property
     def label(self) -> str:
@@ -49,7 +49,7 @@ class Operation:
 
     @property
     def area(self) -> str:
-        """The heading that it stands under."""
+        """The label of its option group."""
         return {"basic": "Messages", "queue": "Queue", "exchange": "Exchange"}.get(self.name.partition(".")[0], "Vhost")
 
 
@@ -59,7 +59,7 @@ _DECLARED: Final = (
     "Declaring requires configure permission. With {}, it also requires read permission, and write permission on "
     "that exchange."
 )
-# Operation, words, fields that it may have, and what it takes.
+# Operation, verb, optional fields, and the required permissions.
 _OPERATIONS: Final = (
     ("basic.publish", "publish to", ("routing_key",), "Publishing requires write permission on the exchange."),
     ("basic.consume", "consume from", (), "Consuming requires read permission on the queue."),
@@ -81,7 +81,7 @@ _OPERATIONS: Final = (
     ("connect", "connect", (), "Connecting requires permissions in the vhost, even empty ones."),
 )
 OPERATION_WORDS: Final = tuple(
-    Operation(name, words, (*OPERATIONS[name], *more), takes) for name, words, more, takes in _OPERATIONS
+    Operation(name, words, (*OPERATIONS[name], *more), requires) for name, words, more, requires in _OPERATIONS
 )
 _BY_NAME: Final = {operation.name: operation for operation in OPERATION_WORDS}
 # Fields of the page that are arguments of a declaration.
@@ -151,7 +151,7 @@ class QuestionAnswer:
 
     @property
     def statement(self) -> SafeString:
-        """The question as a statement, after `may` or `may not`."""
+        """The question as a statement, after `can` or `cannot`."""
         if self.question is None:
             return joined(())
         operation = _BY_NAME[self.question.operation]
@@ -176,7 +176,7 @@ def _entered(question: Question) -> dict[str, str]:
 
 
 def answer(visible: VisibleAccess, params: Mapping[str, str]) -> QuestionAnswer | None:
-    """Answer what the fields of the page ask; None where nothing is asked."""
+    """Run the check in the query string, or return None if there is none."""
     if not params.get("operation"):
         return None
     fields = _fields(params)
@@ -220,7 +220,7 @@ def decide_in_full(
 
 
 def elsewhere(access: Access, question: Question, external: Sequence[str], *, sees_all_vhosts: bool) -> str:
-    """Say who decides about somebody who is no user of the broker's own; empty where the broker itself does."""
+    """Explain that an external backend decides for this user, or return "" if the broker does."""
     if not external or question.vhost not in access.vhosts or question.user in access.users:
         return ""
     others = " or ".join(external)
@@ -267,7 +267,7 @@ def _for_user(visible: VisibleAccess, question: Question) -> QuestionAnswer:
     enters = decide(access, Question(user=question.user, vhost=question.vhost, operation="connect"))
     if question.operation != "connect" and enters.allowed:
         steps.append(Reason("yes", with_code(enters.why[0])))
-        steps.append(Reason("yes", with_code(_BY_NAME[question.operation].takes)))
+        steps.append(Reason("yes", with_code(_BY_NAME[question.operation].requires)))
         before = decide(visible.index.without_topics, question) if decision.allowed is not True else decision
         if before.allowed and before is not decision:
             steps += [Reason("yes", with_code(sentence)) for sentence in before.why]

@@ -1,4 +1,4 @@
-"""What of a broker's permissions a person may see: all as its operator, else the vhosts in which they are operator."""
+"""The permissions that a member may see: those of the vhosts in which they are an operator."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _BACKENDS = {
 
 @dataclass(frozen=True, slots=True)
 class VisibleAccess:
-    """A broker's permissions as one person sees them. `external`: other authorities whose plugins are enabled."""
+    """A broker's permissions as one member sees them. `external` lists the enabled external auth backends."""
 
     broker: Broker
     index: Index
@@ -39,7 +39,7 @@ class VisibleAccess:
 
 
 class UnreadError(Exception):
-    """The permissions can't be read: what happened and what to do, as far as the person may know it."""
+    """The permissions can't be read: the message and remedy reveal only what the member may see."""
 
     def __init__(self, sentence: str, remedy: str) -> None:
         super().__init__(sentence)
@@ -52,12 +52,12 @@ class UnreadError(Exception):
 
 
 def may_see(rights: Rights, broker_id: int) -> bool:
-    """Tell whether a person may see any permissions of a broker, without asking it."""
+    """Return whether a member may see any of a broker's permissions. Sends no request to the broker."""
     return any(scope.role >= Role.OPERATOR and scope.broker_id in {None, broker_id} for scope in rights.scopes)
 
 
 def visible_access(rights: Rights, broker: Broker) -> VisibleAccess:
-    """Return what a person sees of a broker's permissions. Raises RefusedError and UnreadError."""
+    """Return the permissions that a member may see. Raises RefusedError and UnreadError."""
     if not may_see(rights, broker.pk):
         raise RefusedError(refusal(rights, Role.OPERATOR, broker))
     sees_all_vhosts = rights.may(Role.OPERATOR, broker.pk)
@@ -75,7 +75,7 @@ def visible_access(rights: Rights, broker: Broker) -> VisibleAccess:
 
 
 def external(broker_id: int) -> tuple[str, ...]:
-    """Return the authorities outside the broker that may decide there, by the plugins of its nodes."""
+    """Return the external auth backends whose plugins are enabled on any node."""
     nodes = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.NODE, gone_ms=None)
     details = [msgspec.json.decode(bytes(row), type=NodeDetail) for row in nodes.values_list("detail", flat=True)]
     plugins = {plugin for detail in details for plugin in detail.plugins}

@@ -1,4 +1,4 @@
-"""What the page of the history of access shows: each change, or the difference between two moments."""
+"""The History tab of Access: every change, or a comparison of two points in time."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def _span(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> tuple[tupl
 
 
 def _unsure(reading: AccessSeen, began_ms: int, ended_ms: int) -> Iterator[str]:
-    """Say what Warren can't know of the time between two moments, since it read nothing then."""
+    """Describe the gaps in the history that affect a comparison."""
     if reading.first_ms is None or reading.at_ms is None:
         yield "Warren has not read this broker's permissions yet."
         return

@@ -71,7 +71,7 @@ class PlanPage:
 
     @property
     def applied_by(self) -> str:
-        """Who applied it: several people where somebody else went on with it."""
+        """Who applied it: several members if someone else resumed it."""
         rows = self.plan.steps.exclude(by_whom="").order_by("at_ms").values_list("by_whom", flat=True)
         return " and ".join(dict.fromkeys(rows)) or self.plan.applied_by
 
@@ -124,7 +124,7 @@ def title_of(plan: Plan) -> str:
 
 
 def _undoing(plan: Plan) -> str:
-    """Name the way back from a plan; the way back from an undo does again what was undone."""
+    """Return the title of a plan's undo. The undo of an undo is a redo."""
     word, first = "Undo", plan
     while first.undo_of is not None:
         word, first = "Redo" if word == "Undo" else "Undo", first.undo_of

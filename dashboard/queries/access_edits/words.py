@@ -1,4 +1,4 @@
-"""Changes of access in words: for pages, the command line and the audit trail."""
+"""Changes of access in words: for pages, the command line and the audit log."""
 
 from __future__ import annotations
 
