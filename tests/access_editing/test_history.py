@@ -74,7 +74,7 @@ def test_a_long_difference_is_cut(monkeypatch: pytest.MonkeyPatch) -> None:
     browser = api_of(None).client
     browser.force_login(make_user("operator", Role.OPERATOR))
     shown = browser.get(f"/brokers/{broker.pk}/access/history?from=2020-01-01T00:00").content.decode()
-    assert ("user-1" in shown, "user-2" in shown, "And 3 more." in shown) == (True, False, True)
+    assert ("user-1" in shown, "user-2" in shown, "3 more changes." in shown) == (True, False, True)
 
 
 @pytest.mark.django_db
@@ -94,7 +94,7 @@ def test_a_difference_says_what_of_it_is_not_known() -> None:
 
     page = shown("2023-11-15T00:00", "2023-11-15T12:00")
     assert "Permissions were not read between" in page
-    assert "No difference is known" in page
+    assert "No known differences" in page
     assert "History starts at" in shown("2023-11-01T00:00", "2023-11-02T00:00")
     assert "Permissions were last read at" in shown("2023-11-20T00:00", "2023-11-21T00:00")
 

@@ -154,7 +154,7 @@ def test_a_stale_plan_is_refused(any_place: Place) -> None:
     assert (answer.status_code, "Create a new plan" in answer.content.decode()) == (409, True)
     browser = Client()
     browser.force_login(admin.user)
-    assert "Plan again" in browser.post(f"{path}/{made['id']}/apply").content.decode()
+    assert "Refresh plan" in browser.post(f"{path}/{made['id']}/apply").content.decode()
     new = browser.post(f"{path}/{made['id']}/again").url
     assert "<del>c</del>" in browser.get(new).content.decode()
     assert place.row(user, vhost) == {"configure": "", "write": "", "read": "c"}

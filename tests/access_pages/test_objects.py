@@ -21,7 +21,7 @@ def rows(text: str) -> list[dict[str, str]]:
 
 def test_a_user_s_page_counts_what_each_expression_opens(operator: Client, shop: Broker) -> None:
     said = words(page(operator, shop, "/user", name="shipping"))
-    assert "Reaches 2 of 3 vhosts." in said
+    assert "Has permissions in 2 of 3 vhosts." in said
     assert "orders3 of 4 queues, 1 of 1 exchange" in said
     assert "also matches" in said
     said = words(page(operator, shop, "/user", name="billing"))
@@ -57,7 +57,7 @@ def test_it_lists_no_right_that_nobody_has(operator: Client, shop: Broker, clust
     built_in = ("amq.direct", "amq.fanout", "amq.headers", "amq.match", "amq.topic")
     expected = [("", "publish"), *((name, "publish, bind queues") for name in built_in)]
     assert [(one["name"], one["may"]) for one in found] == expected
-    assert "do nothing else there" in words(page(operator, shop, "/user", name="unused", vhost="mail"))
+    assert "use any existing queue or exchange" in words(page(operator, shop, "/user", name="unused", vhost="mail"))
 
 
 def test_a_vhost_s_page_names_who_reaches_it(operator: Client, shop: Broker) -> None:

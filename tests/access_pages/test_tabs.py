@@ -28,6 +28,7 @@ def test_lists_filter_by_name_and_by_vhost(operator: Client, shop: Broker) -> No
     assert rows(page(operator, shop, "/users", vhost="mail")) == ["deploy", "shipping"]
     assert rows(page(operator, shop, "/users", q="ING", page="99")) == ["billing", "shipping"]
     assert rows(page(operator, shop, "/vhosts", vhost="mail")) == ["/", "mail", "shop"]
+    assert f'href="/brokers/{shop.pk}/access/findings?vhost=%2F"' in page(operator, shop, "/users", vhost="/")
     assert "No matching vhosts" in page(operator, shop, "/vhosts", q="nowhere")
 
 
