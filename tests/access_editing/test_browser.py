@@ -57,7 +57,9 @@ def test_a_finding_is_fixed_and_undone(page: Page, shop: Place, shop_dashboard: 
     page.goto(f"{server.url}/brokers/1/access/history")
     expect(page.locator("tbody tr", has_text=user).first).to_contain_text("admin")
 
-    page.goto(f"{server.url}/brokers/1/access/edit?operation=delete_user&user={user}")
+    page.goto(f"{server.url}/brokers/1/access/users?q={user}")
+    page.get_by_role("button", name=f"Actions for {user}").click()
+    page.get_by_role("link", name="Delete user").click()
     page.get_by_role("button", name="Preview").click()
     button = page.locator("#go")
     expect(button).to_be_disabled()
