@@ -13,7 +13,7 @@ from brokers import leases
 from dashboard import formats
 from dashboard.cells import Cell, Spark
 
-MISSING = Cell(text="—", unknown="No data for this figure.")
+MISSING = Cell(text="—", unknown="No data.")
 # An icon's name → the colour of its state.
 TONES = {
     "ok": "ok",
@@ -50,7 +50,7 @@ _LINES: dict[str, tuple[str, ...]] = {
     "lag": ("lag",),
 }
 _ARIA_LABELS = {
-    "unacked": "unacknowledged",
+    "lag": "consumer lag",
     "publish": "published",
     "in": "published",
     "confirm": "confirmed",

@@ -100,11 +100,11 @@ def queue(broker: str, vhost: str, name: str) -> str:
     target = find_queue(asker.rights, row.pk, vhost, name, now)
     if target is None:
         raise NoAnswerError(f"There is no queue {name} in {vhost} on {row.name}. Find it by a part of its name.")
-    page = queue_page(target, timezone.get_current_timezone(), now)
+    page = queue_page(asker.rights, target, timezone.get_current_timezone(), now)
     body = asker.get(queue_path(row, vhost, name))
     figures = ", ".join(_describe_metric(key, value) for key, value in body["figures"].items() if value is not None)
-    lines = [f"{page.standing.word}. {page.standing.sentence} {page.standing.evidence}", f"Metrics: {figures}."]
-    details = queue_asked.for_person(queue_asked.ask(target), target)
+    lines = [f"{', '.join(badge.word for badge in page.status.badges)}. {page.standing.sentence} {page.standing.evidence}", f"Metrics: {figures}."]
+    details = queue_asked.for_person(queue_asked.read_details(target), target)
     consumers = details.consumers
     if consumers is not None:
         lines.append(f"It has {len(consumers)} consumer{'' if len(consumers) == 1 else 's'}.")

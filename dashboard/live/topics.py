@@ -131,13 +131,13 @@ def _broker(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> Vie
 
 
 def _queue(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """One queue's page: `broker`, `vhost`, `name`, and `range` where its charts follow."""
-    vhost, name, span = (_text(params, key) for key in ("vhost", "name", "range"))
+    """One queue's page: `broker`, `vhost`, `name`, and for live points `range` and optionally `chart`."""
+    vhost, name, span, chart = (_text(params, key) for key in ("vhost", "name", "range", "chart"))
     queue = find_queue(rights, _broker_id(params), vhost, name, now_ms)
     if queue is None:
         raise Refused("There is no such queue, or none that you may see.")
     marks = queue_marks(rights, queue.facts.id, vhost, name, zone, now_ms)
-    return queue_page(queue, zone, now_ms, marks).view(queue_live(queue, {"range": span}, now_ms))
+    return queue_page(rights, queue, zone, now_ms, marks).view(queue_live(queue, {"range": span, "chart": chart}, now_ms))
 
 
 def _late(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:

@@ -11,7 +11,7 @@ from django.utils import timezone
 from brokers import leases
 from dashboard.accounts.operation_rights import offered
 from dashboard.accounts.rights import Power, Role, rights_for
-from dashboard.queries.queue_page.page import queue_page
+from dashboard.queries.queue_page.page import QueuePage, queue_page
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 
 Tab = Literal["overview", "messages", "routing", "settings", "access", "activity"]
@@ -19,14 +19,14 @@ _OPERATIONS = ("binding.add", "binding.delete", "policy.set", "queue.purge", "qu
 _REPLICA_OPERATIONS = ("replica.add", "replica.delete")
 
 
-def queue_header(request: HttpRequest, queue: VisibleQueue, tab: Tab) -> dict[str, object]:
-    """Return the context for the header, under the single key `header`."""
-    standing = queue_page(queue, timezone.get_current_timezone(), leases.now_ms()).standing
+def queue_header(request: HttpRequest, queue: VisibleQueue, tab: Tab, page: QueuePage | None = None) -> dict[str, object]:
+    """Return the context for the header, under the single key `header`. Pass `page` if it is already built."""
+    page = page or queue_page(rights_for(request), queue, timezone.get_current_timezone(), leases.now_ms())
     header = {
         "queue": queue,
         "tab": tab,
         "query": urlencode({"vhost": queue.vhost, "name": queue.name}),
-        "badges": (standing,),
+        "badges": page.status.badges,
         "can": allowed_actions(request, queue),
     }
     return {"header": header}

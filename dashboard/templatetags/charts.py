@@ -13,20 +13,21 @@ from django import template
 from dashboard import formats
 from dashboard.charts.figures import Axis
 from dashboard.charts.plotly_styles import style_ids
-from dashboard.queries.charts.cards import ChartCard, Charts
+from dashboard.queries.charts.cards import ChartCard, Charts, RangeLink
 
 register = template.Library()
 
 
 @register.inclusion_tag("charts/card.html")
-def chart(charts: Charts, key: str, *, controls: bool = False) -> dict[str, Any]:
-    """Draw the card of one chart; `controls`: with the control of the page's time in its head."""
+def chart(charts: Charts, key: str, *, controls: bool = False, switch: tuple[RangeLink, ...] = ()) -> dict[str, Any]:
+    """Render a chart's card. `controls` adds the time range. `switch` replaces the title with links to other charts."""
     card = charts[key]
     return {
         "charts": charts,
         "card": card,
         "figure": card.figure,
         "controls": controls,
+        "switch": switch,
         "data_id": f"chart-{card.figure.key}",
         "latest": _latest(card),
         "step": card.says or f"one point every {formats.duration(card.window.step_ms / 1000)}",

@@ -17,24 +17,26 @@ from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.queues.arrays import features
 from dashboard.queries.queues.capacity_words import full_text
-from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, ranks, seen_from
+from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, seen_from
+from dashboard.queries.queues.badges import row_badges, urgency
 
 _EVIDENCE = tuple(QueueSigns.__dataclass_fields__)
 _FEATURES = {
-    "D": "Durable: the queue survives a restart of the broker.",
-    "AD": "Auto-delete: the queue is deleted with its last consumer.",
-    "Excl": "Exclusive: the queue belongs to one connection and is deleted with it.",
+    "D": "Durable: survives a broker restart.",
+    "AD": "Auto-delete: deleted when its last consumer unsubscribes.",
+    "Excl": "Exclusive: deleted when its connection closes.",
 }
 
 
 def _state(line: QueueLine) -> Cell:
-    badge = STATE_BADGES[line.state]
-    word = line.detail.state
+    worst, *others = row_badges(line.rows, line.row)
+    reported = line.detail.state
     judged = line.state in WITH_EVIDENCE or (line.state is State.UNKNOWN and not np.isnan(line.figure("ready")))
-    exact = _evidence(line) if judged else badge.says
-    if line.state in {State.OK, State.IDLE} and word and word != "running":
-        exact = f"{exact} RabbitMQ reports the state {word}."
-    return Cell(text=badge.word, state=badge.icon, exact=exact)
+    tip = _evidence(line) if judged else STATE_BADGES[line.state].says
+    if line.state in {State.OK, State.IDLE} and reported and reported != "running":
+        tip = f"{tip} RabbitMQ reports the state “{reported}”."
+    also = "".join(f"{badge.word}. " for badge in others)
+    return Cell(text=worst.word, state=worst.icon, exact=f"{also}{tip}")
 
 
 def _evidence(line: QueueLine) -> str:
@@ -60,7 +62,7 @@ def _unknown_share(name: str, line: QueueLine) -> str:
     if name == "prefetch_used" and line.figure("consumers") == 0:
         return "The queue has no consumers."
     if name == "prefetch_used" and np.isnan(line.figure("prefetch")) and not line.part.unknown.get("queue.prefetch"):
-        return "The consumers have no prefetch limit, or subscribed just now."
+        return "The consumers have no prefetch limit, or have only just subscribed."
     return line.why(name)
 
 
@@ -85,7 +87,7 @@ def _rate(key: str, head: str, says: str, css: str, *, usual: bool = True) -> Qu
 
     def draw(line: QueueLine) -> Cell:
         if key == "publish" and line.figure(name) == 0 and line.detail.dead_letters_of:
-            return cell_of.rate(np.nan, "RabbitMQ does not count the dead letters that enter a queue.", unit=False)
+            return cell_of.rate(np.nan, "RabbitMQ doesn’t count dead-lettered messages as published.", unit=False)
         return cell_of.rate(line.figure(name), line.why(name), unit=False)
 
     return figure(key, head, says, draw, measure=name, api=name, unit="/s", css=css, usual=usual)
@@ -101,10 +103,10 @@ def _text(key: str, head: str, says: str, css: str, **more: object) -> QueueColu
 _flag = partial(QueueColumn, kind=bool | None)
 _ALL: tuple[QueueColumn, ...] = (
     QueueColumn(
-        key="name", head="Queue", says="Name of the queue", order=by_text("name"), value=lambda line: line.queue.name
+        key="name", head="Queue", says="Queue name", order=by_text("name"), value=lambda line: line.queue.name
     ),
-    _text("vhost", "Vhost", "Vhost of the queue", "m0", value=lambda line: line.queue.vhost),
-    _text("broker", "Broker", "Broker of the queue", "p2", several=True),
+    _text("vhost", "Vhost", "The queue’s vhost", "m0", value=lambda line: line.queue.vhost),
+    _text("broker", "Broker", "The queue’s broker", "p2", several=True),
     _text("type", "Type", "Classic, quorum or stream", "p2", value=lambda line: line.detail.type, kind=str | None),
     QueueColumn(
         key="features",
@@ -128,22 +130,22 @@ _ALL: tuple[QueueColumn, ...] = (
     ),
     QueueColumn(
         key="is_dlq",
-        says="Letters of other queues are routed here, as the topology says.",
+        says="Whether other queues dead-letter to this queue.",
         value=lambda line: bool(line.detail.dead_letters_of),
         kind=bool,
     ),
     QueueColumn(
         key="named_like_dlq",
-        says="It is named like a dead-letter queue.",
+        says="Whether the queue is named like a dead-letter queue.",
         value=lambda line: line.detail.named_like_dlq,
         kind=bool,
     ),
-    _text("node", "Node", "Node that holds the queue, or its leader", "p4", usual=False),
+    _text("node", "Node", "Node that hosts the queue or its leader replica", "p4", usual=False),
     QueueColumn(
         key="state",
         head="State",
-        says="State of the queue; the worst come first",
-        order=ranks,
+        says="The queue’s most serious condition",
+        order=urgency,
         falls=True,
         cell=_state,
         under=True,
@@ -161,19 +163,19 @@ _ALL: tuple[QueueColumn, ...] = (
         css="m0",
     ),
     # These two matter most beside the backlog: they stay where the screen is narrow.
-    figure("time_lag", "Lag", "Age of the oldest message, ready or unacknowledged", _lag, css="p2"),
+    figure("time_lag", "Lag", "Consumer lag: the age of the oldest ready or unacked message", _lag, css="p2"),
     QueueColumn(key="lag_source", measure="lag_source"),
-    _measured("consumers", "Consumers", "Subscribed consumers", count, "p2"),
+    _measured("consumers", "Consumers", "Number of consumers", count, "p2"),
     QueueColumn(key="consumer_state", measure="consumer_state"),
     _measured("unacked", "Unacked", "Messages delivered and not yet acknowledged", count, "p3"),
     _measured("total", "Total", "Ready and unacknowledged messages", count, "p4", usual=False),
-    _rate("publish", "In", "Messages that enter the queue per second", "m0"),
+    _rate("publish", "In", "Messages published to the queue per second", "m0"),
     _rate("deliver", "Deliver", "Messages delivered per second, including redeliveries", "p4"),
     _rate("ack", "Out", "Messages acknowledged per second", "m0"),
     figure(
         "growth",
         "Growth",
-        "Growth of the backlog over the last minute",
+        "Backlog growth over the last minute",
         lambda line: growth_cell(line.figure("growth"), line.why("growth")),
         unit="/min",
         usual=False,
@@ -181,21 +183,21 @@ _ALL: tuple[QueueColumn, ...] = (
     figure(
         "drain_time",
         "Empty in",
-        "Time until the queue is empty, at the current pace",
+        "Time until the queue is empty at the current rate",
         lambda line: drain_cell(line.figure("drain_time"), line.why("drain_time")),
         css="p4",
     ),
     _rate("redeliver", "Redeliver", "Messages redelivered per second", "p4", usual=False),
-    _measured("redeliver_ratio", "Redelivered", "Share of deliveries that are redeliveries", _share, usual=False),
+    _measured("redeliver_ratio", "Redelivered", "Percentage of deliveries that are redeliveries", _share, usual=False),
     _measured(
         "prefetch_used",
         "Prefetch",
-        "Share of the consumers’ prefetch limit in use. At 100% they receive no more messages.",
+        "Percentage of the prefetch limit in use. At 100%, deliveries pause until consumers ack.",
         _share,
         usual=False,
     ),
     _measured(
-        "capacity", "Capacity", "Share of the time in which consumers could take messages at once", _share, usual=False
+        "capacity", "Capacity", "Percentage of time that the queue could deliver to consumers immediately", _share, usual=False
     ),
     _measured("message_bytes", "Bytes", "Size of all message bodies", _size, usual=False),
     _measured("memory", "Memory", "Memory used by the queue’s process", _size, usual=False),

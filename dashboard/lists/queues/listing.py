@@ -23,6 +23,7 @@ from dashboard.queries.collector.broker_polling import poll_state, polled
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import queue_url
 from dashboard.queries.queues.arrays import BrokerPart, Rows
+from dashboard.queries.queues.badges import row_badges
 from dashboard.queries.queues.states import STATE_BADGES, State
 from dashboard.queries.queues.visible_queues import rows_of
 from dashboard.queries.wording import and_more
@@ -37,7 +38,7 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
     name = "queues"
     path = "queues"
     thing, things = "queue", "queues"
-    says = "The queues of a broker that you may see, filtered and in order. All filters must match."
+    says = "List a broker’s queues. A queue must match all filters."
     api_names = ("QueueItem", "Sort")
     kept_columns = "queue_columns"
     operations = ("queue.purge", "queue.delete")
@@ -73,15 +74,16 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
             url=queue_url(line.broker_id, queue.vhost, queue.name),
             vhost=queue.vhost,
             broker=line.broker if several else "",
-            edge=STATE_BADGES[line.state].edge,
+            edge=row_badges(line.rows, line.row)[0].edge,
             stale=line.state is State.STALE,
             tags=_tags(line),
         )
 
     def options(self, rows: Rows) -> Mapping[str, Mapping[str, str]]:
-        """Return the vhosts and types that there are, and all states."""
-        present = {name: {value: value for value in _present(rows, name)} for name in ("vhost", "type")}
-        return {**present, "state": {state.value: STATE_BADGES[state].word for state in State}}
+        """Return the types in use, and all states."""
+        states = {state.value: STATE_BADGES[state].word for state in State}
+        # This state also covers queues that are catching up or have a stuck consumer.
+        return {"type": {value: value for value in _present(rows, "type")}, "state": states | {State.OK: "Consuming"}}
 
     def sentences(self, rows: Rows, selection: Selection, query: QueuesQuery, broker: BrokerFacts | None) -> Cells:
         """Say how many queues match, what they hold, and how many wait."""
@@ -118,7 +120,7 @@ def _tags(line: QueueLine) -> tuple[Tag, ...]:
     if not sources:
         return (Tag("named DLQ", "Named like a dead-letter queue, but no known queue dead-letters to it.", "tag--dlq"),)
     names = and_more(sources[:_NAMED], line.detail.dead_letter_sources)
-    return (Tag("DLQ", f"Receives dead letters of {names}.", "tag--dlq"),)
+    return (Tag("DLQ", f"Receives dead letters from {names}.", "tag--dlq"),)
 
 
 QUEUES = Queues()

@@ -12,31 +12,31 @@ from dashboard.queries.queues.states import State
 class QueuesQuery(ListQuery):
     """Which queues, in what order; by itself the worst first."""
 
-    name: str = text("Part of a queue's name, whatever its case.", "Any name", longest=LONGEST)
-    regex: bool = flag("Take `name` for a regular expression (RE2, without case).", part_of="name")
-    type: str = text("classic, quorum, stream or another type that the broker names.", "All types")
-    state: str = text("As it stands in the items.", "Any state", State)
+    name: str = text("Part of the queue name (case-insensitive).", "Any name", longest=LONGEST)
+    regex: bool = flag("Treat `name` as a case-insensitive RE2 regular expression.", part_of="name")
+    type: str = text("The queue type, such as classic, quorum or stream.", "All types")
+    state: str = text("A value of the `state` field.", "Any state", State)
     backlog: bool = flag(
-        "Only queues with messages ready.",
+        "Only queues with ready messages.",
         "With or without a backlog",
-        Chip(True, "With messages", "Queues with ready messages, dead-letter and delay queues too."),
+        Chip(True, "With messages", "Queues with ready messages, including dead-letter and delay queues."),
         api="has_backlog",
     )
-    no_consumers: bool = flag("Only queues that nobody consumes.", "With or without consumers")
+    no_consumers: bool = flag("Only queues without consumers.", "With or without consumers")
     lacks_consumer: bool = flag(
-        "Only queues with messages ready that need a consumer and have none.",
+        "Only work queues with ready messages and no consumers.",
         "With or without a consumer",
         Chip(
             True,
-            "No consumer",
-            "Work queues with ready messages and no consumer. Dead-letter queues and retry delays need none.",
+            "No consumers",
+            "Queues with ready messages and no consumers, except dead-letter and delay queues.",
             "stopped",
             "warning",
         ),
     )
     dlq: bool = flag(
         "Only dead-letter queues, by topology or by name.",
-        "Not only dead-letter queues",
-        Chip(True, "Dead-letter queues", "Queues that receive dead letters, or are named like one.", "dead", "dead"),
+        "Any kind of queue",
+        Chip(True, "Dead-letter queues", "Queues that receive dead letters or are named like a dead-letter queue.", "dead", "dead"),
     )
     sort: str = "-state"

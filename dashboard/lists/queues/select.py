@@ -75,7 +75,7 @@ def match_names(names: TextColumn, search: str, *, expression: bool) -> Flags:
         nonlocal tested
         tested += 1
         if tested % 32 == 0 and time.monotonic() > ends:
-            raise ExpressionError(f"This expression takes too long over {len(names.values):,} names.")
+            raise ExpressionError(f"This regular expression is too slow for {len(names.values):,} queue names.")
         return pattern.search(name) is not None
 
     return names.where(test)
@@ -84,7 +84,7 @@ def match_names(names: TextColumn, search: str, *, expression: bool) -> Flags:
 def compile_expression(text: str) -> re2._Regexp:
     """Compile an expression in RE2's language, without case. Raises ExpressionError with a sentence."""
     if len(text) > _EXPRESSION_LONGEST:
-        raise ExpressionError(f"An expression can have {_EXPRESSION_LONGEST} characters.")
+        raise ExpressionError(f"A regular expression can have at most {_EXPRESSION_LONGEST} characters.")
     options = re2.Options()
     options.case_sensitive = False
     options.log_errors = False
@@ -100,16 +100,16 @@ def compile_expression(text: str) -> re2._Regexp:
 def _in_words(what: str) -> str:
     kind, _, where = what.partition(": ")
     explanations = {
-        "missing )": "a bracket is not closed",
-        "unexpected )": "a closing bracket has no opening bracket",
-        "missing ]": f"the set {where} is not closed",
-        "no argument for repetition operator": f"{where} has nothing before it to repeat",
-        "bad repetition operator": f"{where} repeats a repetition",
+        "missing )": "missing closing parenthesis",
+        "unexpected )": "unmatched closing parenthesis",
+        "missing ]": f"missing closing bracket in {where}",
+        "no argument for repetition operator": f"nothing to repeat before {where}",
+        "bad repetition operator": f"invalid repetition {where}",
         "invalid perl operator": f"{where} is not supported (no lookahead or lookbehind)",
         "invalid escape sequence": f"{where} is not supported"
         + (" (no backreferences)" if where[1:].isdigit() else ""),
-        "invalid repetition size": f"{where} repeats too often",
-        "trailing \\": "it ends with a backslash",
+        "invalid repetition size": f"the repeat count {where} is too large",
+        "trailing \\": "trailing backslash",
     }
     return explanations.get(kind, what)
 

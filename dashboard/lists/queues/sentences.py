@@ -8,6 +8,7 @@ from dashboard import formats
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.selection import Selection
 from dashboard.queries.queues.arrays import Rows
+from dashboard.queries.wording import number_of
 
 
 def matching(rows: Rows, selection: Selection, query: QueuesQuery, where: str) -> str:
@@ -16,7 +17,7 @@ def matching(rows: Rows, selection: Selection, query: QueuesQuery, where: str) -
     Queues of brokers that are silent are not in the sum, unless all are: what they held is not what they hold.
     """
     matches = selection.ordered
-    number = formats.queues(len(rows))
+    number = formats.queues(int(rows.text("vhost").where(query.vhost.__eq__).sum()) if query.vhost else len(rows))
     sentence = f"{formats.count(len(matches))} of {number}" if query.filtered else number
     sentence += f" on {where}" if where else ""
     fresh = rows.flag("fresh")[matches]
@@ -29,11 +30,10 @@ def matching(rows: Rows, selection: Selection, query: QueuesQuery, where: str) -
     if len(counted) == unknown:
         return f"{sentence}."
     sentence += f", {formats.count(float(np.nansum(ready)))} ready"
-    if unknown:
-        sentence += f" in those that tell, {formats.count(unknown)} unknown"
+    notes = [f"{formats.queues(unknown)} not reporting"] if unknown else []
     if left_out:
-        sentence += f", without {formats.count(left_out)} that {'is' if left_out == 1 else 'are'} stale"
-    return f"{sentence}."
+        notes.append(f"excluding {number_of(left_out, 'stale queue')}")
+    return f"{sentence} ({'; '.join(notes)})." if notes else f"{sentence}."
 
 
 def waiting(rows: Rows, selection: Selection) -> str:
@@ -54,5 +54,7 @@ def waiting(rows: Rows, selection: Selection) -> str:
     has = "has" if backlog == 1 else "have"
     sentence = f"{formats.count(backlog)} {has} a backlog"
     if lonely == backlog:
-        return f"{sentence} and no consumer."
-    return f"{sentence}, {formats.count(lonely)} of them no consumer." if lonely else f"{sentence}."
+        return f"{sentence} and no consumers."
+    if not lonely:
+        return f"{sentence}."
+    return f"{sentence}; {formats.count(lonely)} of those {'has' if lonely == 1 else 'have'} no consumers."

@@ -109,11 +109,11 @@ def why_total(facts: BrokerFacts, name: str) -> str:
 def why_unknown(facts: BrokerFacts) -> str:
     """Say why a broker's figures are unknown."""
     if facts.condition is Condition.PAUSED:
-        return f"Polling of {facts.name} is paused."
+        return f"Polling is paused for {facts.name}."
     if facts.condition is Condition.NEW:
-        return f"{facts.name} has not been reached yet."
+        return f"Waiting for the first poll of {facts.name}."
     if facts.condition is Condition.UNREACHABLE:
         return f"{facts.name} has been unreachable since {formats.clock(facts.failing_since_ms)}."
     if facts.outdated:
-        return f"Warren has no newer figures of {facts.name} than those from {formats.clock(facts.at_ms)}."
-    return f"{facts.name} has not reported it, or only once so far."
+        return f"No new data from {facts.name} since {formats.clock(facts.at_ms)}."
+    return f"Waiting for data from {facts.name}."

@@ -141,7 +141,7 @@ class BrokerFacts:
         return _hour(self.snapshot, Kind.VHOST, np.array([slot], dtype=np.uint32), metric)
 
 
-_STOPPED = "Warren does not poll at the moment."
+_STOPPED = "The collector is not running."
 
 
 def facts_of(rights: Rights, now_ms: int, broker_ids: Iterable[int] | None = None) -> list[BrokerFacts]:

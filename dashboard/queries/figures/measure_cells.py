@@ -13,14 +13,14 @@ from dashboard.cells import Cell
 COUNTERS, TIMESTAMP, OFFSETS, AT_LEAST, ABOUT = range(5)
 # Where a time lag comes from, by its lag_source.
 SOURCES = {
-    COUNTERS: "Calculated from the queue's counters. RabbitMQ updates them every 5 s.",
-    TIMESTAMP: "From the timestamp of the oldest message, as its publisher set it.",
-    OFFSETS: "From the offset of the slowest consumer and the publish rate.",
-    AT_LEAST: "At least this old: the oldest message may be older than Warren's history of the queue, "
-    "was returned to its end, or is held by a consumer since a purge.",
-    ABOUT: "Approximate: too much has moved since the last reading.",
+    COUNTERS: "Calculated from the queue’s counters, which RabbitMQ updates every 5 s.",
+    TIMESTAMP: "Based on the timestamp that the publisher set on the oldest message.",
+    OFFSETS: "Calculated from the slowest consumer’s offset and the publish rate.",
+    AT_LEAST: "The actual lag may be higher. The oldest message may predate Warren’s history, have been requeued, "
+    "or have been unacked since a purge.",
+    ABOUT: "Estimated, because many messages have moved since the counters were last read.",
 }
-_NEVER = "The backlog does not shrink, so the queue will not become empty at this pace."
+_NEVER = "The backlog is not shrinking."
 
 
 def why_measure(kind: Kind, name: str, reasons: Mapping[str, str]) -> str:

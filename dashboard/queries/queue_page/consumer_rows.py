@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from brokers.rabbitmq.channels import ChannelInfo
+from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
+from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.structs import Consumer
 from brokers.rabbitmq.stuck_consumers import HeldMessages, stuck
 from dashboard import formats
@@ -38,6 +39,10 @@ class ConsumerRow:
     pace: str = ""
     shared: int = 0
     stuck: bool = False
+    # The consumer is Warren's own: a peek, an archive job or a replay.
+    is_warren: bool = False
+    # The fraction of the prefetch limit that is in use, if there is a limit.
+    prefetch_used: float | None = None
     unknown: str = "Not reported by RabbitMQ."
 
     @property
@@ -51,11 +56,16 @@ class ConsumerRow:
         return self.handle[:20]
 
     @property
+    def tip(self) -> str:
+        """The details that don't fit into the consumer's line."""
+        parts = (("Consumer tag", self.tag), ("Channel", self.channel), *self.arguments)
+        return " · ".join(f"{label}: {text}" for label, text in parts if text)
+
+    @property
     def says(self) -> str:
-        """What it does, where it is at fault: it goes on from its name."""
-        of = "" if self.prefetch in {"", "no limit"} else f" of {self.prefetch}"
-        where = f" from {self.host}" if self.host else ""
-        return f"{where} holds {self.unacked}{of} messages and acknowledges none.".lstrip()
+        """The description of a stuck consumer, to follow its name."""
+        where = f"on {self.host} " if self.host else ""
+        return f"{where}has {self.unacked} unacked message{'' if self.unacked == '1' else 's'} and is not acking."
 
 
 def at_fault(consumers: Sequence[ConsumerRow] | None) -> tuple[ConsumerRow, ...]:
@@ -68,7 +78,7 @@ def consumer_row(consumer: Consumer) -> ConsumerRow:
     channel = consumer.channel
     icon, word = _activity(consumer)
     limit = consumer.prefetch_count
-    prefetch = "" if limit is None else "no limit" if limit == 0 else f"{limit:,}"
+    prefetch = "" if limit is None else "unlimited" if limit == 0 else f"{limit:,}"
     arguments = consumer.arguments if isinstance(consumer.arguments, dict) else {}
     return ConsumerRow(
         tag=consumer.consumer_tag,
@@ -84,6 +94,14 @@ def consumer_row(consumer: Consumer) -> ConsumerRow:
     )
 
 
+def with_connection(row: ConsumerRow, connection: ConnectionInfo) -> ConsumerRow:
+    """Add the name of the consumer's connection, and label Warren's own consumers."""
+    properties = connection.client_properties
+    if isinstance(properties, dict) and NONCE_PROPERTY in properties:
+        return replace(row, client=connection.given_name, is_warren=True, icon="notice", word="Warren’s own")
+    return replace(row, client=connection.given_name)
+
+
 def with_channel(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo, *, stalled: bool) -> ConsumerRow:
     """Return a consumer with what its channel tells; `stalled`: its queue is."""
     unacked, stats = channel.messages_unacknowledged, channel.stats
@@ -96,10 +114,11 @@ def with_channel(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo, *, 
         unacked="" if unacked is None else formats.count(unacked),
         pace="" if pace is None else formats.rate(pace),
         shared=many if many > 1 else 0,
+        prefetch_used=min(1.0, unacked / kept.limit) if unacked is not None and kept.limit else None,
     )
-    if not manual or not stuck(kept, stalled=stalled):
+    if not manual or row.is_warren or not stuck(kept, stalled=stalled):
         return filled
-    return replace(filled, stuck=True, icon="warning", word="Acknowledges nothing")
+    return replace(filled, stuck=True, icon="warning", word="Stuck")
 
 
 def without_hosts(row: ConsumerRow) -> ConsumerRow:
@@ -114,7 +133,7 @@ def _activity(consumer: Consumer) -> tuple[str, str]:
         return "warning", "Suspected down"
     # Before 4.3 consumers of streams are `up` and yet not `active` [measured on 3.10 and 4.0].
     if status in {"waiting", "single_active_waiting"} or (status is None and consumer.active is False):
-        return "idle", "Waiting its turn"
+        return "idle", "Standby"
     if status in {"up", "single_active"} or consumer.active:
-        return "ok", "Active" if status != "single_active" else "The active one"
+        return "ok", "Active" if status != "single_active" else "Single active"
     return "unknown", "Unknown"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -14,8 +15,9 @@ from dashboard.queries.figures.read_time import read_ms, with_read_time
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.why_unknown import why_queue
 
-CLOSED = "Warren's user has no access to this vhost."
-_GONE = "The queue is not there any more."
+CLOSED = "The monitoring user has no permissions in this vhost."
+_GONE = "The queue no longer exists."
+_NEW = "Waiting for the first poll of this queue."
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,8 @@ def figures_of(queue: VisibleQueue, metrics: tuple[str, ...]) -> FiguresNow:
     read = {name: read_ms(queue.facts.snapshot, Kind.QUEUE, name) for name in metrics}
     if queue.gone_ms is not None:
         return FiguresNow(now, dict.fromkeys(metrics, _GONE), read)
+    if queue.is_new and math.isnan(now["ready"]):
+        return FiguresNow(now, dict.fromkeys(metrics, _NEW), read)
     facts = queue.facts
     usual = CLOSED if queue.closed else why_unknown(facts)
     reasons = facts.unknown if facts.fresh else {}

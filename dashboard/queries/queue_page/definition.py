@@ -59,7 +59,7 @@ def rows(
     short = short_names([*nodes, *detail.members, *([detail.node] if detail.node else [])])
     if detail.type is None and detail.durable is None:
         return (DefinitionRow("Type", unknown=why),)
-    lines = [DefinitionRow("Type", _type(detail, why), _type_note(detail))]
+    lines = [DefinitionRow("Type", _type(detail), _type_note(detail))]
     if sees_all_vhosts:
         label = "Leader" if detail.type in {"quorum", "stream"} else "Node"
         lines.append(DefinitionRow(label, short(detail.node)) if detail.node else DefinitionRow(label, unknown=why))
@@ -68,9 +68,9 @@ def rows(
     if detail.operator_policy:
         lines.append(DefinitionRow("Operator policy", detail.operator_policy))
     if detail.dead_letters_of:
-        lines.append(DefinitionRow("Dead letters of", formats.queues(detail.dead_letter_sources)))
+        lines.append(DefinitionRow("Dead-letter sources", formats.queues(detail.dead_letter_sources)))
     elif detail.named_like_dlq:
-        lines.append(DefinitionRow("Dead letters of", "none seen", "only named like a dead-letter queue"))
+        lines.append(DefinitionRow("Dead-letter sources", "none", "(only named like a dead-letter queue)"))
     return tuple(lines)
 
 
@@ -96,7 +96,7 @@ def _setting(setting: Setting) -> SettingRow:
         name=setting.name,
         text=value_text(setting.value),
         note=_meaning(setting.name, setting.value),
-        source="the broker’s default" if setting.source == DEFAULT else setting.source,
+        source="broker default" if setting.source == DEFAULT else setting.source,
         is_default=setting.source == DEFAULT,
         hides=tuple(HiddenSetting(value_text(hidden.value), hidden.source) for hidden in setting.hides),
         remark=setting.remark,
@@ -132,29 +132,28 @@ def _meaning(name: str, value: Any) -> str:
     return ""
 
 
-def _type(detail: QueueDetail, why: str) -> str:
-    lasts = {True: "durable", False: "not durable", None: ""}[detail.durable]
-    return ", ".join(part for part in (detail.type or f"type unknown: {why}", lasts) if part)
+def _type(detail: QueueDetail) -> str:
+    lasts = {True: "durable", False: "transient", None: ""}[detail.durable]
+    return ", ".join(part for part in (detail.type or "unknown type", lasts) if part)
 
 
 def _type_note(detail: QueueDetail) -> str:
     notes = []
     if detail.auto_delete:
-        notes.append("auto-delete: it goes with its last consumer")
+        notes.append("Auto-delete: deleted when its last consumer unsubscribes.")
     if detail.exclusive:
-        notes.append("exclusive: only its own connection may use it, and it goes with that connection")
-    return "; ".join(notes)
+        notes.append("Exclusive: deleted when its connection closes.")
+    return " ".join(notes)
 
 
 def _members(detail: QueueDetail, sees_all_vhosts: bool, short: Callable[[str], str]) -> Iterable[DefinitionRow]:
     if not detail.members:
         return ()
     total, online = len(detail.members), len(set(detail.online) & set(detail.members))
-    number = "1 member" if total == 1 else f"{total} members"
-    state = "all online" if online == total else f"{online} online"
+    state = f"{online} of {total} online"
     if not sees_all_vhosts:
-        return (DefinitionRow("Members", f"{number}, {state}"),)
-    away = [short(node) for node in detail.members if node not in detail.online]
+        return (DefinitionRow("Replicas", state),)
+    offline = [short(node) for node in detail.members if node not in detail.online]
     named = and_more([short(node) for node in detail.members[:_MEMBERS_NAMED]], total)
-    note = f"away: {', '.join(away[:_MEMBERS_NAMED])}" if away else ""
-    return (DefinitionRow("Members", f"{named}, {state}", note),)
+    note = f"(offline: {', '.join(offline[:_MEMBERS_NAMED])})" if offline else f"({named})"
+    return (DefinitionRow("Replicas", state, note),)

@@ -1,4 +1,4 @@
-"""The page of one queue: how it stands and from what that is known, its figures and its definition."""
+"""The Overview tab of a queue: its status, metrics and definition."""
 
 from __future__ import annotations
 
@@ -17,7 +17,11 @@ from dashboard.charts.window import Window
 from dashboard.queries.attention.state_start import state_starts
 from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject, series_of
-from dashboard.queries.figures.cell_of import age
+from dashboard.queries.figures import cell_of
+from dashboard.accounts.rights import Rights
+from brokers.measures.current_values import value
+from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, dead_letter_queues
+from dashboard.queries.queue_page.status import QueueStatus, queue_status
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queue_page import state as queue_state
 from dashboard.queries.queue_page import strip
@@ -35,6 +39,8 @@ class QueuePage:
 
     queue: VisibleQueue
     standing: QueueStanding
+    status: QueueStatus
+    dead_letter_queues: tuple[DeadLetterQueue, ...]
     command: str
     definition: tuple[DefinitionRow, ...]
     settings: tuple[SettingRow, ...]
@@ -53,9 +59,9 @@ class QueuePage:
         return self.queue.key
 
     @property
-    def measures(self) -> tuple[tuple[str, str], ...]:
-        """What is shown beside the strip of figures: labels and the ends of keys."""
-        return strip.STREAM_SHOWN if self.queue.detail.type == "stream" else strip.SHOWN
+    def own_settings(self) -> list[SettingRow]:
+        """The settings that come from arguments and policies."""
+        return [setting for setting in self.settings if not setting.is_default]
 
     @property
     def stale(self) -> bool:
@@ -70,11 +76,12 @@ class QueuePage:
     def shape(self) -> str:
         """What stands for all that is drawn and is no cell."""
         queue = self.queue
-        return shape_of(queue.stale, queue.gone_ms, queue.closed, queue.detail, self.marks)
+        own = queue.slot, queue.stale, queue.gone_ms, queue.closed, queue.detail, self.dead_letter_queues
+        return shape_of(own, [(badge.icon, badge.word) for badge in self.status.badges], self.status.lines, self.marks)
 
 
-def queue_page(queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
-    """Make the page of a queue, with the notes on its charts."""
+def queue_page(rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
+    """Build a queue's page. `marked` are the annotations on its chart."""
     facts = queue.facts
     gone = queue.gone_ms is not None
     anchor = facts.at_ms if facts.at_ms and not facts.fresh else now_ms
@@ -97,12 +104,17 @@ def queue_page(queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[
         full=_full(queue, figures),
         no_figures=figures.no_figures,
         lasts=_lasts(queue, figures, zone, now_ms),
+        is_new=queue.is_new,
     )
     times = lately.times_ms[~np.isnan(lately.values["ready"])]
     begun = formats.clock(int(times[0]), zone) if len(times) else ""
     standing = queue_state.standing(queue.detail, around, _judged(queue, figures), queue_state.polls(lately, begun))
-    at = f"at {formats.clock(facts.at_ms, zone)}" if queue.stale and facts.at_ms else ""
+    at = f"As of {formats.clock(facts.at_ms, zone)}" if queue.stale and facts.at_ms else ""
+    status = queue_status(rights, queue, standing, zone, now_ms)
+    targets = dead_letter_queues(queue)
     cells: Cells = {
+        **status.cells,
+        **_dead_letter_cells(queue, targets, anchor),
         **strip.cells_of(
             queue.key,
             figures,
@@ -112,15 +124,17 @@ def queue_page(queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[
             stream=queue.detail.type == "stream",
             zone=zone,
         ),
-        f"{queue.key}.state": Cell(text=standing.word, state=standing.icon),
+        f"{queue.key}.state": Cell(text=status.badges[0].word, state=status.badges[0].icon),
         "page.says": Cell(text=standing.sentence),
         "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
-        "page.age": age(facts),
+        "page.age": cell_of.age(facts),
     }
-    undefined = CLOSED if queue.closed else "The broker has not told the queue’s definition yet."
+    undefined = CLOSED if queue.closed else "Waiting for data from the broker."
     return QueuePage(
         queue=queue,
         standing=standing,
+        status=status,
+        dead_letter_queues=targets,
         command=grant_command(queue.vhost, facts.username) if queue.closed and facts.sees_all_vhosts else "",
         definition=rows(
             queue.detail,
@@ -132,6 +146,23 @@ def queue_page(queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[
         cells=cells,
         marks=marked,
     )
+
+
+def _dead_letter_cells(queue: VisibleQueue, targets: tuple[DeadLetterQueue, ...], end_ms: int) -> Cells:
+    facts = queue.facts
+    if not targets or facts.snapshot is None:
+        return {}
+    slots = tuple(target.slot for target in targets)
+    hour = series_of(
+        Subject(facts.id, Kind.QUEUE, slots, ("ready",)), _window(end_ms, strip.STRIP_MS, strip.STRIP_STEP_MS)
+    )
+    ready = sum(value(facts.snapshot, Kind.QUEUE, slot, "ready") for slot in slots)
+    where = formats.isolated(targets[0].name) if len(targets) == 1 else formats.queues(len(targets))
+    return {
+        f"{queue.key}.dead": cell_of.count(ready, cell_of.why_unknown(facts)),
+        f"{queue.key}.dead.spark": cell_of.spark(hour.values["ready"], hour.times_ms, floor=50),
+        f"{queue.key}.dead.detail": Cell(text=f"In {where}"),
+    }
 
 
 def _window(end_ms: int, span_ms: int, step_ms: int) -> Window:

@@ -1,20 +1,19 @@
-"""What a queue's broker is asked when somebody looks: its consumers, its bindings, its policies. Nothing else.
+"""Reads a queue's consumers, bindings and policies from its broker while somebody has the queue's page open.
 
-Two to four reads of the management API with the watching credential, and two for each of its consumers (channel and
-connection), each bounded in time, shared for some seconds by all who look at the same queue. They read definitions and
-lists: no message is fetched, none is touched.
+This takes two to four management API requests with the monitoring user, and two more for each consumer (its channel
+and connection). All viewers of a queue share the result for a few seconds. No message is read.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
-
-import msgspec
+from urllib.parse import urlencode
 
 from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.errors import AnswerError, BrokerError, NoPermissionRowError, NotFoundError
@@ -27,7 +26,7 @@ from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.queries.connections.handles import handle_of
-from dashboard.queries.queue_page.consumer_rows import ConsumerRow, consumer_row, with_channel, without_hosts
+from dashboard.queries.queue_page.consumer_rows import ConsumerRow, consumer_row, with_channel, with_connection, without_hosts
 from dashboard.queries.queue_page.definition import SettingRow, arguments_text, settings
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 
@@ -47,6 +46,8 @@ class BindingRow:
     source: str
     key: str
     arguments: tuple[tuple[str, str], ...]
+    # The query string of the Unbind dialog.
+    unbind_query: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,19 +81,30 @@ class QueueAnswer:
         """How many bindings there are."""
         return len(self.bindings or ()) + self.bindings_more
 
+    @property
+    def explicit_bindings(self) -> list[BindingRow]:
+        """The bindings, without the implicit one to the default exchange."""
+        return [binding for binding in self.bindings or () if binding.source]
 
-_cache = ReadCache[QueueAnswer](fresh_s=lambda _: 4.0, max_size=64)
+
+# An open page reads again every 15 s. Until then, its badges use the kept answer.
+_cache = ReadCache[QueueAnswer](fresh_s=lambda _: 4.0, keep_s=lambda _: 25.0, max_size=64)
 forget = _cache.forget
 
 
-def ask(queue: VisibleQueue) -> QueueAnswer:
-    """Ask the queue's broker; never raises for what the broker does."""
+def read_details(queue: VisibleQueue) -> QueueAnswer:
+    """Query the queue's broker. Errors are reported in the answer."""
+    broker = Broker.objects.filter(pk=queue.facts.id, paused=False).first()
+    if broker is None:
+        return QueueAnswer(problem=f"Polling is paused for {queue.facts.name}.")
+    return _cache.get(broker, lambda: _ask(broker, queue), (queue.vhost, queue.name, queue.last_change)).value
+
+
+def cached_details(queue: VisibleQueue) -> QueueAnswer:
+    """Return the last answer if it is recent, and otherwise an empty one."""
     broker = Broker.objects.filter(pk=queue.facts.id).first()
-    if broker is None or broker.paused:
-        return QueueAnswer(
-            problem=f"Polling of {queue.facts.name} is paused: nothing is asked of it." if broker else ""
-        )
-    return _cache.get(broker, lambda: _ask(broker, queue), (queue.vhost, queue.name)).value
+    entry = _cache.peek(broker, (queue.vhost, queue.name, queue.last_change)) if broker else None
+    return entry.value if entry else QueueAnswer()
 
 
 def for_person(answer: QueueAnswer, queue: VisibleQueue) -> QueueAnswer:
@@ -104,33 +116,12 @@ def for_person(answer: QueueAnswer, queue: VisibleQueue) -> QueueAnswer:
     if not answer.problem:
         return answer
     if answer.closed:
-        return replace(answer, problem="Warren may not look into this vhost.", remedy="")
-    return replace(answer, problem=f"{queue.facts.name} does not report it at the moment.", remedy="")
+        return replace(answer, problem="The monitoring user has no permissions in this vhost.", remedy="")
+    return replace(answer, problem=f"The request to {queue.facts.name} failed.", remedy="")
 
 
 def _with_handle(row: ConsumerRow) -> ConsumerRow:
     return replace(row, handle=handle_of(row.connection)) if row.connection else row
-
-
-def detail_with(detail: QueueDetail, queue: Queue | None) -> QueueDetail:
-    """Return the definition as the broker tells it now, what it does not report as it is stored."""
-    if queue is None or queue.type is None:
-        return detail
-    return msgspec.structs.replace(
-        detail,
-        type=queue.type,
-        durable=queue.durable,
-        auto_delete=queue.auto_delete,
-        exclusive=queue.exclusive,
-        arguments=queue.declared,
-        policy=queue.policy or None,
-        operator_policy=queue.operator_policy or None,
-        effective_policy=detail.effective_policy if queue.effective is None else queue.effective,
-        state=queue.state or detail.state,
-        node=queue.leader or queue.node or detail.node,
-        members=tuple(queue.members or ()),
-        online=tuple(queue.online or ()),
-    )
 
 
 def settings_of(answer: QueueAnswer, detail: QueueDetail, version: str) -> tuple[SettingRow, ...]:
@@ -147,7 +138,7 @@ def _ask(broker: Broker, visible: VisibleQueue) -> QueueAnswer:
     except NoPermissionRowError as error:
         return QueueAnswer(problem=error.sentence, remedy=error.remedy, closed=True)
     except NotFoundError:
-        return QueueAnswer(gone=True, problem=f"{broker.name} has no such queue now.")
+        return QueueAnswer(gone=True, problem=f"The queue no longer exists on {broker.name}.")
     except BrokerError as error:
         return QueueAnswer(problem=error.sentence, remedy=error.remedy)
     except SealedError as error:
@@ -219,15 +210,15 @@ def _with_channels(answer: QueueAnswer, management: Management, queue: Queue, *,
     names = list(dict.fromkeys(row.channel for row in rows if row.channel))
     channels = _each(management.channel, names[:CHANNELS_ASKED])
     connections = _each(management.connection, {row.connection for row in rows if row.channel in channels})
-    few = f"Only the first {CHANNELS_ASKED} channels are asked."
+    few = f"Only the first {CHANNELS_ASKED} channels are queried."
     left_out = set(names[CHANNELS_ASKED:])
 
     def complete(row: ConsumerRow, consumer: Consumer) -> ConsumerRow:
         channel, connection = channels.get(row.channel), connections.get(row.connection)
         if channel is None:
             return replace(row, unknown=few) if row.channel in left_out else row
-        name = connection.given_name if connection is not None else ""
-        return with_channel(replace(row, client=name), consumer, channel, stalled=stalled)
+        named = row if connection is None else with_connection(row, connection)
+        return with_channel(named, consumer, channel, stalled=stalled)
 
     completed = map(complete, rows, _ordered(queue.consumer_details or []))
     # Whoever is at fault comes first.
@@ -257,4 +248,12 @@ def _binding_order(binding: Binding) -> tuple[bool, str, str]:
 
 def binding_row(binding: Binding) -> BindingRow:
     """Return a binding as the table shows it."""
-    return BindingRow(binding.source, binding.routing_key, arguments_text(binding.declared))
+    values = {
+        "vhost": binding.vhost,
+        "source": binding.source,
+        "destination_type": "queue",
+        "destination": binding.destination,
+        "routing_key": binding.routing_key,
+        "arguments": json.dumps(binding.declared) if binding.declared else "",
+    }
+    return BindingRow(binding.source, binding.routing_key, arguments_text(binding.declared), urlencode(values))

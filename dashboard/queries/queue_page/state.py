@@ -1,8 +1,7 @@
-"""How a queue stands, in a word and in the sentences that say what was seen. Pure.
+"""Describes a queue's state with a label and the evidence for it.
 
-What a person must know to read the figures at all comes first (stale, gone, closed), then the broker's own word (down,
-no majority), then how the consumers keep up, as the last poll named it (brokers.lag.state), with the figures that speak
-for it: the same word as in the list of queues (dashboard.queries.queues.states). No message is read.
+In order of precedence: whether there is current data (deleted, stale), the state that RabbitMQ reports (down, no
+majority), and the consumer state from the last poll, which has the same label as in the queue list.
 """
 
 from __future__ import annotations
@@ -34,6 +33,8 @@ class QueueStanding:
     word: str
     sentence: str
     evidence: str = ""
+    # None if there are no metrics to derive a state from.
+    state: State | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +55,7 @@ class QueueContext:
     full: str = ""
     lasts: str = ""
     no_figures: str = ""
+    is_new: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,46 +95,48 @@ def standing(detail: QueueDetail, around: QueueContext, judged: StateEvidence, c
     evidence = _evidence(counts)
     broken = _broken(detail, around.broker)
     if broken is not None:
-        return QueueStanding(*broken, evidence)
+        return QueueStanding(*broken, evidence, State.MINORITY if detail.state == "minority" else State.DOWN)
+    if math.isnan(judged.signs.ready):
+        return QueueStanding("unknown", *_without_metrics(around), evidence)
     icon, word, sentence = _moving(detail, around, judged)
     # Since when is known of the state of its consumers.
     lasts = f"{word} {around.lasts}." if around.lasts and judged.state is not State.LOSING else ""
-    return QueueStanding(icon, word, sentence, f"{lasts} {evidence}".strip())
+    return QueueStanding(icon, word, sentence, f"{lasts} {evidence}".strip(), judged.state)
 
 
 def _outside(around: QueueContext) -> QueueStanding | None:
     if around.gone_at:
-        sentence = f"Deleted or expired, last seen at {around.gone_at}. Its history is kept below."
-        return QueueStanding("unknown", "Gone", sentence)
+        sentence = f"The queue was deleted or expired at about {around.gone_at}. Its history is still available."
+        return QueueStanding("unknown", "Deleted", sentence)
     if around.stale:
-        of = f" The last figures are of {around.figures_of}." if around.figures_of else ""
-        since = f" since {around.stale_since}" if around.stale_since else ""
-        gives = "has given" if since else "gives"
-        return QueueStanding("stale", "Stale", f"{around.broker} {gives} no new figures{since}.{of}")
+        since = around.figures_of or around.stale_since
+        sentence = f"No new data from {around.broker} since {since}." if since else f"No data from {around.broker}."
+        return QueueStanding("stale", "Stale", sentence)
     return None
 
 
 def _broken(detail: QueueDetail, broker: str) -> tuple[str, str, str] | None:
+    effect = "Messages can’t be published or consumed."
     if detail.state in DOWN:
-        return "critical", "Down", f"{broker} says that it is {detail.state}. It can't receive or deliver messages."
+        return "critical", "Down", f"{broker} reports the state “{detail.state}”. {effect}"
     if detail.state == "minority":
-        members = len(detail.members)
-        online = f"{len(detail.online)} of {members} members are online. " if members else ""
-        return "critical", "No majority", f"{online}Until most of them are, it can't receive or deliver messages."
+        online = f"{len(detail.online)} of {len(detail.members)} replicas online. " if detail.members else ""
+        return "critical", "No majority", f"{online}{effect}"
     return None
 
 
+def _without_metrics(around: QueueContext) -> tuple[str, str]:
+    if around.closed:
+        return "No access", "The monitoring user has no permissions in this vhost, so the metrics are unknown."
+    if around.is_new:
+        return "Waiting for data", "This queue is new. Its metrics will appear in a few seconds."
+    return "Unknown", around.no_figures or f"{around.broker} is not reporting metrics for this queue."
+
+
 def _moving(detail: QueueDetail, around: QueueContext, judged: StateEvidence) -> tuple[str, str, str]:
-    signs = judged.signs
-    if math.isnan(signs.ready):
-        if around.closed:
-            sentence = "Warren's user has no access to its vhost, so its figures are unknown."
-            return "unknown", "Closed to Warren", sentence
-        return "unknown", "Unknown", around.no_figures or f"{around.broker} has not told its figures in the last 5 min."
+    signs, badge = judged.signs, STATE_BADGES[judged.state]
     if detail.holds_letters and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
-        icon, word, sentence = _dead(detail, signs)
-        return icon, word, f"{sentence} {around.full}".strip()
-    badge = STATE_BADGES[judged.state]
+        return badge.icon, badge.word, f"{_dead(detail, signs)} {around.full}".strip()
     if judged.state is State.PAUSED:
         return badge.icon, badge.word, f"{number_of(signs.ready, 'message')} ready. {badge.says}"
     if judged.state is State.WAITING:
@@ -146,34 +150,32 @@ def _moving(detail: QueueDetail, around: QueueContext, judged: StateEvidence) ->
         return badge.icon, badge.word, f"{around.full} {seen_from(named, signs, detail, '')}"
     sentence = seen_from(named, signs, detail, around.full)
     if judged.state is State.FLOW:
-        sentence = f"The broker slows its publishers down. {sentence}"
+        sentence = f"{badge.says} {sentence}"
     return badge.icon, badge.word, sentence
 
 
 def _waiting(detail: QueueDetail, signs: QueueSigns) -> str:
-    """Say what messages wait for that nobody can consume now, or is to."""
+    """Explain why messages are held back from consumers."""
     number = signs.ready or signs.held_back
-    waits = f"{number_of(number, 'message')} {'waits' if number == 1 else 'wait'}"
+    waiting = f"{number_of(number, 'message')} {'is' if number == 1 else 'are'} waiting"
     if signs.ready > 0:
-        return f"{waits} here until the time is up, to go on by the dead-letter exchange. This queue needs no consumer."
-    retries, letters = (
+        return f"{waiting} to expire and be dead-lettered. A delay queue needs no consumers."
+    retries, strategy = (
         in_effect(name, detail.arguments, detail.effective_policy, detail.type)
         for name in ("delayed-retry-type", "dead-letter-strategy")
     )
-    if letters != "at-least-once":
-        return f"{waits} for the next try. RabbitMQ delays messages that were returned to this queue."
+    if strategy != "at-least-once":
+        return f"{waiting} to be retried. RabbitMQ delays requeued messages in this queue."
     if retries in {None, "disabled"}:
-        return f"{waits} for the dead-letter exchange: RabbitMQ keeps dead letters here until their new queue has them."
-    return f"{waits} for the next try, or for the dead-letter exchange."
+        return f"{waiting} to be dead-lettered. RabbitMQ keeps them here until the target queue confirms them."
+    return f"{waiting} to be retried or dead-lettered."
 
 
-def _dead(detail: QueueDetail, signs: QueueSigns) -> tuple[str, str, str]:
-    number = detail.dead_letter_sources
-    whose = f" of {formats.queues(number)}" if number else " by name only: no queue sends its dead letters here"
-    if signs.ready > 0:
-        sentence = f"{formats.count(signs.ready)} letters wait here. It is a dead-letter queue{whose}."
-        return "dead", "Has dead letters", sentence
-    return "ok", "Empty", f"No letter waits. It is a dead-letter queue{whose}."
+def _dead(detail: QueueDetail, signs: QueueSigns) -> str:
+    count = f"{number_of(signs.ready, 'message')} waiting." if signs.ready > 0 else "No messages waiting."
+    if not detail.dead_letter_sources:
+        return f"{count} The queue is named like a dead-letter queue, but no queue dead-letters to it."
+    return f"{count} This queue receives dead letters from {formats.queues(detail.dead_letter_sources)}."
 
 
 def _evidence(counts: Polls) -> str:

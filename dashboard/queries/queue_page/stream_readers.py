@@ -60,7 +60,7 @@ def reading(broker_id: int, vhost: str, stream: str, zone: dt.tzinfo, *, sees_al
     """Return the consumers of a stream as a page shows them; with `sees_all_vhosts`, their addresses too."""
     of_all, readers = readers_of(broker_id, vhost, stream)
     if of_all.at_ms is None:
-        return ReaderTable(why=of_all.why or "The broker has not told its definitions since streams are asked for.")
+        return ReaderTable(why=of_all.why or "Waiting for data from the broker.")
     listed = [reader if sees_all_vhosts else without_address(reader) for reader in readers[:READERS_SHOWN]]
     return ReaderTable(
         groups=tuple(_group(name, list(members)) for name, members in groupby(listed, key=lambda reader: reader.group)),

@@ -1,4 +1,4 @@
-"""What the strips of figures at the top of a queue's page show, with an hour of each. Pure."""
+"""The cells of a queue's metrics: values, sparklines of the last hour, and captions."""
 
 from __future__ import annotations
 
@@ -14,25 +14,14 @@ from dashboard.cells import Cell, Cells
 from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queue_page.current_figures import FiguresNow
-from dashboard.queries.wording import redelivered
+from dashboard.queries.wording import number_of, redelivered
 
 # What the strip shows: the end of the key, the metric.
 STOCKS = {"ready": "ready", "unacked": "unacked", "consumers": "consumers"}
 FLOWS = {"publish": "publish_rate", "deliver": "deliver_rate", "ack": "ack_rate", "redeliver": "redeliver_rate"}
-STRIP_METRICS = (*STOCKS.values(), *FLOWS.values())
-# What follows from these: the second strip.
-DERIVED = ("time_lag", "lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
+STRIP_METRICS = (*STOCKS.values(), *FLOWS.values(), "time_lag")
+DERIVED = ("lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
 SIZES = ("message_bytes", "memory", "capacity", "prefetch", "stream_lag")
-SHOWN = (
-    ("Time lag", ".lag"),
-    ("Empty in", ".drain"),
-    ("Growth", ".growth"),
-    ("Prefetch used", ".prefetch"),
-    ("Bytes", ".bytes"),
-    ("Capacity", ".capacity"),
-)
-# Of a stream nothing is removed by reading: there is nothing to drain and nothing to redeliver.
-STREAM_SHOWN = (("Time lag", ".lag"), ("Stream lag", ".offsets"), ("Bytes", ".bytes"))
 METRICS = (*STRIP_METRICS, *DERIVED, *SIZES, "held_back", "uncounted", "consumer_state")
 STRIP_MS, STRIP_STEP_MS = 3_600_000, 60_000
 
@@ -60,13 +49,15 @@ def _strip(key: str, figures: FiguresNow, hour: Series, *, at: str, stream: bool
         cells[f"{key}.{word}"] = figures.dated(metric, cell_of.rate(math.nan if at else now[metric], why[metric]))
         cells[f"{key}.{word}.spark"] = cell_of.spark(hour.values[metric], hour.times_ms, area=False)
     acknowledged = "" if at else balance(now["publish_rate"], now["ack_rate"])
+    cells[f"{key}.lag.spark"] = cell_of.spark(hour.values["time_lag"], hour.times_ms, floor=5)
+    delivered = now["deliver_rate"]
     details = {
-        "ready": at or peak(hour, now["ready"], zone),
-        "unacked": at or ("" if np.isnan(now["unacked"]) else "held by consumers"),
-        "consumers": at or "subscribed",
-        "publish": "",
+        "ready": at or ("Kept after consuming" if stream else _trend(now) or peak(hour, now["ready"], zone)),
+        "unacked": at or _subscribed(now),
+        "consumers": at or ("" if np.isnan(now["capacity"]) else f"Capacity {formats.percent(now['capacity'])}"),
+        "publish": "" if at or np.isnan(delivered) else f"{formats.per_second(delivered)} delivered",
         "deliver": "",
-        "ack": "reading removes nothing" if stream else acknowledged,
+        "ack": "" if stream else acknowledged,
         "redeliver": "" if at else redelivered(now["deliver_rate"], now["redeliver_rate"]),
     }
     return {**cells, **{f"{key}.{word}.detail": Cell(text=text) for word, text in details.items()}}
@@ -92,25 +83,38 @@ def _derived(key: str, figures: FiguresNow, *, past: bool, stream: bool) -> Cell
         f"{key}.bytes": dated("message_bytes", cell_of.size(now["message_bytes"], why["message_bytes"])),
         f"{key}.bytes.detail": Cell(text=_memory(now["memory"])),
         f"{key}.capacity": dated("capacity", cell_of.percent(now["capacity"], why["capacity"])),
-        f"{key}.capacity.detail": Cell(text="of the time, consumers had room"),
+        f"{key}.capacity.detail": Cell(text=""),
     }
     if stream:
         cells[f"{key}.offsets"] = dated("stream_lag", cell_of.count(now["stream_lag"], why["stream_lag"]))
-        cells[f"{key}.offsets.detail"] = Cell(text="messages behind (slowest consumer)")
+        cells[f"{key}.offsets.detail"] = Cell(text="Slowest consumer")
     return cells
 
 
 _SHORT_SOURCES = {
-    0: "from counters",
-    1: "from the head’s timestamp",
-    2: "from offsets",
-    3: "at least",
-    4: "estimate",
+    0: "Age of oldest message",
+    1: "From message timestamp",
+    2: "From stream offsets",
+    3: "Lower bound",
+    4: "Estimate",
 }
 
 
 def _from(source: float) -> str:
     return "" if np.isnan(source) else _SHORT_SOURCES.get(int(source), "")
+
+
+def _trend(now: Mapping[str, float]) -> str:
+    if now["growth"] >= 1 and now["ready"] > 0:
+        return f"Growing by {formats.count(now['growth'])}/min"
+    return f"Empty in {formats.drain(now['drain_time'])}" if 0 < now["drain_time"] < math.inf else ""
+
+
+def _subscribed(now: Mapping[str, float]) -> str:
+    if np.isnan(now["consumers"]):
+        return ""
+    prefetch = "" if np.isnan(now["prefetch_used"]) else f", {formats.percent(now['prefetch_used'])} of prefetch"
+    return f"{number_of(now['consumers'], 'consumer')}{prefetch}" if now["consumers"] else "No consumers"
 
 
 def _recently(seconds: float) -> str:
@@ -120,17 +124,17 @@ def _recently(seconds: float) -> str:
 def _prefetch_held(now: Mapping[str, float]) -> str:
     if np.isnan(now["prefetch"]) or np.isnan(now["unacked"]):
         return ""
-    return f"{formats.count(now['unacked'])} of {formats.count(now['prefetch'])} held"
+    return f"{formats.count(now['unacked'])} of {formats.count(now['prefetch'])} unacked"
 
 
 def _no_prefetch(now: Mapping[str, float]) -> str:
     if now["consumers"] == 0:
-        return "Nobody is subscribed."
-    return "No prefetch limit, or consumers subscribed just now." if now["consumers"] > 0 else ""
+        return "The queue has no consumers."
+    return "The consumers have no prefetch limit, or have only just subscribed." if now["consumers"] > 0 else ""
 
 
 def _memory(number: float) -> str:
-    return "" if np.isnan(number) else f"{formats.size(number)} of memory"
+    return "" if np.isnan(number) else f"{formats.size(number)} in memory"
 
 
 def peak(hour: Series, now: float, zone: dt.tzinfo) -> str:
@@ -143,10 +147,10 @@ def peak(hour: Series, now: float, zone: dt.tzinfo) -> str:
         return ""
     highest = int(np.nanargmax(ready))
     if max(ready[highest], 0 if np.isnan(now) else now) == 0:
-        return "empty for an hour" if len(ready) > 50 and now == 0 else ""
+        return "Empty for the last hour" if len(ready) > 50 and now == 0 else ""
     if now >= ready[highest]:
-        return "highest of the hour"
-    return f"peak {formats.count(float(ready[highest]))} at {formats.time_of_day(int(hour.times_ms[highest]), zone)}"
+        return "Highest in the last hour"
+    return f"Peak {formats.count(float(ready[highest]))} at {formats.time_of_day(int(hour.times_ms[highest]), zone)}"
 
 
 def balance(entered: float, left: float) -> str:
@@ -155,5 +159,5 @@ def balance(entered: float, left: float) -> str:
         return ""
     difference = left - entered
     if abs(difference) < max(0.5, 0.02 * max(entered, left)):
-        return "as much as published"
-    return f"{formats.rate(abs(difference))}/s {'more' if difference > 0 else 'less'} than published"
+        return "Matches publish rate"
+    return f"{formats.rate(abs(difference))}/s {'above' if difference > 0 else 'below'} publish rate"

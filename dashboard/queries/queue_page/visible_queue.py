@@ -6,14 +6,23 @@ import math
 from dataclasses import dataclass
 
 from brokers.measures.current_values import value
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED
 from brokers.series.metrics import Kind
+from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.queries.figures.cell_keys import queue_key
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
+from dashboard.queries.queue_page.fetch_queue import FetchedQueue, detail_with, fetch_queue
 from dashboard.queries.queues.arrays import detail_of
+
+# The slot of a queue that has not been polled yet. No snapshot has a row for it.
+_NO_SLOT = 2**31 - 1
+# For this long after a change, the stored definitions may not reflect it.
+_CATCH_UP_MS = 120_000
+# RabbitMQ reports a new queue's metrics within this time.
+_NEW_MS = 30_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +37,12 @@ class VisibleQueue:
     first_seen_ms: int
     # When it was last there; None while it is.
     gone_ms: int | None
-    # The watching user has no permission row in its vhost.
+    # The monitoring user has no permission row in its vhost.
     closed: bool
+    # The queue was declared just now, so it may have no metrics yet.
+    is_new: bool = False
+    # Identifies the last action on the broker. Cached reads from before that action are not reused.
+    last_change: tuple[int, str] = (0, "")
 
     @property
     def key(self) -> str:
@@ -49,22 +62,45 @@ class VisibleQueue:
 
 
 def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: int) -> VisibleQueue | None:
-    """Return a queue that is there or once was, None where the person may not see it or it never was.
+    """Return an existing or deleted queue, or None if it never existed or is hidden from the user.
 
-    The same is asked of the database whether it is hidden or not there, so that neither answer nor time tells.
+    The broker is queried if the last poll may be out of date: for an unknown or deleted queue, and after a change.
+    In a hidden vhost, existing and missing queues cause the same queries, so the response time reveals nothing.
     """
     all_facts = facts_of(rights, now_ms, [broker_id])
     # NUL is in no name, and PostgreSQL takes none in a question.
     lookup = {"vhost": vhost.replace("\x00", ""), "name": name.replace("\x00", "")}
     row = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, **lookup).first()
-    if lookup != {"vhost": vhost, "name": name}:
-        return None
-    if not all_facts or row is None or not rights.sees_vhost(broker_id, vhost):
+    if lookup != {"vhost": vhost, "name": name} or not all_facts or not rights.sees_vhost(broker_id, vhost):
         return None
     [facts] = all_facts
-    closed = any(other.name == vhost and other.readable is False for other in facts.vhosts)
+    change = AuditEntry.objects.filter(broker_id=broker_id).only("at", "outcome").first()
+    last_change = (change.pk, change.outcome) if change else (0, "")
+    changed_ms = round(change.at.timestamp() * 1000) if change else 0
+    detail, gone_ms = (detail_of(bytes(row.detail)), _gone_ms(facts, row)) if row else (QueueDetail(), None)
+    may_differ = detail.type is None or gone_ms is not None or now_ms - changed_ms < _CATCH_UP_MS
+    # Without a version, the broker has never answered.
+    can_fetch = facts.fresh and facts.version and vhost and name
+    fetched = fetch_queue(broker_id, vhost, name, last_change) if may_differ and can_fetch else FetchedQueue()
+    if row is None and fetched.queue is None:
+        return None
+    first_seen_ms = row.first_seen_ms if row else now_ms
+    is_new = fetched.queue is not None and (detail.type is None or gone_ms is not None)
+    if fetched.queue is not None:
+        gone_ms = None
+    elif fetched.is_absent:
+        gone_ms = gone_ms or max(changed_ms, first_seen_ms)
     return VisibleQueue(
-        facts, vhost, name, row.slot, detail_of(bytes(row.detail)), row.first_seen_ms, _gone_ms(facts, row), closed
+        facts=facts,
+        vhost=vhost,
+        name=name,
+        slot=row.slot if row else _NO_SLOT,
+        detail=detail_with(detail, fetched.queue),
+        first_seen_ms=first_seen_ms,
+        gone_ms=gone_ms,
+        closed=any(other.name == vhost and other.readable is False for other in facts.vhosts),
+        is_new=is_new or (now_ms - first_seen_ms < _NEW_MS and detail.state not in DOWN),
+        last_change=last_change,
     )
 
 

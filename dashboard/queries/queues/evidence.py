@@ -1,4 +1,4 @@
-"""What a consumer state was seen from, in one sentence with its figures. Pure."""
+"""Describes a consumer state with the metrics that support it."""
 
 from __future__ import annotations
 
@@ -7,121 +7,97 @@ import math
 from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import Uncounted
+from dashboard import formats
+from dashboard.queries.wording import number_of
 
-_MINUTE_S, _HOUR_S = 60, 3600
-_NOT_COUNTED = "RabbitMQ does not count AMQP 1.0 and MQTT traffic by queue, so it is unknown how the consumers keep up."
+_NOT_COUNTED = "Consumer rates are unknown because RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
 
 
 def evidence(state: float, signs: QueueSigns, *, stream: bool = False) -> str:
-    """Say what speaks for a state (a ConsumerState, NaN: unknown); what is not known is left out, never guessed."""
+    """Describe a ConsumerState (NaN if unknown). Unknown metrics are left out."""
     if math.isnan(state):
-        backlog = "" if math.isnan(signs.ready) else f"{_waiting(signs.ready)}. "
-        if signs.uncounted >= Uncounted.LEAVING:
-            return f"{backlog}{_NOT_COUNTED}"
-        return f"{backlog}No figure shows yet whether consumers keep up."
-    named = ConsumerState(int(state))
-    if named is ConsumerState.STOPPED:
-        enters = f", and {_rate(signs.publish_rate)} enter" if signs.publish_rate > 0 else ""
-        return f"{_waiting(signs.ready)} and nobody is subscribed: nothing leaves{enters}."
-    if named is ConsumerState.STALLED:
-        return _stalled(signs)
-    if named is ConsumerState.STARVED:
-        return _starved(signs)
-    if named is ConsumerState.FALLING_BEHIND:
-        return _behind(signs, stream=stream)
-    if named is ConsumerState.IDLE and stream and signs.ready > 0:
-        return f"Nothing is appended. {_stream_holds(signs)}"
-    if named is ConsumerState.IDLE:
-        return "Nothing enters and nothing is there."
-    return _well(signs, stream=stream)
+        reason = _NOT_COUNTED if signs.uncounted >= Uncounted.LEAVING else "Consumer rates aren’t available yet."
+        return _join("" if math.isnan(signs.ready) else f"{_messages(signs.ready)} waiting.", reason)
+    match ConsumerState(int(state)):
+        case ConsumerState.STOPPED:
+            growing = f", growing by {formats.per_second(signs.publish_rate)}" if signs.publish_rate > 0 else ""
+            return f"{_messages(signs.ready)} waiting{growing}."
+        case ConsumerState.STALLED:
+            return _stalled(signs)
+        case ConsumerState.STARVED:
+            return _starved(signs)
+        case ConsumerState.FALLING_BEHIND:
+            return _stream_behind(signs) if stream else _backlog(signs, signs.ready + signs.unacked)
+        case ConsumerState.IDLE if not (stream and signs.ready > 0):
+            return "The queue is empty and has no traffic."
+        case _:
+            return _stream(signs) if stream else _consuming(signs)
 
 
 def _stalled(signs: QueueSigns) -> str:
-    again = ""
-    if signs.redeliver_rate > 0:
-        again = f"; what is delivered, {_rate(signs.deliver_rate)}, is returned and redelivered"
-    if signs.ready > 0:
-        return f"{_waiting(signs.ready)} and {_holds(signs)}, yet nothing is acknowledged{again}."
-    return f"{_sentence(_holds(signs))}, and nothing is acknowledged{again}."
+    verb = "is" if signs.consumers == 1 else "are"
+    return _join(
+        f"{_unacked(signs)} and {verb} not acking." if signs.unacked > 0 else "Consumers are not acking.",
+        f"{_messages(signs.ready)} waiting." if signs.ready > 0 else "",
+        f"Messages are being redelivered at {formats.per_second(signs.redeliver_rate)}."
+        if signs.redeliver_rate > 0
+        else "",
+    )
 
 
 def _starved(signs: QueueSigns) -> str:
-    after = ""
-    if signs.ack_rate > 0 and signs.unacked > 0:
-        after = f"; each is acknowledged after {_span(signs.unacked / signs.ack_rate)}"
-    return f"{_waiting(signs.ready)} and {_holds(signs)}{after}: a larger prefetch would let them work on."
+    is_timed = signs.ack_rate > 0 and signs.unacked > 0
+    took = f" Each ack takes {formats.seconds(signs.unacked / signs.ack_rate)}." if is_timed else ""
+    return f"{_messages(signs.ready)} waiting.{took} A higher prefetch limit would increase throughput."
 
 
-def _behind(signs: QueueSigns, *, stream: bool) -> str:
-    if stream:
-        behind = "" if math.isnan(signs.stream_lag) else f"{_count(signs.stream_lag)} messages "
-        return f"The slowest reader is {behind}behind the end, and the distance grows."
-    grows = f", {_count(signs.growth)} more a minute" if signs.growth >= 1 else ", and more with each poll"
-    pace = ""
-    if not math.isnan(signs.publish_rate) and not math.isnan(signs.ack_rate):
-        leaves = max(signs.ack_rate, _automatic(signs))
-        pace = f": {_rate(signs.publish_rate)} enter and {_rate(leaves)} leave"
-    return f"{_waiting(signs.ready + signs.unacked, 'are there', 'is there')}{grows}{pace}."
+def _stream_behind(signs: QueueSigns) -> str:
+    if math.isnan(signs.stream_lag):
+        return "The slowest consumer is falling further behind."
+    return f"The slowest consumer is {_messages(signs.stream_lag)} behind, and the gap is growing."
 
 
-def _stream_holds(signs: QueueSigns) -> str:
-    if math.isnan(signs.ready):
-        return "Streams keep messages after they are read."
-    messages = "1 message" if signs.ready == 1 else f"{_count(signs.ready)} messages"
-    return f"It holds {messages}. Streams keep messages after they are read."
+def _stream(signs: QueueSigns) -> str:
+    size = "" if math.isnan(signs.ready) else f"The stream contains {_messages(signs.ready)}."
+    return _join(size, "Streams keep messages after they are consumed.")
 
 
-def _well(signs: QueueSigns, *, stream: bool) -> str:
-    if stream:
-        entered = "" if math.isnan(signs.publish_rate) else f"{_rate(signs.publish_rate)} are appended. "
-        return f"{entered}{_stream_holds(signs)}"
+def _consuming(signs: QueueSigns) -> str:
+    if signs.ready > 0:
+        return _backlog(signs, signs.ready)
+    if signs.unacked > 0 and _leaving(signs) == 0:
+        return f"No backlog. {_unacked(signs)}."
+    return f"No backlog{_rates(signs)}."
+
+
+def _backlog(signs: QueueSigns, messages: float) -> str:
+    trend = ""
+    if abs(signs.growth) >= 1:
+        trend = f", {'growing' if signs.growth > 0 else 'shrinking'} by {formats.count(abs(signs.growth))}/min"
+    return f"{_messages(messages)} waiting{trend}{_rates(signs)}."
+
+
+def _rates(signs: QueueSigns) -> str:
     if math.isnan(signs.publish_rate) or math.isnan(signs.ack_rate):
-        if signs.ready > 0 and signs.growth <= -1:
-            return f"{_waiting(signs.ready)}, {_count(-signs.growth)} fewer a minute."
-        return f"{_waiting(signs.ready)}. Rates unknown." if signs.ready > 0 else "Nothing waits."
-    leaves = max(signs.ack_rate, _automatic(signs))
-    moves = f"{_rate(signs.publish_rate)} enter and {_rate(leaves)} leave"
-    if leaves == 0 and signs.unacked > 0:
-        return f"{_sentence(_holds(signs))} and {'work' if signs.consumers != 1 else 'works'} on; nothing else waits."
-    if signs.ready > 0 and signs.growth <= -1:
-        return f"{moves}; {_waiting(signs.ready)}, {_count(-signs.growth)} fewer a minute."
-    return f"{moves}; {_waiting(signs.ready) if signs.ready > 0 else 'nothing waits'}."
+        return ""
+    return f" ({formats.per_second(signs.publish_rate)} in, {formats.per_second(_leaving(signs))} out)"
 
 
-def _automatic(signs: QueueSigns) -> float:
-    """Return what leaves at delivery: with automatic acknowledgement nobody acknowledges."""
-    again = 0.0 if math.isnan(signs.redeliver_rate) else signs.redeliver_rate
-    return 0.0 if signs.unacked > 0 or math.isnan(signs.deliver_rate) else signs.deliver_rate - again
+def _leaving(signs: QueueSigns) -> float:
+    """Return the rate at which messages leave the queue. With automatic acks, that is the delivery rate."""
+    redelivered = 0.0 if math.isnan(signs.redeliver_rate) else signs.redeliver_rate
+    automatic = 0.0 if signs.unacked > 0 or math.isnan(signs.deliver_rate) else signs.deliver_rate - redelivered
+    return max(signs.ack_rate, automatic)
 
 
-def _holds(signs: QueueSigns) -> str:
-    who = "1 consumer holds" if signs.consumers == 1 else f"{_count(signs.consumers)} consumers hold"
-    if math.isnan(signs.prefetch) or signs.prefetch < signs.unacked:
-        return f"{who} {_count(signs.unacked)}"
-    return f"{who} {_count(signs.unacked)} of {_count(signs.prefetch)}"
+def _unacked(signs: QueueSigns) -> str:
+    consumers = "Consumers" if math.isnan(signs.consumers) else number_of(signs.consumers, "consumer")
+    return f"{consumers} {'has' if signs.consumers == 1 else 'have'} {number_of(signs.unacked, 'unacked message')}"
 
 
-def _waiting(number: float, plural: str = "wait", single: str = "waits") -> str:
-    return f"1 message {single}" if number == 1 else f"{_count(number)} messages {plural}"
+def _messages(number: float) -> str:
+    return "Messages" if math.isnan(number) else number_of(number, "message")
 
 
-def _sentence(text: str) -> str:
-    return text[:1].upper() + text[1:]
-
-
-def _count(number: float) -> str:
-    return "an unknown number of" if math.isnan(number) else f"{round(number):,}"
-
-
-def _rate(number: float) -> str:
-    if math.isnan(number):
-        return "an unknown number"
-    return f"{number:,.0f}/s" if number == 0 or number >= 99.95 else f"{number:.1f}/s" if number >= 0.1 else "<0.1/s"
-
-
-def _span(seconds: float) -> str:
-    if seconds < 0.9995:
-        return f"{max(seconds * 1000, 1):.0f} ms"
-    if seconds < _MINUTE_S:
-        return f"{seconds:.1f} s"
-    return f"{seconds / _MINUTE_S:.0f} min" if seconds < _HOUR_S else f"{seconds / _HOUR_S:.0f} h"
+def _join(*sentences: str) -> str:
+    return " ".join(filter(None, sentences))

@@ -1,4 +1,4 @@
-"""In what state a queue is, from the broker's word and its figures: vectorised over all rows, and in words. Pure."""
+"""Derives the state of queues from their metrics and the state that RabbitMQ reports, for all rows at once."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import Uncounted
 from brokers.registry.details import DOWN, QueueDetail
+from dashboard.cell_markup import TONES
 from dashboard.queries.queues.arrays import Flags, Floats, Rows
 from dashboard.queries.queues.evidence import evidence
 
 
 class State(StrEnum):
-    """A queue's state as it stands in the address."""
+    """A queue's state, as used in URLs and the API."""
 
     DOWN = "down"
     MINORITY = "minority"
@@ -46,23 +47,28 @@ class Badge:
     says: str
     edge: str = ""
 
+    @property
+    def tone(self) -> str:
+        """The color of the icon."""
+        return TONES[self.icon]
+
 
 STATE_BADGES: dict[State, Badge] = {
     State.DOWN: Badge("critical", "Down", "RabbitMQ reports that the queue is not running.", "critical"),
-    State.MINORITY: Badge("critical", "No majority", "Most of its members are offline. No message moves.", "critical"),
-    State.LOSING: Badge("critical", "Losing messages", "The queue is full and loses messages.", "critical"),
-    State.STOPPED: Badge("stopped", "Stopped", "Messages are waiting and there is no consumer.", "warning"),
-    State.STALLED: Badge("stalled", "Stalled", "Consumers are subscribed, but acknowledge nothing.", "warning"),
-    State.STARVED: Badge("behind", "Starved by prefetch", "Consumers wait because their prefetch limit is used up."),
-    State.BEHIND: Badge("behind", "Falling behind", "Messages arrive faster than consumers process them.", "warning"),
-    State.PAUSED: Badge("notice", "Paused", "The queue is paused. It delivers nothing until somebody resumes it."),
-    State.FLOW: Badge("notice", "Flow control", "RabbitMQ slows down the publishers."),
-    State.HOLDING: Badge("dead", "Has dead letters", "A dead-letter queue with messages in it."),
-    State.STALE: Badge("stale", "Stale", "The broker gives no new figures. These are its last."),
-    State.UNKNOWN: Badge("unknown", "Unknown", "The broker does not report enough of this queue."),
-    State.NEW: Badge("unknown", "Not enough data", "No figure shows whether the consumers keep up."),
-    State.WAITING: Badge("queued", "Waiting", "Messages wait here until their time comes."),
-    State.OK: Badge("ok", "Keeping up", "Consumers keep up with the incoming messages."),
+    State.MINORITY: Badge("critical", "No majority", "Most of the queue’s replicas are offline.", "critical"),
+    State.LOSING: Badge("critical", "Losing messages", "The queue is full and is losing messages.", "critical"),
+    State.STOPPED: Badge("stopped", "No consumers", "Messages are waiting, but the queue has no consumers.", "warning"),
+    State.STALLED: Badge("stalled", "Stalled", "The queue has consumers, but they are not acking.", "warning"),
+    State.STARVED: Badge("behind", "Limited by prefetch", "Consumers are slowed down by their prefetch limit."),
+    State.BEHIND: Badge("behind", "Falling behind", "Messages are arriving faster than they are consumed.", "warning"),
+    State.PAUSED: Badge("notice", "Paused", "The queue won’t deliver messages until it is resumed."),
+    State.FLOW: Badge("notice", "Flow control", "RabbitMQ is throttling publishers."),
+    State.HOLDING: Badge("dead", "Has dead letters", "This dead-letter queue contains messages."),
+    State.STALE: Badge("stale", "Stale", "The broker isn’t sending new data. These are the last known values."),
+    State.UNKNOWN: Badge("unknown", "Unknown", "The broker doesn’t report enough metrics for this queue."),
+    State.NEW: Badge("unknown", "Waiting for data", "Consumer rates aren’t available yet."),
+    State.WAITING: Badge("queued", "Delayed", "Messages are held here until their delay expires."),
+    State.OK: Badge("ok", "Keeping up", "Consumers are keeping up with incoming messages."),
     State.IDLE: Badge("idle", "Idle", "The queue is empty and has no traffic."),
 }
 # Those that say how the consumers keep up: with their evidence.
@@ -229,10 +235,10 @@ def queue_state_of(detail: QueueDetail, figures: Mapping[str, float], *, losing:
 def seen_from(named: float, signs: QueueSigns, detail: QueueDetail, full: str) -> str:
     """Say what a ConsumerState was seen from, and what becomes of messages where the queue is `full`."""
     if full and named == ConsumerState.STOPPED:
-        # What is dropped leaves, too.
-        return f"{full} No consumer is subscribed."
+        # A full queue is not growing, whatever its publish rate.
+        return f"{full} No consumers."
     if np.isnan(named) and detail.type is None and signs.consumers == 0 and signs.ready > 0:
-        return "Nobody is subscribed. Its definition is unknown, and so is whether it needs a consumer."
+        return "No consumers. The queue’s settings are unknown, so Warren can’t determine whether it needs any."
     return f"{evidence(named, signs, stream=detail.type == 'stream')} {full}".strip()
 
 

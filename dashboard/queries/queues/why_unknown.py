@@ -10,16 +10,16 @@ from brokers.measures.registry import measure
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.metrics import Kind
 
-_QOS_0 = "RabbitMQ tells no figures of this queue: it passes MQTT messages of QoS 0 on and stores none."
-_DOWN = "The queue is down, and RabbitMQ tells no figures of it."
-_NO_FIGURES = "RabbitMQ lists this queue, but no node tells its figures."
+_QOS_0 = "RabbitMQ has no metrics for MQTT QoS 0 queues, which don’t store messages."
+_DOWN = "The queue is down, so RabbitMQ reports no metrics for it."
+_NO_FIGURES = "RabbitMQ lists this queue, but no node reports its metrics."
 _PACES = frozenset({"growth", "drain_time", "drain_time_recent"})
-_NO_BACKLOG = "A stream has no backlog: reading removes nothing."
-_NO_CAPACITY = "Quorum queues don’t measure this since RabbitMQ 4.3."
-_BELOW_ZERO = "The number of messages that RabbitMQ reports for this queue is incomplete or below zero."
+_NO_BACKLOG = "Streams have no backlog, because consuming doesn’t remove messages."
+_NO_CAPACITY = "Quorum queues don’t report this metric since RabbitMQ 4.3."
+_BELOW_ZERO = "RabbitMQ reported an incomplete or negative message count for this queue."
 _OF_DEPTH = frozenset({"ready", "unacked", "total", "growth", "drain_time", "drain_time_recent", "time_lag"})
-_NOT_COUNTED = "RabbitMQ does not count AMQP 1.0 and MQTT traffic by queue."
-_NOT_COUNTED_OF_STREAM = "RabbitMQ does not count by stream what its consumers read."
+_NOT_COUNTED = "RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
+_NOT_COUNTED_OF_STREAM = "RabbitMQ doesn’t count deliveries per stream."
 # What is known from all counters together, or from none.
 _FROM_ALL = frozenset({"time_lag", "lag_source", "consumer_state"})
 

@@ -1,0 +1,38 @@
+"""Finds the dead-letter queues of a queue."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import msgspec
+import numpy as np
+
+from brokers.rabbitmq.policy import in_effect
+from brokers.series.metrics import Kind
+from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.queries.queues.arrays import detail_of, traits_of
+
+
+@dataclass(frozen=True, slots=True)
+class DeadLetterQueue:
+    """A queue that receives another queue's dead letters."""
+
+    name: str
+    slot: int
+
+
+def dead_letter_queues(queue: VisibleQueue) -> tuple[DeadLetterQueue, ...]:
+    """Return the queues that the last poll found this queue's dead letters to be routed to."""
+    snapshot, detail = queue.facts.snapshot, queue.detail
+    exchange = in_effect("dead-letter-exchange", detail.arguments, detail.effective_policy, detail.type)
+    if snapshot is None or exchange is None:
+        return ()
+    table = snapshot.table(Kind.QUEUE)
+    # Searching the stored JSON first saves decoding thousands of definitions.
+    quoted = msgspec.json.encode(queue.name)
+    candidates = (table.objects[row] for row in np.flatnonzero(traits_of(queue.facts.id, table).dead).tolist())
+    return tuple(
+        DeadLetterQueue(other.name, other.slot)
+        for other in candidates
+        if other.vhost == queue.vhost and quoted in other.detail and queue.name in detail_of(other.detail).dead_letters_of
+    )

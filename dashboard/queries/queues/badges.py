@@ -1,0 +1,141 @@
+"""The badges that pages show for a queue: its state, refined by its backlog, open problems and firing alerts.
+
+The API reports only the state. A badge may be more specific, and is never green while something is wrong.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+import numpy as np
+
+from brokers.alerts.models import Alert, AlertPhase
+from brokers.health.analysis import analyse
+from brokers.health.filling import CRITICAL_S
+from brokers.series.metrics import Kind
+from dashboard.queries.queues.arrays import BrokerPart, Floats, Rows
+from dashboard.queries.queues.states import STATE_BADGES, Badge, State, rank_of, ranks, state_at
+from dashboard.queries.wording import number_of
+
+# Consumers that are this far behind are not keeping up, even if the backlog is no longer growing.
+_BEHIND_S = 30
+_WEIGHTS = {"critical": 3, "warning": 2, "notice": 1}
+_HEALTHY = frozenset({State.OK, State.IDLE, State.NEW})
+_CATCHING_UP = Badge("catching", "Catching up", "The backlog is shrinking.")
+_LAGGING = Badge("behind", "Lagging", "Consumers are behind, and the backlog is not shrinking.")
+_ALERTS = {
+    1: Badge("notice", "Alert firing", "An alert is firing for this queue."),
+    2: Badge("warning", "Alert firing", "A warning alert is firing for this queue.", "warning"),
+    3: Badge("critical", "Alert firing", "A critical alert is firing for this queue.", "critical"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Concerns:
+    """What the state doesn't cover. `alert` is the weight of the worst firing alert, 0 if there is none."""
+
+    is_behind: bool = False
+    growth: float = math.nan
+    full_in_s: float = math.nan
+    stuck: int = 0
+    alert: int = 0
+
+
+def weight_of(severity: str) -> int:
+    """Return a number that sorts severities: higher is worse."""
+    return _WEIGHTS.get(severity, 0)
+
+
+def is_behind(ready: Floats, lag_s: Floats) -> Floats:
+    """Return 1 for each queue with a backlog that is old enough to matter, and 0 for the others."""
+    return ((ready > 0) & (lag_s >= _BEHIND_S)).astype(np.float64)
+
+
+def badges_of(state: State, concerns: Concerns) -> tuple[Badge, ...]:
+    """Return a queue's badges, worst first."""
+    if state is State.STALE:
+        return (STATE_BADGES[state],)
+    extra = []
+    if not math.isnan(concerns.full_in_s):
+        tone = "critical" if concerns.full_in_s <= CRITICAL_S else "warning"
+        minutes = max(1, round(concerns.full_in_s / 60))
+        extra.append(Badge(tone, f"Full in {minutes} min", "The queue is about to reach its length limit.", tone))
+    if concerns.stuck:
+        word = f"{number_of(concerns.stuck, 'consumer')} stuck"
+        extra.append(Badge("warning", word, "A consumer has reached its prefetch limit and is not acking.", "warning"))
+    own = [STATE_BADGES[state]]
+    if state is State.OK and concerns.is_behind:
+        own = [_CATCHING_UP if concerns.growth <= -1 else _LAGGING]
+    elif state in _HEALTHY and (extra or concerns.alert):
+        own = []
+    alerts = [_ALERTS[concerns.alert]] if concerns.alert else []
+    # Among equals, the more specific badge comes first.
+    ordered = [*own, *extra, *alerts] if state in {State.DOWN, State.MINORITY} else [*extra, *own, *alerts]
+    return tuple(sorted(ordered, key=lambda badge: -weight_of(badge.edge or badge.tone)))
+
+
+def row_badges(rows: Rows, row: int) -> tuple[Badge, ...]:
+    """Return the badges of one queue in a list."""
+    concerns = Concerns(
+        is_behind=bool(_behind(rows)[row]),
+        growth=float(rows.figure("growth")[row]),
+        full_in_s=float(_by_slot(rows, "filling")[row]),
+        stuck=int(np.nan_to_num(_by_slot(rows, "stuck")[row])),
+        alert=int(np.nan_to_num(_by_slot(rows, "alerts")[row])),
+    )
+    return badges_of(state_at(int(ranks(rows)[row])), concerns)
+
+
+def urgency(rows: Rows) -> Floats:
+    """Return a number for each queue that sorts by its worst badge, and then by its state."""
+    rank = ranks(rows)
+    by_rank = np.zeros(len(State) + 1)
+    for number in range(1, len(by_rank)):
+        badge = STATE_BADGES[state_at(number)]
+        by_rank[number] = weight_of(badge.edge or badge.tone)
+    full_in_s = _by_slot(rows, "filling")
+    concern = np.fmax.reduce(
+        [
+            np.where(full_in_s <= CRITICAL_S, weight_of("critical"), (full_in_s > 0) * weight_of("warning")),
+            (_by_slot(rows, "stuck") > 0) * weight_of("warning"),
+            _by_slot(rows, "alerts"),
+            _behind(rows) * (rank == rank_of(State.OK)),
+        ]
+    )
+    weight: Floats = np.maximum(by_rank[rank.astype(np.intp)], concern * rows.flag("fresh"))
+    return weight * len(by_rank) + rank
+
+
+def _behind(rows: Rows) -> Floats:
+    return rows.kept("is_behind", lambda _: is_behind(rows.figure("ready"), rows.figure("time_lag")))
+
+
+def _by_slot(rows: Rows, name: str) -> Floats:
+    """Return `filling`, `stuck` or `alerts` as a column, with NaN for the queues that are not affected."""
+
+    def build(_: Rows) -> Floats:
+        columns = [_spread(part, name)[part.visible] for part in rows.parts]
+        return np.concatenate(columns) if columns else np.empty(0)
+
+    return rows.kept(name, build)
+
+
+def _spread(part: BrokerPart, name: str) -> Floats:
+    column = np.full(len(part.table.slots), np.nan)
+    if part.snapshot is not None and part.fresh:
+        values = _firing(part.broker_id) if name == "alerts" else getattr(analyse(part.snapshot), name)
+        for slot, value in values.items():
+            if (row := part.table.row(slot)) is not None:
+                column[row] = value
+    return column
+
+
+def _firing(broker_id: int) -> dict[int, int]:
+    """Return the weight of the worst firing alert by queue slot."""
+    phases = (AlertPhase.FIRING, AlertPhase.RECOVERING)
+    alerts = Alert.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, state__in=phases)
+    worst: dict[int, int] = {}
+    for slot, severity in alerts.values_list("slot", "severity"):
+        worst[slot] = max(worst.get(slot, 1), weight_of(severity))
+    return worst
