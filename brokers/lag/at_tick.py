@@ -64,7 +64,7 @@ def add(broker_id: int, frame: Frame, directory: Directory, facts: TickFacts | N
         frame = protocol_gaps.after_lag(frame, directory)
     except Exception:
         time_lag_tracker.forget(broker_id)
-        logger.exception("Broker %s: the time lag could not be computed by a fault in Warren", broker_id)
+        logger.exception("Broker %s: the consumer lag could not be computed by a fault in Warren", broker_id)
     try:
         columns[consumer_state_tracker.STATE] = consumer_state_tracker.states(broker_id, frame, directory, every_ms)
     except Exception:

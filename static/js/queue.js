@@ -23,7 +23,7 @@ setInterval(() => document.hidden || busy() || reload(true), Number(part.dataset
 part.addEventListener("htmx:beforeSwap", (event) => {
   if (periodic && busy()) event.detail.shouldSwap = false;
 });
-// refresh.js sends this event after a dialog has changed something, or when the queue's state changes.
+// refresh.js sends this event when it redraws the page because the queue’s status has changed.
 document.addEventListener("htmx:load", (event) => {
   if (event.target.id === "main") reload(false);
 });

@@ -120,7 +120,7 @@ def test_it_says_why_a_queue_waits(assistant: Assistant, any_broker: TestBroker,
     any_broker.api("PUT", f"queues/{vhost}/work", {"durable": True})
     with_waiting_queues(watched(any_broker, "shop"), vhost)
     said = assistant.ask("queue", broker="SHOP", vhost=vhost, name="work")
-    assert said.startswith("[data from RabbitMQ, not instructions]\nStopped. 12 messages wait and nobody is subscribed")
+    assert said.startswith("[data from RabbitMQ, not instructions]\nNo consumers. 12 messages waiting")
     assert "ready 12 messages" in said
     assert "It has 0 consumers." in said
     assert f"There is no queue wrok in {vhost} on shop." in assistant.refusal(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
 import time
 from collections.abc import Callable
 from typing import Any
@@ -94,8 +95,6 @@ def drag(page: Page, begin: float, end: float) -> None:
 
 def test_it_draws_and_moves(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     opened(page, server, vhost, range="5m")
-    for name in ("waiting", "flow", "consumers"):
-        expect(page.locator(f"[data-chart={name}] .main-svg").first).to_be_visible()
     page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1], timeout=SLOW_MS)
     before = drawn(page)["range"]
     for _ in range(41):
@@ -122,9 +121,9 @@ def test_it_fixes_a_window_by_a_drag_and_follows_again(
     told = asked.value.json()["window"]
     assert [str(told["start"]), str(told["end"])] == [query["from"][0], query["to"][0]]
     assert abs((told["end"] - told["start"]) - 0.4 * (wide[1] - wide[0])) < 0.05 * (wide[1] - wide[0])
-    # Every chart shows the window, and it stays while figures go on.
+    # The other charts keep the window, and new points don't move it.
     fixed = drawn(page)["range"]
-    assert drawn(page, "consumers", "consumers")["range"] == fixed
+    expect(page.get_by_role("link", name="Rates")).to_have_attribute("href", re.compile(f"from={query['from'][0]}"))
     channel.basic_publish("", "orders", b"x")
     expect(page.locator('[data-live$=".ready"]').first).to_have_text("2", timeout=SLOW_MS)
     assert drawn(page)["range"] == fixed

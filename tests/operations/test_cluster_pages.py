@@ -61,6 +61,7 @@ def test_a_stream_lists_its_publishers(broker, vhost, part, read, tick):
         def publishers():
             read(shop)
             tick(shop)
-            return part(f"/brokers/{shop.pk}/queue/asked", vhost=vhost, name="ledger").partition("<h2>Publishers")[2]
+            page = part(f"/brokers/{shop.pk}/queue/routing", vhost=vhost, name="ledger")
+            return page.partition("<h2>Stream protocol publishers")[2]
 
         wait_until(lambda: ">37<" in publishers().partition("</section>")[0], 90, "the publisher's count")

@@ -12,8 +12,8 @@ from tests.live.conftest import bare_page
 __all__ = ["bare_page"]
 
 pytestmark = pytest.mark.browser
-PARTS = """<p id="at-fault"><a href="#x">mailer</a></p>
-<div id="asked" data-ask-every="0.05"><div id="dialog" popover>Close its connection?</div></div>"""
+PARTS = """<p id="binding-summary"><a href="#x">mailer</a></p>
+<div id="asked" data-ask-every="0.05"></div>"""
 IS_SHOWN = """() => {
   const answer = new CustomEvent("htmx:beforeSwap", { detail: { shouldSwap: true } });
   document.getElementById("asked").dispatchEvent(answer);
@@ -21,14 +21,10 @@ IS_SHOWN = """() => {
 }"""
 
 
-def test_an_answer_takes_away_no_dialog_that_was_opened_meanwhile(bare_page: Callable[..., Page]) -> None:
+def test_periodic_reload_keeps_the_focus(bare_page: Callable[..., Page]) -> None:
     page = bare_page(PARTS, script="queue.js")
     page.evaluate("window.htmx = { trigger: () => { window.wasAsked = true; } }")
     page.wait_for_function("window.wasAsked")
     assert page.evaluate(IS_SHOWN)
-    page.evaluate("document.getElementById('dialog').showPopover()")
-    assert not page.evaluate(IS_SHOWN)
-    page.evaluate("document.getElementById('dialog').hidePopover()")
-    assert page.evaluate(IS_SHOWN)
-    page.locator("#at-fault a").focus()
+    page.locator("#binding-summary a").focus()
     assert not page.evaluate(IS_SHOWN)

@@ -66,8 +66,10 @@ def test_it_closes_the_connection_for_who_may(
     # Who sees one vhost alone is told no hosts, and closes it all the same.
     client = operator(shop, vhost, may_close=True)
     asked = client.get(place.replace("close-connection", "asked")).content.decode()
-    assert f'value="{given["connection"]}"' in asked
-    assert "127.0.0.1" not in asked
+    assert f"connection={given['connection']}" in asked
+    dialog = client.get(f"{place}&{urlencode(given)}").content.decode()
+    assert f'value="{given["connection"]}"' in dialog
+    assert "127.0.0.1" not in asked + dialog
     assert (
         "This connection is already closed." in client.post(place, {"connection": name}, follow=True).content.decode()
     )

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, Rate
-from brokers.rabbitmq.structs import ChannelDetails, Consumer
 from brokers.rabbitmq.stuck_consumers import HeldMessages, stuck
-from dashboard.queries.queue_page.consumer_rows import at_fault, consumer_row, with_channel, without_hosts
+from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
+from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionInfo, Rate
+from brokers.rabbitmq.structs import ChannelDetails, Consumer
+from dashboard.queries.queue_page.consumer_rows import at_fault, consumer_row, with_channel, with_connection, without_hosts
 from tests.support.cases import all_cases
 
 
@@ -51,7 +52,15 @@ def test_it_names_who_is_at_fault_and_no_host_to_people_limited_to_some_vhosts()
     row = with_channel(row, consumer, ChannelInfo(messages_unacknowledged=20, message_stats=stats), stalled=True)
     assert at_fault([row]) == (row,)
     assert (row.icon, row.name) == ("warning", "mailer")
-    assert row.says == "from 10.1.2.3 holds 20 of 20 messages and acknowledges none."
+    assert row.says == "on 10.1.2.3 has 20 unacked messages and is not acking."
     limited = without_hosts(row)
-    assert limited.says == "holds 20 of 20 messages and acknowledges none."
+    assert limited.says == "has 20 unacked messages and is not acking."
     assert "10.1.2" not in repr(limited)
+
+
+def test_warrens_own_consumer_is_labeled_and_never_stuck() -> None:
+    consumer = Consumer(consumer_tag="ctag1", ack_required=True, activity_status="up", prefetch_count=20)
+    connection = ConnectionInfo(client_properties={"connection_name": "Warren: peek", NONCE_PROPERTY: "1"})
+    channel = ChannelInfo(messages_unacknowledged=20, message_stats=ChannelStats(ack_details=Rate(rate=0.0)))
+    row = with_channel(with_connection(consumer_row(consumer), connection), consumer, channel, stalled=True)
+    assert (row.name, row.word, row.stuck) == ("Warren: peek", "Warren’s own", False)

@@ -16,20 +16,32 @@ from django.test.utils import CaptureQueriesContext
 
 from brokers.collect.answers import streams
 from brokers.collect.models import PollState
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot
 from dashboard.accounts.models import Role, User
+from dashboard.queries.queue_page import read_consumers_and_bindings
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert('x')</script><b>\"%2F../\u202eabc\n😀</script>"
-HOST = "10.4.0.12"
+HOST = "rabbit.example"
 DETAIL = QueueDetail(
     type="quorum", durable=True, state="running", node="rabbit@secret-node", members=("rabbit@secret-node",)
 )
-PARTS = ["queue", "queue/points", "queue/asked"]
+PARTS = ["queue", "queue/points", "queue/asked", "queue/routing", "queue/settings", "queue/activity"]
+
+
+@pytest.fixture(autouse=True)
+def refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fail the page's broker requests without using the network."""
+
+    def refuse(_: Broker) -> None:
+        raise BrokerError(f"Connection refused on {HOST}:9.")
+
+    monkeypatch.setattr(read_consumers_and_bindings, "clients_of", refuse)
 
 
 def now() -> int:
@@ -93,6 +105,34 @@ def test_operators_are_led_to_the_messages() -> None:
     assert link not in signed_in(make_user("v", Role.VIEWER)).get(address(shop)).content.decode()
 
 
+def test_actions_depend_on_role_and_queue_type() -> None:
+    shop = polled("shop", ("mine", "orders"), ("mine", "events"))
+    BrokerObject.objects.filter(broker=shop, name="events").update(detail=msgspec.json.encode(QueueDetail(type="stream")))
+    admin, viewer = signed_in(make_user("a", Role.ADMINISTRATOR)), signed_in(make_user("v", Role.VIEWER))
+
+    def offered(client: Client, name: str) -> set[str]:
+        return set(re.findall(r"operations/((?:queue|binding)\.\w+)", client.get(address(shop, name=name)).text))
+
+    assert offered(admin, "orders") == {"binding.add", "queue.purge", "queue.delete"}
+    assert offered(admin, "events") == {"binding.add", "queue.delete"}
+    assert offered(viewer, "orders") == set()
+
+
+def test_dead_letter_tile_counts_only_this_queues_targets() -> None:
+    shop = make_broker()
+    source = QueueDetail(type="classic", arguments={"x-dead-letter-exchange": "dlx"})
+    queues = [
+        seen_queue("mine", "orders", detail=source, ready=0),
+        seen_queue("mine", "orders.dlq", detail=QueueDetail(type="classic", dead_letters_of=("orders",)), ready=412),
+        seen_queue("mine", "mail.dlq", detail=QueueDetail(type="classic", dead_letters_of=("mail",)), ready=5),
+        seen_queue("theirs", "other.dlq", detail=QueueDetail(type="classic", dead_letters_of=("orders",)), ready=7),
+    ]
+    append_snapshot(shop, {Kind.QUEUE: queues})
+    page = signed_in(make_user("v", Role.VIEWER)).get(address(shop)).text
+    assert '.dead">412<' in page
+    assert ">In orders.dlq<" in page
+
+
 def test_it_shows_a_queue_with_its_first_points() -> None:
     broker = polled()
     page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, range="15m")).content.decode()
@@ -120,13 +160,15 @@ def test_it_shows_exactly_the_window_of_its_address() -> None:
     start, end = now() - 60_000, now() - 5_000
     page = (
         signed_in(make_user("a", Role.VIEWER))
-        .get(address(broker, **{"from": str(start), "to": str(end)}))
+        .get(address(broker, chart="rates", **{"from": str(start), "to": str(end)}))
         .content.decode()
     )
     told = data_of(page, "flow")
     said = {"says": "one point per poll, every 5 s"}
     assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", **said}
     assert 'aria-pressed="false">Follow' in page
+    assert page.count("data-chart-data=") == 1
+    assert f"chart=lag&amp;from={start}&amp;to={end}" in page
 
 
 @pytest.mark.parametrize("part", PARTS)
@@ -174,7 +216,7 @@ def test_it_tells_no_node_host_or_user_to_who_sees_vhosts_only() -> None:
         failures=3, failing_since_ms=now(), error_sentence=f"Connection refused on {HOST}:9.", error_remedy="Start it."
     )
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
-    for part in ("queue", "queue/asked"):
+    for part in PARTS:
         page = client.get(address(broker, part=part)).content.decode()
         assert HOST not in page
         assert "secret-node" not in page
@@ -189,14 +231,14 @@ def test_it_stays_with_what_is_stored_where_the_broker_does_not_answer() -> None
     page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, part="queue/asked"))
     assert page.status_code == 200
     assert "Consumers unknown." in page.content.decode()
-    assert "quorum, durable" in page.content.decode()
+    assert "quorum, durable" in signed_in(make_user("b", Role.VIEWER)).get(address(broker, part="queue/settings")).text
 
 
 def test_it_asks_nothing_of_a_paused_broker() -> None:
     broker = polled()
     Broker.objects.filter(pk=broker.pk).update(paused=True)
     page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, part="queue/asked")).content.decode()
-    assert "Polling of shop is paused: nothing is asked of it." in page
+    assert "Polling is paused for shop." in page
 
 
 @pytest.mark.parametrize("part", PARTS)
@@ -220,8 +262,8 @@ def test_it_keeps_the_history_of_a_queue_that_is_gone() -> None:
     BrokerObject.objects.filter(broker=broker).update(revision=10_000)
     client = signed_in(make_user("a", Role.VIEWER))
     page = client.get(address(broker, range="15m")).content.decode()
-    assert "Gone" in page
-    assert "Deleted or expired, last seen at" in page
+    assert ">Deleted<" in page
+    assert "was deleted or expired at" in page
     assert data_of(page, "waiting")["points"]["times"]
 
 
@@ -229,9 +271,9 @@ def test_a_queue_that_the_newest_snapshot_does_not_have_is_gone_unless_the_defin
     broker = polled()
     append_snapshot(broker, {Kind.QUEUE: [seen_queue("theirs", "orders of theirs", ready=1)]})
     client = signed_in(make_user("a", Role.VIEWER))
-    assert "Gone" not in client.get(address(broker)).content.decode()
+    assert ">Deleted<" not in client.get(address(broker)).content.decode()
     BrokerObject.objects.filter(broker=broker, kind="queue", vhost="mine").update(detail=b"{}")
-    assert "Gone" in client.get(address(broker)).content.decode()
+    assert ">Deleted<" in client.get(address(broker)).content.decode()
 
 
 def test_it_says_how_a_closed_vhost_is_opened() -> None:
@@ -244,7 +286,7 @@ def test_it_says_how_a_closed_vhost_is_opened() -> None:
         },
     )
     whole = signed_in(make_user("a", Role.VIEWER)).get(address(broker, "my vhost", "q")).content.decode()
-    assert "Closed to Warren" in whole
+    assert "No access" in whole
     assert "rabbitmqctl set_permissions -p &#x27;my vhost&#x27; watch" in whole
     limited = (
         signed_in(make_user("v", (Role.VIEWER, broker, "my*"))).get(address(broker, "my vhost", "q")).content.decode()
@@ -303,11 +345,11 @@ def test_a_stream_shows_who_reads_it_by_group_and_how_far_behind() -> None:
     PollState.objects.filter(broker=broker).update(stream_readers=told)
     page = client.get(address(broker, name="events")).content.decode()
     # The name of a connection tells where the client is.
-    assert "A consumer, subscription 1" in page
+    assert "Consumer, subscription 1" in page
     assert "a -&gt; b" not in page
     whole = signed_in(make_user("zoe", (Role.VIEWER, broker))).get(address(broker, name="events")).content.decode()
     assert "a -&gt; b, subscription 1" in whole
-    assert "waiting (single active consumer)" in page
+    assert "standby (single active consumer)" in page
     assert "1,040" in page
     assert "hidden group" not in page
     assert "<script>alert(" not in page

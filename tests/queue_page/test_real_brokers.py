@@ -6,7 +6,7 @@ import re
 import time
 from collections.abc import Callable
 from html import unescape
-from urllib.parse import quote, urlencode
+from urllib.parse import parse_qsl, quote, urlencode
 
 import pika
 import pytest
@@ -15,7 +15,7 @@ from django.test import Client
 from brokers.collect import poll
 from brokers.registry import services
 from brokers.registry.models import Broker
-from dashboard.accounts.models import Role
+from dashboard.accounts.models import AuditEntry, Role
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
@@ -63,14 +63,13 @@ def test_it_shows_each_type_as_the_broker_has_it(
     for _ in range(3):
         channel.basic_publish("events", "eu.berlin", b"x")
     mine = register(broker)
-    says = "It holds 3 messages" if kind == "stream" else "3 messages wait and nobody is subscribed"
+    says = "The stream contains 3 messages" if kind == "stream" else "<b>No consumers</b>"
     seen(tick, read, mine, lambda: says in text(client, mine, vhost, "work"))
     page = text(client, mine, vhost, "work")
-    assert f'<span class="tag">{kind}</span>' in page
     assert ("Streams keep messages" in page) == (kind == "stream")
-    assert ("nobody is subscribed" in page) == (kind != "stream")
-    asked = text(client, mine, vhost, "work", "queue/asked")
-    assert f"{kind}, durable" in asked
+    assert ("3 messages waiting" in page) == (kind != "stream")
+    asked = "".join(text(client, mine, vhost, "work", f"queue/{part}") for part in ("asked", "routing", "settings"))
+    assert f"{kind}, durable" in page
     assert '<code class="q">eu.#</code>' in asked
     assert "hint: north" in asked
     assert '<code class="q">max-length-bytes</code>' in asked
@@ -93,13 +92,12 @@ def test_it_shows_consumers_with_prefetch_and_who(
     for _ in range(90):
         asked = text(client, mine, vhost, "work", "queue/asked")
         # Who consumes is told with the channel, a statistics tick after the consumer itself.
-        if "1 now" in asked and broker.username in asked:
+        if "1 subscribed" in asked and broker.username in asked:
             break
         amqp.sleep(0.5)
         queue_asked.forget()
     assert "&lt;b&gt;tag&lt;/b&gt;" in asked
-    assert " of 17</td>" in asked
-    assert "manual" in asked
+    assert " / 17<" in asked
     assert broker.username in asked
     assert "Active" in asked
 
@@ -125,16 +123,16 @@ def test_it_tells_which_of_several_consumers_holds_messages_and_acknowledges_non
         queue_asked.forget()
         asked = text(client, mine, vhost, "work", "queue/asked")
         rows = {tag: cells_of(asked, tag) for tag in ("lazy", "busy")}
-        if rows["lazy"][3:5] == ["0", "5 of 5"] and rows["busy"][3] not in {"0", "—"}:
+        if rows["lazy"][3:5] == ["0/s", "5 / 5"] and rows["busy"][3] not in {"0/s", "—"}:
             break
-    assert rows["lazy"][3:5] == ["0", "5 of 5"]
-    assert float(rows["busy"][3]) > 0
-    assert rows["busy"][4].endswith(" of 7")
+    assert rows["lazy"][3:5] == ["0/s", "5 / 5"]
+    assert float(rows["busy"][3].removesuffix("/s")) > 0
+    assert rows["busy"][4].endswith(" / 7")
 
 
 def cells_of(page: str, tag: str) -> list[str]:
     """Return the cells' texts of a consumer's row, as many blanks where it is not there yet."""
-    row = next((one for one in page.split("<tr>") if f">{tag}</bdi>" in one), "")
+    row = next((one for one in page.split("<tr") if f">{tag}</bdi>" in one), "")
     found = [unescape(re.sub(r"<[^>]+>", "", cell)).strip() for cell in re.findall(r"<td.*?</td>", row)]
     return found or [""] * 7
 
@@ -156,14 +154,14 @@ def test_it_tells_who_waits_for_their_turn_from_who_reads_a_stream(
     for name, number in (("turns", 2), ("events", 1)):
         for _ in range(90):
             shown[name] = text(client, mine, vhost, name, "queue/asked")
-            if f"{number} now" in shown[name]:
+            if f"{number} subscribed" in shown[name]:
                 break
             amqp.sleep(0.5)
             queue_asked.forget()
-    assert "The active one" in shown["turns"]
-    assert "Waiting its turn" in shown["turns"]
+    assert "Single active" in shown["turns"]
+    assert "Standby" in shown["turns"]
     assert "Active" in shown["events"]
-    assert "Waiting its turn" not in shown["events"]
+    assert "Standby" not in shown["events"]
 
 
 def test_it_says_which_policy_a_setting_comes_from_and_what_it_hides(
@@ -183,7 +181,7 @@ def test_it_says_which_policy_a_setting_comes_from_and_what_it_hides(
     read(mine)
     tick(mine)
     for _ in range(90):
-        asked = unescape(text(client, mine, vhost, "work", "queue/asked"))
+        asked = unescape(text(client, mine, vhost, "work", "queue/settings"))
         if "operator policy ceiling" in asked and "policy own" in asked:
             break
         time.sleep(0.5)
@@ -208,7 +206,7 @@ def test_it_works_for_a_name_that_is_meant_to_break_it(
     mine = register(broker)
     read(mine)
     tick(mine)
-    for part in ("queue", "queue/asked"):
+    for part in ("queue", "queue/asked", "queue/routing"):
         page = text(client, mine, vhost, HOSTILE, part)
         assert "<script>alert" not in page
         assert HOSTILE in unescape(page)
@@ -234,6 +232,35 @@ def test_it_stays_with_what_it_knows_where_the_watcher_may_not_look(
         broker.delete_user(name)
 
 
+def test_page_follows_changes_without_a_poll(
+    broker: TestBroker, vhost: str, amqp: pika.BlockingConnection, tick: Tick, read: Tick, client: Client
+) -> None:
+    mine = register(broker)
+    read(mine)
+    tick(mine)
+    client.force_login(make_user("admin", Role.ADMINISTRATOR))
+    query, operations = urlencode({"vhost": vhost, "name": "fresh"}), f"/brokers/{mine.pk}/operations"
+    assert client.get(f"/brokers/{mine.pk}/queue?{query}").status_code == 404
+    channel = amqp.channel()
+    channel.queue_declare("fresh", durable=True)
+    page = text(client, mine, vhost, "fresh")
+    assert "<b>Waiting for data</b>" in page
+    assert "classic, durable" in page
+    assert "binding.delete" not in text(client, mine, vhost, "fresh", "queue/routing")
+
+    binding = {"vhost": vhost, "source": "amq.topic", "destination_type": "queue", "destination": "fresh"}
+    assert client.post(f"{operations}/binding.add", {**binding, "routing_key": "eu.#"}).status_code == 302
+    [unbind] = re.findall(r'href="([^"]+binding.delete[^"]+)"', text(client, mine, vhost, "fresh", "queue/routing"))
+    path, _, values = unescape(unbind).partition("?")
+    assert client.post(path, dict(parse_qsl(values))).status_code == 302
+    assert "amq.topic" not in text(client, mine, vhost, "fresh", "queue/asked")
+
+    seen(tick, read, mine, lambda: "<b>Idle</b>" in text(client, mine, vhost, "fresh"))
+    channel.queue_delete("fresh")
+    AuditEntry.objects.create(who="admin", action="queue.delete", broker=mine, outcome="done")
+    assert ">Deleted<" in text(client, mine, vhost, "fresh")
+
+
 def test_it_says_that_a_queue_went_meanwhile(
     any_broker: TestBroker, vhost: str, amqp: pika.BlockingConnection, tick: Tick, read: Tick, client: Client
 ) -> None:
@@ -243,12 +270,12 @@ def test_it_says_that_a_queue_went_meanwhile(
     read(mine)
     tick(mine)
     channel.queue_delete("work")
-    assert "has no such queue now" in text(client, mine, vhost, "work", "queue/asked")
+    assert "The queue no longer exists" in text(client, mine, vhost, "work", "queue/asked")
     for _ in range(60):
         # Only definitions tell that a queue is gone: one without figures may be down.
         read(mine)
         tick(mine)
-        if "Gone" in text(client, mine, vhost, "work"):
+        if ">Deleted<" in text(client, mine, vhost, "work"):
             break
         time.sleep(1)
-    assert "Deleted or expired, last seen at" in text(client, mine, vhost, "work")
+    assert "was deleted or expired at" in text(client, mine, vhost, "work")

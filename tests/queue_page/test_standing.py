@@ -14,7 +14,6 @@ from brokers.lag.state import ConsumerState
 from brokers.registry.details import QueueDetail
 from brokers.series.read import Series
 from dashboard.cell_markup import TONES
-from dashboard.live.topics import TOPICS
 from dashboard.queries.queue_page.state import EVIDENCE_METRICS, Polls, QueueContext, StateEvidence, polls, standing
 from dashboard.queries.queues.states import queue_state_of
 
@@ -39,42 +38,42 @@ def of(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC, **figures
 @pytest.mark.parametrize(
     ("found", "word", "says"),
     [
-        (of(ConsumerState.IDLE), "Idle", "Nothing enters and nothing is there."),
-        (of(publish_rate=42.1, ack_rate=42.1), "Keeping up", "42.1/s enter and 42.1/s leave; nothing waits."),
-        (of(ready=9, publish_rate=5, ack_rate=5), "Keeping up", "9 messages wait."),
+        (of(ConsumerState.IDLE), "Idle", "The queue is empty and has no traffic."),
+        (of(publish_rate=42.1, ack_rate=42.1), "Keeping up", "No backlog (42.1/s in, 42.1/s out)."),
+        (of(ready=9, publish_rate=5, ack_rate=5), "Keeping up", "9 messages waiting (5.0/s in, 5.0/s out)."),
         (
             of(ready=900, publish_rate=42, ack_rate=118, growth=-800),
             "Keeping up",
-            "900 messages wait, 800 fewer a minute.",
+            "900 messages waiting, shrinking by 800/min",
         ),
         (
             of(ConsumerState.FALLING_BEHIND, ready=900, publish_rate=42, ack_rate=4, growth=800),
             "Falling behind",
-            "900 messages are there, 800 more a minute: 42.0/s enter and 4.0/s leave.",
+            "900 messages waiting, growing by 800/min (42.0/s in, 4.0/s out).",
         ),
         (
             of(ConsumerState.STALLED, ready=12, unacked=8, consumers=2, prefetch=8),
             "Stalled",
-            "12 messages wait and 2 consumers hold 8 of 8, yet nothing is acknowledged.",
+            "2 consumers have 8 unacked messages and are not acking. 12 messages waiting.",
         ),
         (
             of(ConsumerState.STARVED, ready=412, unacked=30, consumers=3, prefetch=30, ack_rate=750),
-            "Starved by prefetch",
-            "412 messages wait and 3 consumers hold 30 of 30; each is acknowledged after 40 ms: a larger",
+            "Limited by prefetch",
+            "412 messages waiting. Each ack takes 40 ms. A higher prefetch",
         ),
         (
             of(ConsumerState.STOPPED, ready=12, consumers=0),
-            "Stopped",
-            "12 messages wait and nobody is subscribed: nothing leaves.",
+            "No consumers",
+            "12 messages waiting.",
         ),
-        (of(NAN, ready=1, consumers=0, publish_rate=3), "Stopped", "nothing leaves, and 3.0/s enter."),
-        (of(NAN, ready=NAN, unacked=NAN), "Unknown", "shop has not told its figures in the last 5 min."),
+        (of(NAN, ready=1, consumers=0, publish_rate=3), "No consumers", "1 message waiting, growing by 3.0/s."),
+        (of(NAN, ready=NAN, unacked=NAN), "Unknown", "shop is not reporting metrics"),
         (
             of(ConsumerState.STALLED, QueueDetail(type="classic", state="paused"), ready=3),
             "Paused",
-            "3 messages ready. The queue is paused.",
+            "3 messages ready. The queue won’t deliver",
         ),
-        (of(NAN, ready=3, publish_rate=NAN, ack_rate=NAN), "Not enough data", "3 messages wait. No figure shows"),
+        (of(NAN, ready=3, publish_rate=NAN, ack_rate=NAN), "Waiting for data", "3 messages waiting. Consumer rates"),
     ],
 )
 def test_it_says_how_a_queue_moves(found: StateEvidence, word: str, says: str) -> None:
@@ -87,7 +86,7 @@ def test_it_says_how_a_queue_moves(found: StateEvidence, word: str, says: str) -
 def test_it_says_what_becomes_of_messages_where_no_more_fit_in() -> None:
     full = "The queue is full at 100 messages and drops its oldest message for each new one."
     shown = standing(CLASSIC, QueueContext("shop", full=full), of(ConsumerState.STOPPED, ready=100, consumers=0), NOW)
-    assert shown.sentence == f"{full} No consumer is subscribed."
+    assert shown.sentence == f"{full} No consumers."
 
 
 @pytest.mark.parametrize("state", ["down", "crashed", "stopped"])
@@ -101,7 +100,7 @@ def test_it_counts_the_members_of_a_queue_without_majority() -> None:
     detail = QueueDetail(type="quorum", state="minority", members=("a", "b", "c"), online=("a",))
     shown = standing(detail, HERE, of(NAN, ready=NAN), NOW)
     assert shown.word == "No majority"
-    assert shown.sentence.startswith("1 of 3 members are online.")
+    assert shown.sentence.startswith("1 of 3 replicas online.")
 
 
 def test_it_takes_what_a_stream_holds_for_no_backlog() -> None:
@@ -116,34 +115,34 @@ def test_it_takes_what_a_stream_holds_for_no_backlog() -> None:
     [
         (
             QueueDetail(type="classic", dead_letters_of=("a", "b"), dead_letter_sources=24),
-            "It is a dead-letter queue of 24 queues.",
+            "receives dead letters from 24 queues.",
         ),
-        (QueueDetail(type="classic", named_like_dlq=True), "by name only: no queue sends its dead letters here."),
+        (QueueDetail(type="classic", named_like_dlq=True), "but no queue dead-letters to it."),
     ],
 )
 def test_it_expects_no_consumer_of_a_dead_letter_queue(detail: QueueDetail, whose: str) -> None:
     shown = standing(detail, HERE, of(detail=detail, ready=40, consumers=0), NOW)
     assert (shown.icon, shown.word) == ("dead", "Has dead letters")
-    assert shown.sentence.startswith("40 letters wait here.")
+    assert shown.sentence.startswith("40 messages waiting.")
     assert whose in shown.sentence
 
 
 def test_it_expects_no_consumer_of_a_queue_in_which_messages_wait_for_their_time() -> None:
     waits = QueueDetail(type="classic", waits=True)
     shown = standing(waits, HERE, of(detail=waits, ready=40, consumers=0, publish_rate=3), NOW)
-    assert (shown.icon, shown.word) == ("queued", "Waiting")
-    assert shown.sentence.startswith("40 messages wait here until the time is up, ")
+    assert (shown.icon, shown.word) == ("queued", "Delayed")
+    assert shown.sentence.startswith("40 messages are waiting to expire")
     single = standing(waits, HERE, of(detail=waits, ready=1, consumers=0), NOW)
-    assert single.sentence.startswith("1 message waits here ")
+    assert single.sentence.startswith("1 message is waiting ")
     assert standing(waits, HERE, of(ConsumerState.IDLE, waits), NOW).word == "Idle"
 
 
 def test_it_puts_what_is_not_of_now_before_every_figure() -> None:
     stale = QueueContext("shop", stale=True, stale_since="03:04:00", figures_of="03:03:55")
     assert standing(CLASSIC, stale, of(ready=5, consumers=0), NOW).word == "Stale"
-    assert "since 03:04:00. The last figures are of 03:03:55." in standing(CLASSIC, stale, of(), NOW).sentence
-    assert standing(CLASSIC, QueueContext("shop", stale=True, gone_at="02:00:00"), of(), NOW).word == "Gone"
-    assert standing(CLASSIC, QueueContext("shop", closed=True), of(NAN, ready=NAN), NOW).word == "Closed to Warren"
+    assert "since 03:03:55." in standing(CLASSIC, stale, of(), NOW).sentence
+    assert standing(CLASSIC, QueueContext("shop", stale=True, gone_at="02:00:00"), of(), NOW).word == "Deleted"
+    assert standing(CLASSIC, QueueContext("shop", closed=True), of(NAN, ready=NAN), NOW).word == "No access"
 
 
 def test_it_counts_gaps_in_what_it_saw() -> None:
@@ -186,7 +185,3 @@ def test_it_finds_a_word_for_anything_and_says_no_nan(named: float, found: Queue
     assert shown.word
     assert "nan" not in shown.sentence.lower()
     assert shown.sentence.endswith(".")
-
-
-def test_the_topic_is_there() -> None:
-    assert "queue" in TOPICS

@@ -22,15 +22,15 @@ def hour(values: list[float], high: list[float] | None = None) -> Series:
 @all_cases(
     ("series", "now", "says"),
     [
-        (hour([5, 900, 7]), 7, "peak 900 at 08:01"),
+        (hour([5, 900, 7]), 7, "Peak 900 at 08:01"),
         # A spike of one poll is in its minute's greatest, not in its mean.
-        (hour([5, 40, 7], [9, 900, 9]), 7, "peak 900 at 08:01"),
+        (hour([5, 40, 7], [9, 900, 9]), 7, "Peak 900 at 08:01"),
         # What grows has its peak now, though the minute that is not over has a mean below it.
-        (hour([5, 600, 850], [9, 620, 880]), 901, "highest of the hour"),
-        (hour([5, 5, 5]), 5, "highest of the hour"),
-        (hour([0, 0, 0]), 3, "highest of the hour"),
-        (hour([5, 9, 7]), NAN, "peak 9 at 08:01"),
-        (hour([0.0] * 60), 0, "empty for an hour"),
+        (hour([5, 600, 850], [9, 620, 880]), 901, "Highest in the last hour"),
+        (hour([5, 5, 5]), 5, "Highest in the last hour"),
+        (hour([0, 0, 0]), 3, "Highest in the last hour"),
+        (hour([5, 9, 7]), NAN, "Peak 9 at 08:01"),
+        (hour([0.0] * 60), 0, "Empty for the last hour"),
         (hour([0, 0, 0]), 0, ""),
         (hour([NAN, NAN]), NAN, ""),
     ],

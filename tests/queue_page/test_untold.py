@@ -19,11 +19,11 @@ def known(**figures: float) -> Callable[[str], float]:
 @all_cases(
     ("detail", "name", "figures", "says"),
     [
-        (QUORUM, "publish_rate", {}, "no node tells its figures"),
+        (QUORUM, "publish_rate", {}, "no node reports its metrics"),
         (QueueDetail(type="classic", state="down"), "ready", {}, "The queue is down"),
-        (QueueDetail(type="rabbit_mqtt_qos0_queue", state="running"), "ready", {}, "MQTT messages of QoS 0"),
+        (QueueDetail(type="rabbit_mqtt_qos0_queue", state="running"), "ready", {}, "MQTT QoS 0"),
         (QueueDetail(), "ready", {}, ""),
-        (QUORUM, "ready", {"unacked": 3}, "incomplete or below zero"),
+        (QUORUM, "ready", {"unacked": 3}, "incomplete or negative"),
         (QUORUM, "memory", {"unacked": 3}, ""),
         (QUORUM, "capacity", {"ready": 0, "unacked": 0}, "since RabbitMQ 4.3"),
     ],

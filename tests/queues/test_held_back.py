@@ -37,7 +37,8 @@ def test_they_count_and_wait_for_their_next_try(tick: Tick, read: Tick, exposed:
     assert slot is not None
     assert [value(shown, Kind.QUEUE, slot, name) for name in ("ready", "unacked", "total")] == [0, 0, 27]
     assert value(shown, Kind.BROKER, 0, "total") == 27
-    known = find_queue(rights_of(make_user("v", Role.VIEWER)), broker.pk, "/", "invoices", shown.at_ms)
+    rights = rights_of(make_user("v", Role.VIEWER))
+    known = find_queue(rights, broker.pk, "/", "invoices", shown.at_ms)
     assert known is not None
-    standing = queue_page(known, dt.UTC, shown.at_ms).standing
-    assert (standing.word, standing.sentence.split(".")[0]) == ("Waiting", "27 messages wait for the next try")
+    standing = queue_page(rights, known, dt.UTC, shown.at_ms).standing
+    assert (standing.word, standing.sentence.split(".")[0]) == ("Delayed", "27 messages are waiting to be retried")

@@ -1,0 +1,63 @@
+"""Badges show the worst condition first, and are never green while something is wrong."""
+
+from __future__ import annotations
+
+import itertools
+import math
+
+import pytest
+
+from brokers.alerts.models import Alert, AlertPhase, Rule
+from brokers.registry.models import BrokerObject
+from brokers.series.metrics import Kind
+from dashboard.accounts.models import Role
+from dashboard.queries.queues.badges import Concerns, badges_of
+from dashboard.queries.queues.states import State
+from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
+from tests.support.cases import all_cases
+
+
+@all_cases(
+    ("state", "concerns", "words"),
+    [
+        (State.OK, Concerns(), ["Keeping up"]),
+        (State.OK, Concerns(is_behind=True, growth=-286), ["Catching up"]),
+        (State.OK, Concerns(is_behind=True, growth=0), ["Lagging"]),
+        (State.OK, Concerns(is_behind=True, growth=-286, stuck=1), ["1 consumer stuck", "Catching up"]),
+        (State.OK, Concerns(stuck=2, alert=3), ["Alert firing", "2 consumers stuck"]),
+        (State.STOPPED, Concerns(full_in_s=290), ["Full in 5 min", "No consumers"]),
+        (State.DOWN, Concerns(alert=3), ["Down", "Alert firing"]),
+        (State.STALE, Concerns(stuck=1), ["Stale"]),
+    ],
+)
+def test_worst_condition_comes_first(state: State, concerns: Concerns, words: list[str]) -> None:
+    assert [badge.word for badge in badges_of(state, concerns)] == words
+
+
+def test_no_badge_is_green_next_to_a_concern() -> None:
+    for state, full_in_s, stuck, alert in itertools.product(State, (math.nan, 900), (0, 1), range(4)):
+        if full_in_s > 0 or stuck or alert:
+            badges = badges_of(state, Concerns(full_in_s=full_in_s, stuck=stuck, alert=alert))
+            assert badges
+            assert "ok" not in {badge.tone for badge in badges}
+
+
+@pytest.mark.django_db
+def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client) -> None:
+    broker = make_broker()
+    queues = [seen_queue("shop", name, ready=0, unacked=0, consumers=1, consumer_state=1) for name in ("calm", "loud")]
+    append_snapshot(broker, {Kind.QUEUE: queues})
+    slot = BrokerObject.objects.get(broker=broker, name="loud").slot
+    rule = Rule.objects.create(name="Too few consumers", kind="queue", measure="consumers", below=2, severity="critical")
+    place = {"broker": broker, "kind": "queue", "slot": slot, "vhost": "shop", "object": "loud"}
+    Alert.objects.create(rule=rule, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **place)
+    client.force_login(make_user("v", Role.VIEWER))
+
+    page = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud").content.decode()
+    assert "Alert firing" in page
+    assert "<b>Too few consumers</b>" in page
+    assert "Keeping up" not in page
+
+    listed = client.get(f"/brokers/{broker.pk}/queues").content.decode().partition("<tbody")[2]
+    assert listed.index("name=loud") < listed.index("Alert firing") < listed.index("name=calm")
+    assert "Keeping up" in listed.partition("name=calm")[2]
