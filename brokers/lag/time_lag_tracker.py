@@ -125,7 +125,7 @@ def entered_of(broker_id: int, slots: NDArray[np.uint32]) -> EnteredMessages:
     with tracker.lock:
         flow = tracker.ages.flow
         if not np.array_equal(flow.slots, slots):
-            raise ValueError("only of the queues of the last tick")
+            raise ValueError("only for the queues of the last poll")
         flows = (flow.columns["in_pace"] + flow.columns["out_pace"]) * BEAT_MS
         return EnteredMessages(flow.entered, flow.columns["extra"].copy(), flows)
 

@@ -103,7 +103,10 @@ def queue(broker: str, vhost: str, name: str) -> str:
     page = queue_page(asker.rights, target, timezone.get_current_timezone(), now)
     body = asker.get(queue_path(row, vhost, name))
     figures = ", ".join(_describe_metric(key, value) for key, value in body["figures"].items() if value is not None)
-    lines = [f"{', '.join(badge.word for badge in page.status.badges)}. {page.standing.sentence} {page.standing.evidence}", f"Metrics: {figures}."]
+    lines = [
+        f"{', '.join(badge.word for badge in page.status.badges)}. {page.standing.sentence} {page.standing.evidence}",
+        f"Metrics: {figures}.",
+    ]
     details = queue_asked.for_person(queue_asked.read_details(target), target)
     consumers = details.consumers
     if consumers is not None:

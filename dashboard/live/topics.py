@@ -137,7 +137,9 @@ def _queue(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View
     if queue is None:
         raise Refused("There is no such queue, or none that you may see.")
     marks = queue_marks(rights, queue.facts.id, vhost, name, zone, now_ms)
-    return queue_page(rights, queue, zone, now_ms, marks).view(queue_live(queue, {"range": span, "chart": chart}, now_ms))
+    return queue_page(rights, queue, zone, now_ms, marks).view(
+        queue_live(queue, {"range": span, "chart": chart}, now_ms)
+    )
 
 
 def _late(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:

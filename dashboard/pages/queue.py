@@ -47,12 +47,12 @@ _ACTIVITY_SHOWN = 50
 @never_cache
 @require_safe
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the Overview tab. Consumers and bindings are loaded by a second request, so the page never waits for them."""
+    """Show the Overview tab. A second request loads consumers and bindings, so the page doesn't wait for them."""
     rights, now_ms, zone = rights_for(request), leases.now_ms(), timezone.get_current_timezone()
     queue = _find(request, broker_id)
     if queue is None:
         return _missing(request, broker_id)
-    if not queue.stale and (queue.detail.stuck or queue.figure("consumer_state") == ConsumerState.STALLED):
+    if not queue.stale and (queue.detail.stuck_consumers or queue.figure("consumer_state") == ConsumerState.STALLED):
         # The exception: the status list should name the stuck consumers right away.
         read_details(queue)
     params = request.GET.dict()

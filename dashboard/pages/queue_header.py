@@ -19,7 +19,9 @@ _OPERATIONS = ("binding.add", "binding.delete", "policy.set", "queue.purge", "qu
 _REPLICA_OPERATIONS = ("replica.add", "replica.delete")
 
 
-def queue_header(request: HttpRequest, queue: VisibleQueue, tab: Tab, page: QueuePage | None = None) -> dict[str, object]:
+def queue_header(
+    request: HttpRequest, queue: VisibleQueue, tab: Tab, page: QueuePage | None = None
+) -> dict[str, object]:
     """Return the context for the header, under the single key `header`. Pass `page` if it is already built."""
     page = page or queue_page(rights_for(request), queue, timezone.get_current_timezone(), leases.now_ms())
     header = {

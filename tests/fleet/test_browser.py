@@ -66,16 +66,14 @@ def test_two_steps_by_keyboard_lead_to_the_consumer_that_stalls_a_queue(
     expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=SLOW_MS)
     tab_to(page, "Stalled")
     page.keyboard.press("Enter")
-    says = "nightly-mailer from 127.0.0.1 holds 20 of 20 messages and acknowledges none."
-    expect(page.locator("#at-fault")).to_contain_text(says, timeout=SLOW_MS)
-    tab_to(page, "nightly-mailer")
-    page.keyboard.press("Enter")
+    says = "nightly-mailer is stuck. The consumer on 127.0.0.1 has 20 unacked messages and is not acking."
+    expect(page.locator("#status")).to_contain_text(says, timeout=SLOW_MS)
     row = page.locator("tr").filter(has_text="nightly-mailer")
     expect(row).to_be_in_viewport()
     expect(row.locator("use[href='#i-s-warning']")).to_have_count(1)
-    page.locator("#at-fault").get_by_role("button", name="Close its connection…").click()
-    dialog = page.get_by_role("dialog", name="Close the connection of nightly-mailer?")
-    expect(dialog).to_contain_text("(20 here) returns to its queues")
+    page.locator("#status").get_by_role("link", name="Close connection…").click()
+    dialog = page.get_by_role("dialog", name="Close connection nightly-mailer?")
+    expect(dialog).to_contain_text("requeue the consumer’s 20 unacked messages")
     dialog.get_by_role("button", name="Close connection").click()
     expect(page.get_by_text("Closed nightly-mailer.")).to_be_visible()
     with pika.BlockingConnection(pika.URLParameters(f"{any_broker.amqp.rsplit('/', 1)[0]}/{vhost}")) as connection:

@@ -48,7 +48,9 @@ def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client) -> N
     queues = [seen_queue("shop", name, ready=0, unacked=0, consumers=1, consumer_state=1) for name in ("calm", "loud")]
     append_snapshot(broker, {Kind.QUEUE: queues})
     slot = BrokerObject.objects.get(broker=broker, name="loud").slot
-    rule = Rule.objects.create(name="Too few consumers", kind="queue", measure="consumers", below=2, severity="critical")
+    rule = Rule.objects.create(
+        name="Too few consumers", kind="queue", measure="consumers", below=2, severity="critical"
+    )
     place = {"broker": broker, "kind": "queue", "slot": slot, "vhost": "shop", "object": "loud"}
     Alert.objects.create(rule=rule, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **place)
     client.force_login(make_user("v", Role.VIEWER))

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from brokers.rabbitmq.stuck_consumers import HeldMessages, stuck
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionInfo, Rate
 from brokers.rabbitmq.structs import ChannelDetails, Consumer
-from dashboard.queries.queue_page.consumer_rows import at_fault, consumer_row, with_channel, with_connection, without_hosts
+from brokers.rabbitmq.stuck_consumers import HeldMessages, stuck
+from dashboard.queries.queue_page.consumer_rows import (
+    at_fault,
+    consumer_row,
+    with_channel,
+    with_connection,
+    without_hosts,
+)
 from tests.support.cases import all_cases
 
 

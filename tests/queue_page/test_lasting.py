@@ -79,7 +79,7 @@ def test_the_fleet_and_the_page_of_the_queue_say_so(minutes_ago: int, word: str)
 
     known = find_queue(rights, broker.pk, "mine", "orders", now_ms)
     assert known is not None
-    evidence = queue_page(known, dt.UTC, now_ms).standing.evidence
+    evidence = queue_page(rights, known, dt.UTC, now_ms).standing.evidence
     assert evidence.startswith(f"Stalled {word} ")
     assert f"{at:%H:%M}. Based on " in evidence
 
@@ -110,9 +110,10 @@ def test_a_new_queue_is_in_its_state_since_it_came() -> None:
     for minute in range(10, -1, -1):
         queues = [queue("orders", stalled=False), *([queue("late", stalled=True)] if minute <= 2 else [])]
         append_snapshot(broker, {Kind.QUEUE: queues}, at_ms=now_ms - minute * 60_000, cadence_ms=60_000)
-    known = find_queue(rights_of(make_user("v", Role.VIEWER)), broker.pk, "mine", "late", now_ms)
+    rights = rights_of(make_user("v", Role.VIEWER))
+    known = find_queue(rights, broker.pk, "mine", "late", now_ms)
     assert known is not None
-    evidence = queue_page(known, dt.UTC, now_ms).standing.evidence
+    evidence = queue_page(rights, known, dt.UTC, now_ms).standing.evidence
     assert evidence.startswith(
         f"Stalled since {dt.datetime.fromtimestamp(now_ms / 1000 - 120, dt.UTC):%H:%M}. Based on 3 polls"
     )

@@ -107,7 +107,9 @@ def test_operators_are_led_to_the_messages() -> None:
 
 def test_actions_depend_on_role_and_queue_type() -> None:
     shop = polled("shop", ("mine", "orders"), ("mine", "events"))
-    BrokerObject.objects.filter(broker=shop, name="events").update(detail=msgspec.json.encode(QueueDetail(type="stream")))
+    BrokerObject.objects.filter(broker=shop, name="events").update(
+        detail=msgspec.json.encode(QueueDetail(type="stream"))
+    )
     admin, viewer = signed_in(make_user("a", Role.ADMINISTRATOR)), signed_in(make_user("v", Role.VIEWER))
 
     def offered(client: Client, name: str) -> set[str]:

@@ -16,9 +16,9 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.queues.arrays import features
+from dashboard.queries.queues.badges import row_badges, urgency
 from dashboard.queries.queues.capacity_words import full_text
 from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, seen_from
-from dashboard.queries.queues.badges import row_badges, urgency
 
 _EVIDENCE = tuple(QueueSigns.__dataclass_fields__)
 _FEATURES = {
@@ -95,16 +95,16 @@ def _rate(key: str, head: str, says: str, css: str, *, usual: bool = True) -> Qu
 
 def _text(key: str, head: str, says: str, css: str, **more: object) -> QueueColumn:
     def draw(line: QueueLine) -> Plain:
-        return Plain(line.text(key), queues_url(line.broker_id) if key == "broker" else "")
+        if key == "broker":
+            return Plain(line.broker, queues_url(line.broker_id), production=line.part.production)
+        return Plain(line.text(key))
 
     return QueueColumn(key=key, head=head, says=says, order=by_text(key), plain=draw, css=css, **more)  # type: ignore[arg-type]
 
 
 _flag = partial(QueueColumn, kind=bool | None)
 _ALL: tuple[QueueColumn, ...] = (
-    QueueColumn(
-        key="name", head="Queue", says="Queue name", order=by_text("name"), value=lambda line: line.queue.name
-    ),
+    QueueColumn(key="name", head="Queue", says="Queue name", order=by_text("name"), value=lambda line: line.queue.name),
     _text("vhost", "Vhost", "The queue’s vhost", "m0", value=lambda line: line.queue.vhost),
     _text("broker", "Broker", "The queue’s broker", "p2", several=True),
     _text("type", "Type", "Classic, quorum or stream", "p2", value=lambda line: line.detail.type, kind=str | None),
@@ -197,7 +197,11 @@ _ALL: tuple[QueueColumn, ...] = (
         usual=False,
     ),
     _measured(
-        "capacity", "Capacity", "Percentage of time that the queue could deliver to consumers immediately", _share, usual=False
+        "capacity",
+        "Capacity",
+        "Percentage of time that the queue could deliver to consumers immediately",
+        _share,
+        usual=False,
     ),
     _measured("message_bytes", "Bytes", "Size of all message bodies", _size, usual=False),
     _measured("memory", "Memory", "Memory used by the queue’s process", _size, usual=False),

@@ -37,6 +37,12 @@ class QueuesQuery(ListQuery):
     dlq: bool = flag(
         "Only dead-letter queues, by topology or by name.",
         "Any kind of queue",
-        Chip(True, "Dead-letter queues", "Queues that receive dead letters or are named like a dead-letter queue.", "dead", "dead"),
+        Chip(
+            True,
+            "Dead-letter queues",
+            "Queues that receive dead letters or are named like a dead-letter queue.",
+            "dead",
+            "dead",
+        ),
     )
     sort: str = "-state"

@@ -17,7 +17,6 @@ from dashboard.queries.charts.series import Subject
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.addresses import queue_url
 
-
 # The `chart` query parameter: the key of its figure, and its label in the switch.
 _VIEWS = {"depth": ("waiting", "Depth"), "lag": ("lag", "Lag"), "rates": ("flow", "Rates")}
 _WINDOW = ("range", "from", "to")

@@ -34,5 +34,7 @@ def dead_letter_queues(queue: VisibleQueue) -> tuple[DeadLetterQueue, ...]:
     return tuple(
         DeadLetterQueue(other.name, other.slot)
         for other in candidates
-        if other.vhost == queue.vhost and quoted in other.detail and queue.name in detail_of(other.detail).dead_letters_of
+        if other.vhost == queue.vhost
+        and quoted in other.detail
+        and queue.name in detail_of(other.detail).dead_letters_of
     )

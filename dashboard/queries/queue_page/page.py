@@ -9,25 +9,25 @@ import numpy as np
 
 from brokers.health.queue_capacity import full
 from brokers.lag.consumer_evidence import QueueSigns
+from brokers.measures.current_values import value
 from brokers.rabbitmq.errors import grant_command
 from brokers.series.metrics import Kind
 from dashboard import formats
+from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, ChartPoints, View, shape_of
 from dashboard.charts.window import Window
 from dashboard.queries.attention.state_start import state_starts
 from dashboard.queries.charts.marks import Mark
 from dashboard.queries.charts.series import Subject, series_of
 from dashboard.queries.figures import cell_of
-from dashboard.accounts.rights import Rights
-from brokers.measures.current_values import value
-from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, dead_letter_queues
-from dashboard.queries.queue_page.status import QueueStatus, queue_status
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queue_page import state as queue_state
 from dashboard.queries.queue_page import strip
 from dashboard.queries.queue_page.current_figures import CLOSED, FiguresNow, figures_of
+from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, dead_letter_queues
 from dashboard.queries.queue_page.definition import DefinitionRow, SettingRow, rows, settings
 from dashboard.queries.queue_page.state import QueueContext, QueueStanding, StateEvidence
+from dashboard.queries.queue_page.status import QueueStatus, queue_status
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.capacity_words import full_text
 from dashboard.queries.queues.states import queue_state_of
@@ -80,7 +80,9 @@ class QueuePage:
         return shape_of(own, [(badge.icon, badge.word) for badge in self.status.badges], self.status.lines, self.marks)
 
 
-def queue_page(rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()) -> QueuePage:
+def queue_page(
+    rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Mark, ...] = ()
+) -> QueuePage:
     """Build a queue's page. `marked` are the annotations on its chart."""
     facts = queue.facts
     gone = queue.gone_ms is not None

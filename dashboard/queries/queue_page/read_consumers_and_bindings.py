@@ -26,7 +26,13 @@ from brokers.registry.credentials import SealedError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.queries.connections.handles import handle_of
-from dashboard.queries.queue_page.consumer_rows import ConsumerRow, consumer_row, with_channel, with_connection, without_hosts
+from dashboard.queries.queue_page.consumer_rows import (
+    ConsumerRow,
+    consumer_row,
+    with_channel,
+    with_connection,
+    without_hosts,
+)
 from dashboard.queries.queue_page.definition import SettingRow, arguments_text, settings
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 

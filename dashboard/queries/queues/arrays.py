@@ -212,6 +212,7 @@ class BrokerPart:
     unknown: dict[str, str] = field(default_factory=dict)
     snapshot: LatestSnapshot | None = None
     version: str = ""
+    production: bool = False
 
     @property
     def release(self) -> tuple[int, ...]:

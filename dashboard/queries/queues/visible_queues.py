@@ -39,6 +39,7 @@ def rows_of(rights: Rights, all_facts: Sequence[BrokerFacts]) -> Rows:
                 unknown=dict(facts.unknown),
                 snapshot=facts.snapshot,
                 version=facts.version,
+                production=facts.production,
             )
         )
     return Rows(parts)
