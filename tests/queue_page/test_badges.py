@@ -49,7 +49,7 @@ def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client) -> N
     append_snapshot(broker, {Kind.QUEUE: queues})
     slot = BrokerObject.objects.get(broker=broker, name="loud").slot
     rule = Rule.objects.create(
-        name="Too few consumers", kind="queue", measure="consumers", below=2, severity="critical"
+        name="Too few consumers", kind="queue", measure="consumers", below=2, changed_ms=1, severity="critical"
     )
     place = {"broker": broker, "kind": "queue", "slot": slot, "vhost": "shop", "object": "loud"}
     Alert.objects.create(rule=rule, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **place)

@@ -33,13 +33,13 @@ def text(detail: QueueDetail, *, whole: bool = True) -> dict[str, str]:
 
 def test_it_names_members_to_those_who_see_the_whole_broker() -> None:
     assert text(QUORUM)["Leader"] == "one"
-    assert text(QUORUM)["Members"] == "one, two, three, 2 online away: three"
+    assert text(QUORUM)["Replicas"] == "one, two, three, 2 online away: three"
 
 
 def test_it_names_nodes_of_one_host_in_full() -> None:
     nodes = ("rabbit-1@localhost", "rabbit-2@localhost", "rabbit@far")
     queue = QueueDetail(type="quorum", node=nodes[0], members=nodes, online=nodes)
-    assert text(queue)["Members"] == "rabbit-1@localhost, rabbit-2@localhost, far, all online"
+    assert text(queue)["Replicas"] == "rabbit-1@localhost, rabbit-2@localhost, far, all online"
     classic = QueueDetail(type="classic", node=nodes[0])
     assert text(classic)["Node"] == "localhost"
     [_, row, _] = rows(classic, sees_all_vhosts=True, why="", nodes=nodes)
@@ -48,7 +48,7 @@ def test_it_names_nodes_of_one_host_in_full() -> None:
 
 def test_it_names_no_node_to_others() -> None:
     limited = text(QUORUM, whole=False)
-    assert limited["Members"] == "3 members, 2 online"
+    assert limited["Replicas"] == "3 members, 2 online"
     assert "Leader" not in limited
     assert not [word for line in limited.values() for word in ("one", "two", "three") if word in line.split()]
 
@@ -114,21 +114,21 @@ FULL = {"x-max-length": 100}
 @pytest.mark.parametrize(
     ("detail", "ready", "says"),
     [
-        (QueueDetail(type="classic", arguments=FULL), 100, "drops its oldest message for each new one. It is losing 9"),
+        (QueueDetail(type="classic", arguments=FULL), 100, "is dropping its oldest messages. It is losing 9"),
         (QueueDetail(type="classic", arguments=FULL), 99, ""),
-        (QueueDetail(type="classic", arguments={"x-max-length-bytes": 2_000}), 9, "full at 2.0 KiB and drops"),
+        (QueueDetail(type="classic", arguments={"x-max-length-bytes": 2_000}), 9, "full (2.0 KiB) and is dropping"),
         (QueueDetail(type="classic", arguments=FULL), float("nan"), ""),
         (QueueDetail(type="classic"), 1e9, ""),
         (QueueDetail(type="stream", arguments=FULL), 1e9, ""),
         (
             QueueDetail(type="quorum", effective_policy={"max-length": 100, "dead-letter-exchange": "dlx"}),
             101,
-            "sends its oldest message to its dead-letter exchange for each new one.",
+            "is dead-lettering its oldest messages.",
         ),
         (
             QueueDetail(type="classic", arguments={**FULL, "x-overflow": "reject-publish"}),
             100,
-            "The queue is full at 100 messages and refuses new messages.",
+            "The queue is full (100 messages) and is rejecting new messages.",
         ),
         (
             QueueDetail(
@@ -136,13 +136,13 @@ FULL = {"x-max-length": 100}
                 arguments={"x-max-length": 9, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "dlx"},
             ),
             9,
-            "refuses new messages and sends them to its dead-letter exchange",
+            "rejecting and dead-lettering new messages",
         ),
         # A quorum queue takes this as drop-head.
         (
             QueueDetail(type="quorum", arguments={**FULL, "x-overflow": "reject-publish-dlx"}),
             100,
-            "drops its oldest message",
+            "dropping its oldest messages",
         ),
     ],
 )
@@ -159,8 +159,8 @@ def test_it_says_what_becomes_of_messages_where_the_queue_is_full(detail: QueueD
         (11.2, "11 messages/s"),
         (9.04, "9 messages/s"),
         (1.0, "1 message/s"),
-        (0.5, "30 messages a minute"),
-        (0.017, "1 message a minute"),
+        (0.5, "30 messages/min"),
+        (0.017, "1 message/min"),
     ],
 )
 def test_it_says_how_many_messages_are_lost(rate: float, says: str) -> None:

@@ -39,7 +39,7 @@ def refused(monkeypatch: pytest.MonkeyPatch) -> None:
     """Fail the page's broker requests without using the network."""
 
     def refuse(_: Broker) -> None:
-        raise BrokerError(f"Connection refused on {HOST}:9.")
+        raise BrokerError(HOST, f"Connection refused on {HOST}:9.", "Start the broker.")
 
     monkeypatch.setattr(read_consumers_and_bindings, "clients_of", refuse)
 
@@ -152,7 +152,7 @@ def test_it_leaves_the_points_of_long_ranges_to_a_second_request() -> None:
     Snapshot.objects.filter(pk=Snapshot.objects.earliest("id").pk).update(at_ms=now() - 86_400_000)
     client = signed_in(make_user("a", Role.VIEWER))
     assert data_of(client.get(address(broker, range="24h")).content.decode(), "waiting")["points"] is None
-    told = client.get(address(broker, part="queue/points", range="24h")).json()
+    told = client.get(address(broker, part="queue/points", range="24h", chart="depth")).json()
     assert told["charts"]["waiting"]["values"]["ready"][-1] == 7
     assert data_of(client.get(address(broker, range="24h")).content.decode(), "waiting")["points"] is not None
 

@@ -95,7 +95,7 @@ def test_it_lists_what_an_address_asks_for() -> None:
     client = signed_in(make_user("v", Role.VIEWER))
     page = text(client, queues_url(broker.pk, sort="-ready"))
     assert shown(page) == ["orders", "secret", "letters", "mail"]
-    assert "4 queues on shop, 33,028 ready. 2 have a backlog and no consumer." in plain(page)
+    assert "4 queues on shop, 33,028 ready. 2 have a backlog and no consumers." in plain(page)
     assert shown(text(client, queues_url(broker.pk, name="r", vhost="a"))) == ["orders"]
     assert "1 of 4 queues on shop, 32,949 ready." in plain(text(client, queues_url(broker.pk, name="r", vhost="a")))
 
@@ -120,7 +120,7 @@ def test_it_shows_a_person_limited_to_a_vhost_nothing_of_another() -> None:
         assert '<option value="b">' not in page
         assert "veiled" not in page
     page = text(client, queues_url(broker.pk))
-    assert "2 queues on shop, 32,949 ready. 1 has a backlog and no consumer." in plain(page)
+    assert "2 queues on shop, 32,949 ready. 1 has a backlog and no consumers." in plain(page)
     assert client.get(queues_url(veiled.pk)).status_code == 404
     assert client.get(queues_url(999)).status_code == 404
     assert client.get(f"{queues_url(veiled.pk)}?part=rows").status_code == 404
@@ -160,7 +160,7 @@ def test_it_says_what_is_wrong_with_an_expression_and_keeps_the_list() -> None:
     broker = polled()
     client = signed_in(make_user("v", Role.VIEWER))
     page = text(client, queues_url(broker.pk, name="(<b>", regex="1"))
-    assert "a bracket is not closed" in page
+    assert "missing closing parenthesis" in page
     assert len(shown(page)) == 4
     assert "<b>" not in page.split('name="name"')[1].split(">")[0]
 
@@ -232,7 +232,7 @@ def test_it_gives_rates_and_says_why_one_is_unknown() -> None:
     page = text(signed_in(make_user("v", Role.VIEWER)), queues_url(broker.pk, name="orders"))
     assert re.search(r'data-live="q.\d+.\d+.publish">10', page)
     assert 'class="unknown"' in page
-    assert "shop has not reported it" in page
+    assert "Waiting for data from shop" in page
 
 
 def test_it_turns_pages() -> None:

@@ -119,17 +119,17 @@ def test_it_orders_names_without_case() -> None:
 @pytest.mark.parametrize(
     ("expression", "word"),
     [
-        ("(a", "a bracket is not closed"),
-        ("a)", "a closing bracket has no opening bracket"),
-        ("[a", "the set [a is not closed"),
-        ("*", "* has nothing before it to repeat"),
-        ("a**", "** repeats a repetition"),
+        ("(a", "missing closing parenthesis"),
+        ("a)", "unmatched closing parenthesis"),
+        ("[a", "missing closing bracket in [a"),
+        ("*", "nothing to repeat before *"),
+        ("a**", "invalid repetition **"),
         ("(?=a)", "no lookahead"),
         (r"(a)\1", "no backreferences"),
-        ("a{9999}", "repeats too often"),
-        ("a" * 251, "An expression can have 250 characters"),
+        ("a{9999}", "is too large"),
+        ("a" * 251, "can have at most 250 characters"),
         (r"\q", r"\q is not supported."),
-        ("(((.{1,99}){1,99}){1,99})", "repeats too often"),
+        ("(((.{1,99}){1,99}){1,99})", "is too large"),
     ],
 )
 def test_it_says_what_is_wrong_with_an_expression_and_keeps_the_list(expression: str, word: str) -> None:
@@ -142,7 +142,7 @@ def test_it_gives_up_an_expression_that_takes_too_long(monkeypatch: pytest.Monke
     rows = Rows([part([queue(f"q{number}") for number in range(100)])])
     monkeypatch.setattr("dashboard.lists.queues.select._EXPRESSION_SECONDS", -1.0)
     found = select(rows, QueuesQuery(name="q", regex=True))
-    assert found.name_error.startswith("This expression takes too long over 100 names.")
+    assert found.name_error.startswith("This regular expression is too slow for 100 queue names.")
     assert len(found.ordered) == 100
 
 
@@ -244,7 +244,7 @@ def test_it_counts_backlogs_and_consumers_over_the_same_queues() -> None:
     silent = part([queue("away", "x", ready=4, unacked=0, consumers=0)], broker_id=2, broker="edge", fresh=False)
     both = Rows([SHOP, silent])
     assert matching(both, select(both, QueuesQuery()), QueuesQuery(), "") == (
-        "8 queues, 21 ready, without 1 that is stale."
+        "8 queues, 21 ready (excluding 1 stale queue)."
     )
     assert waiting(both, select(both, QueuesQuery())) == "2 have a backlog, 1 of them no consumer."
     alone = Rows([silent])

@@ -134,7 +134,7 @@ def _no_prefetch(now: Mapping[str, float]) -> str:
 
 
 def _memory(number: float) -> str:
-    return "" if np.isnan(number) else f"{formats.size(number)} in memory"
+    return "" if np.isnan(number) else f"({formats.size(number)} of memory used)"
 
 
 def peak(hour: Series, now: float, zone: dt.tzinfo) -> str:

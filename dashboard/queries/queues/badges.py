@@ -6,6 +6,7 @@ The API reports only the state. A badge may be more specific, and is never green
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 import numpy as np
@@ -115,27 +116,31 @@ def _by_slot(rows: Rows, name: str) -> Floats:
     """Return `filling`, `stuck` or `alerts` as a column, with NaN for the queues that are not affected."""
 
     def build(_: Rows) -> Floats:
-        columns = [_spread(part, name)[part.visible] for part in rows.parts]
+        live = [(part, part.snapshot) for part in rows.parts if part.snapshot is not None and part.fresh]
+        if name == "alerts":
+            values = _firing([part.broker_id for part, _ in live])
+        else:
+            values = {part.broker_id: getattr(analyse(snapshot), name) for part, snapshot in live}
+        columns = [_spread(part, values.get(part.broker_id, {})) for part in rows.parts]
         return np.concatenate(columns) if columns else np.empty(0)
 
     return rows.kept(name, build)
 
 
-def _spread(part: BrokerPart, name: str) -> Floats:
+def _spread(part: BrokerPart, by_slot: Mapping[int, float]) -> Floats:
     column = np.full(len(part.table.slots), np.nan)
-    if part.snapshot is not None and part.fresh:
-        values = _firing(part.broker_id) if name == "alerts" else getattr(analyse(part.snapshot), name)
-        for slot, value in values.items():
-            if (row := part.table.row(slot)) is not None:
-                column[row] = value
-    return column
+    for slot, value in by_slot.items():
+        if (row := part.table.row(slot)) is not None:
+            column[row] = value
+    return column[part.visible]
 
 
-def _firing(broker_id: int) -> dict[int, int]:
-    """Return the weight of the worst firing alert by queue slot."""
+def _firing(broker_ids: list[int]) -> dict[int, dict[int, int]]:
+    """Return the weight of the worst firing alert, by broker and queue slot."""
     phases = (AlertPhase.FIRING, AlertPhase.RECOVERING)
-    alerts = Alert.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, state__in=phases)
-    worst: dict[int, int] = {}
-    for slot, severity in alerts.values_list("slot", "severity"):
-        worst[slot] = max(worst.get(slot, 1), weight_of(severity))
+    alerts = Alert.objects.filter(broker_id__in=broker_ids, kind=Kind.QUEUE.value, state__in=phases)
+    worst: dict[int, dict[int, int]] = {}
+    for broker_id, slot, severity in alerts.values_list("broker_id", "slot", "severity"):
+        by_slot = worst.setdefault(broker_id, {})
+        by_slot[slot] = max(by_slot.get(slot, 1), weight_of(severity))
     return worst
