@@ -41,7 +41,7 @@ def test_it_lists_brokers_with_state_figures_and_reasons(admin: Api, shop: Broke
     assert found["figures"]["ready"] == 7784
     assert found["figures"]["publish_rate"] == pytest.approx(110, rel=0.01)
     assert found["figures"]["channels"] is None
-    assert found["unknown"]["channels"].startswith("shop has not reported it")
+    assert found["unknown"]["channels"].startswith("Waiting for data from shop")
     assert "ready" not in found["unknown"]
     assert attic["state"]["condition"] == "new"
     assert set(attic["figures"].values()) == {None}

@@ -44,7 +44,7 @@ def test_what_is_unknown_has_its_reason_and_a_silent_broker_no_rate() -> None:
     _, cells = publishing(facts(), None, dt.UTC)
     assert cells["b.7.queue_create_rate"].unknown
     _, silent = publishing(facts(condition=Condition.PAUSED), None, dt.UTC)
-    assert all(cell.unknown == "Polling of shop is paused." for cell in silent.values())
+    assert all(cell.unknown == "Polling is paused for shop." for cell in silent.values())
 
 
 def test_it_shows_a_person_limited_to_vhosts_what_these_add_up_to_and_no_channel() -> None:

@@ -293,7 +293,7 @@ def test_it_names_the_broker_that_makes_a_sum_unknown() -> None:
     append_snapshot(new, {}, whole={"ready": 1}, at_ms=now())  # one poll gives no rates yet
     cells = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, now()).cells
     assert cells["page.ready"].text == "76"
-    assert cells["page.publish"].unknown == "two has not reported it, or only once so far."
+    assert cells["page.publish"].unknown == "Waiting for data from two."
 
 
 def test_incomplete_totals_name_the_node_only_to_users_who_see_the_whole_broker() -> None:

@@ -33,13 +33,13 @@ def text(detail: QueueDetail, *, whole: bool = True) -> dict[str, str]:
 
 def test_it_names_members_to_those_who_see_the_whole_broker() -> None:
     assert text(QUORUM)["Leader"] == "one"
-    assert text(QUORUM)["Replicas"] == "one, two, three, 2 online away: three"
+    assert text(QUORUM)["Replicas"] == "2 of 3 online (offline: three)"
 
 
 def test_it_names_nodes_of_one_host_in_full() -> None:
     nodes = ("rabbit-1@localhost", "rabbit-2@localhost", "rabbit@far")
     queue = QueueDetail(type="quorum", node=nodes[0], members=nodes, online=nodes)
-    assert text(queue)["Replicas"] == "rabbit-1@localhost, rabbit-2@localhost, far, all online"
+    assert text(queue)["Replicas"] == "3 of 3 online (rabbit-1@localhost, rabbit-2@localhost, far)"
     classic = QueueDetail(type="classic", node=nodes[0])
     assert text(classic)["Node"] == "localhost"
     [_, row, _] = rows(classic, sees_all_vhosts=True, why="", nodes=nodes)
@@ -48,7 +48,7 @@ def test_it_names_nodes_of_one_host_in_full() -> None:
 
 def test_it_names_no_node_to_others() -> None:
     limited = text(QUORUM, whole=False)
-    assert limited["Replicas"] == "3 members, 2 online"
+    assert limited["Replicas"] == "2 of 3 online"
     assert "Leader" not in limited
     assert not [word for line in limited.values() for word in ("one", "two", "three") if word in line.split()]
 

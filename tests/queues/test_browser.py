@@ -61,7 +61,7 @@ def test_it_filters_while_one_types(
     expect(page.locator("#queues-said")).to_contain_text("2 of ")
     page.locator("#queues-name").fill("^(al|ga")
     page.get_by_label("Regular expression").check()
-    expect(page.locator("#queues-error")).to_contain_text("a bracket is not closed")
+    expect(page.locator("#queues-error")).to_contain_text("missing closing parenthesis")
     expect(page.locator(NAMES)).to_have_count(4)
     page.locator("#queues-name").press("End")
     page.locator("#queues-name").press_sequentially(")")
