@@ -18,6 +18,7 @@ SLOW_MS = 150_000
 LONG = ("orders.eu-central-1.production.warehouse-4711.retry.after.thirty.seconds." * 4)[:250]
 # What of a table's text reaches over the edge of its cell, each with the cell's own text.
 OVERLAPS = """() => [...document.querySelectorAll('main .tbl td')].filter((cell) => {
+  if (cell.firstElementChild && getComputedStyle(cell.firstElementChild).textOverflow === 'ellipsis') return false;
   const text = document.createRange();
   text.selectNodeContents(cell);
   return cell.offsetParent && text.getBoundingClientRect().right > cell.getBoundingClientRect().right + 1;
@@ -60,7 +61,9 @@ def test_they_keep_to_their_cells(
     queue = f"/brokers/1/queue?{urlencode({'vhost': vhost, 'name': LONG})}"
     series = ":".join(("ready", "queue", "1", quote(vhost, safe=""), quote(LONG, safe="")))
     charts = f"/charts?{urlencode({'s': series})}"
-    for address, wanted in ((queue, "text=long"), (charts, "[data-chart-table] a")):
+    # The queue's page works before its first poll, but the charts page doesn't.
+    shown(page, server, queue, "h1 .badge--idle, h1 .badge--ok")
+    for address, wanted in ((queue, ".consumers"), (queue.replace("?", "/routing?"), ".tbl"), (charts, "[data-chart-table] a")):
         shown(page, server, address, wanted)
         page.wait_for_timeout(500)
         assert page.evaluate(OVERLAPS) == []

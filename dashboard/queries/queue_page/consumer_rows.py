@@ -1,4 +1,4 @@
-"""The consumers of a queue as its page shows them, and which of them is at fault. Pure."""
+"""The rows of a queue's consumer table."""
 
 from __future__ import annotations
 
@@ -17,10 +17,9 @@ from dashboard.queries.queue_page.definition import arguments_text
 class ConsumerRow:
     """One consumer. `icon` and `word` are its state; `client` is the name that the client gave its connection.
 
-    `prefetch`, `unacked` (not acknowledged yet) and `pace` (what it acknowledges a second; what is delivered to it,
-    where that is automatic) are empty where unknown: `unknown` says why. `shared`: the last two are of a channel that
-    has so many consumers, 0 where it has this one alone. `stuck`: it holds all that it may and acknowledges nothing.
-    `handle` stands for its connection in a form.
+    `prefetch`, `unacked` and `pace` (the ack rate, or the delivery rate with automatic acks) are empty if unknown, and
+    `unknown` explains why. `shared` is the number of consumers on the channel if there are several; `unacked` and
+    `pace` then cover all of them. `handle` identifies the connection in URLs without revealing its address.
     """
 
     tag: str
@@ -69,7 +68,7 @@ class ConsumerRow:
 
 
 def at_fault(consumers: Sequence[ConsumerRow] | None) -> tuple[ConsumerRow, ...]:
-    """Return the consumers that hold all that they may and acknowledge nothing."""
+    """Return the stuck consumers."""
     return tuple(consumer for consumer in consumers or () if consumer.stuck)
 
 

@@ -39,9 +39,9 @@ from dashboard.queries.queue_page.visible_queue import VisibleQueue
 T = TypeVar("T")
 CONSUMERS_SHOWN = 100
 BINDINGS_SHOWN = 200
-# Of so many channels it is asked how they keep up, 2 ms each [measured].
+# Each channel request takes about 2 ms [measured].
 CHANNELS_ASKED = 25
-# A person waits for the answers: what has not been asked by then is left out. Each read has the limits of a tick.
+# A user is waiting, so no request starts after this time. Each request has the same timeout as a poll.
 _PATIENCE_S = 4.0
 
 
@@ -58,9 +58,9 @@ class BindingRow:
 
 @dataclass(frozen=True, slots=True)
 class QueueAnswer:
-    """What the broker answered. `problem` and `remedy` are sentences where it did not; what it did answer is there.
+    """The broker's answers, which may be partial. `problem` and `remedy` describe a failed request.
 
-    `consumers` and `bindings` are None where they are not known.
+    `consumers` and `bindings` are None if they are unknown.
     """
 
     queue: Queue | None = None
@@ -114,7 +114,7 @@ def cached_details(queue: VisibleQueue) -> QueueAnswer:
 
 
 def for_person(answer: QueueAnswer, queue: VisibleQueue) -> QueueAnswer:
-    """Return what a person may know of an answer: sentences that name hosts and users are for the broker's own."""
+    """Add connection handles, and remove hosts and error details for members who see only some vhosts."""
     answer = replace(answer, consumers=answer.consumers and tuple(map(_with_handle, answer.consumers)))
     if queue.facts.sees_all_vhosts:
         return answer
@@ -178,7 +178,7 @@ def _with_consumers(queue: Queue) -> QueueAnswer:
 
 
 def _ordered(consumers: list[Consumer]) -> list[Consumer]:
-    """Return the consumers that are shown: first those that 4.3 says can be given no more messages."""
+    """Return the consumers to show, starting with those that RabbitMQ 4.3 reports as blocked."""
     return sorted(consumers, key=_consumer_order)[:CONSUMERS_SHOWN]
 
 
@@ -211,7 +211,7 @@ def _with_operator_policy(answer: QueueAnswer, management: Management, queue: Qu
 
 
 def _with_channels(answer: QueueAnswer, management: Management, queue: Queue, *, stalled: bool) -> QueueAnswer:
-    """Ask the channels of the consumers what they hold and acknowledge, and their connections for their names."""
+    """Add each consumer's unacked count and ack rate from its channel, and its name from its connection."""
     rows = answer.consumers or ()
     names = list(dict.fromkeys(row.channel for row in rows if row.channel))
     channels = _each(management.channel, names[:CHANNELS_ASKED])
@@ -227,14 +227,14 @@ def _with_channels(answer: QueueAnswer, management: Management, queue: Queue, *,
         return with_channel(named, consumer, channel, stalled=stalled)
 
     completed = map(complete, rows, _ordered(queue.consumer_details or []))
-    # Whoever is at fault comes first.
+    # Stuck consumers come first.
     return replace(answer, consumers=tuple(sorted(completed, key=lambda row: not row.stuck)))
 
 
 def _each(ask_for: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
     answers = {}
     for name in names:
-        # One that is closed meanwhile has nothing to tell.
+        # It may have closed in the meantime.
         with contextlib.suppress(NotFoundError):
             answers[name] = ask_for(name)
     return answers

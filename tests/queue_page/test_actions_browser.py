@@ -1,0 +1,47 @@
+"""A new queue's page fills in by itself, and its everyday actions take two clicks and stay on the page."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from urllib.parse import urlencode
+
+import pika
+import pytest
+from playwright.sync_api import BrowserContext, expect
+
+from tests.support.browser import sign_in_page
+from tests.support.dashboard_server import DashboardServer
+
+pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
+SLOW_MS = 150_000
+
+
+def test_new_queue_fills_in_and_binds_in_place(
+    new_context: Callable[..., BrowserContext],
+    shop_dashboard: DashboardServer,
+    vhost: str,
+    amqp: pika.BlockingConnection,
+) -> None:
+    page = new_context(viewport={"width": 1440, "height": 900}).new_page()
+    sign_in_page(page, shop_dashboard)
+    channel = amqp.channel()
+    channel.queue_declare("fresh", durable=True)
+    channel.basic_publish("", "fresh", b"x")
+    url = f"{shop_dashboard.url}/brokers/1/queue?{urlencode({'vhost': vhost, 'name': 'fresh'})}"
+    # The broker itself may not have been polled yet.
+    while page.goto(url).status == 404:
+        page.wait_for_timeout(500)
+    expect(page.locator("h1 .badge")).to_have_text("No consumers", timeout=SLOW_MS)
+    expect(page.locator('.kpi [data-live$=".ready"]')).to_have_text("1", timeout=SLOW_MS)
+    for card in ("Consumers", "Details"):
+        expect(page.get_by_role("region", name=card)).to_be_in_viewport(ratio=1)
+
+    dialog, bindings = page.get_by_role("dialog"), page.locator("#binding-summary")
+    page.get_by_role("link", name="Bind…", exact=True).click()
+    dialog.locator("[name=source]").fill("amq.fanout")
+    dialog.get_by_role("button", name="Bind").click()
+    expect(bindings).to_contain_text("amq.fanout", timeout=SLOW_MS)
+    bindings.get_by_role("link", name="Unbind…").click()
+    dialog.get_by_role("button", name="Unbind").click()
+    expect(bindings).to_have_text("Default exchange only", timeout=SLOW_MS)
+    assert page.url == url
