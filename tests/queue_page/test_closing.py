@@ -74,7 +74,7 @@ def test_it_closes_the_connection_for_who_may(
         "This connection is already closed." in client.post(place, {"connection": name}, follow=True).content.decode()
     )
     answer = client.post(place, given, follow=True).content.decode()
-    assert "Closed " in answer
+    assert "Closed the connection." in answer
     assert "127.0.0.1" not in answer
     with pytest.raises(ConnectionClosedByBroker, match="Closed in Warren by operator-True"):
         amqp.process_data_events(60)
