@@ -133,7 +133,9 @@ def read_address(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) 
             f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
         )
     if len(tops) > MOST_TOPS:
-        problems.append(f"A chart can have at most {MOST_TOPS} top lists. The last {len(tops) - MOST_TOPS} are not shown.")
+        problems.append(
+            f"A chart can have at most {MOST_TOPS} top lists. The last {len(tops) - MOST_TOPS} are not shown."
+        )
     compare = _last(params, "compare")
     if compare and compare not in COMPARES:
         problems.append("Invalid comparison. You can compare with yesterday or last week.")

@@ -28,9 +28,15 @@ class NoteForm(Form):
     document: NoteDocument
 
     kind = fields.OpenChoice("Type", choices=Annotation.Kind.choices)
-    at = fields.Moment("Start", "Leave blank for the current time.", attrs={"step": 1}, error_messages={"invalid": INVALID_START})
+    at = fields.Moment(
+        "Start", "Leave blank for the current time.", attrs={"step": 1}, error_messages={"invalid": INVALID_START}
+    )
     end = fields.Moment(
-        "End", "Leave blank for a point in time.", latest=True, attrs={"step": 1}, error_messages={"invalid": INVALID_END}
+        "End",
+        "Leave blank for a point in time.",
+        latest=True,
+        attrs={"step": 1},
+        error_messages={"invalid": INVALID_END},
     )
     text = fields.Text(
         "Text",

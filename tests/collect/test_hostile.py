@@ -277,7 +277,7 @@ def test_a_vhost_with_an_endless_name_costs_the_others_nothing(tick: Tick, read:
     assert {name.vhost[0] for name in known[Kind.QUEUE]} == {"/", "v", "é"}
     assert len(known[Kind.QUEUE]) == 3
     assert (
-        "4 objects have names that are too long to be kept, and are not watched."
+        "4 objects have names that are too long to store, and are not monitored."
         in PollState.objects.get(broker=row).definitions_error
     )
 

@@ -88,7 +88,7 @@ def test_it_names_the_plugin_that_is_not_enabled(status: int, read: Tick, tick: 
         tick(row)
         read(row)
     state = PollState.objects.get(broker=row)
-    why = "its plugin rabbitmq_stream_management is not enabled"
+    why = "the rabbitmq_stream_management plugin is not enabled"
     assert why in streams.decode(state.stream_readers).why
     # That it is not there is no fault of the broker's.
     assert "consumers of its streams" not in state.definitions_error

@@ -24,7 +24,7 @@ def test_it_shows_checks_and_features(broker, part):
     # Checks answer 500 while another test deletes a vhost.
     text = wait_until(lambda: "quorum_queue" in (text := part(page)) and text, 60, "the checks")
     assert "All vhosts are running" in text
-    assert ("from 3.13 on" in text) == (broker.release < (3, 13))
+    assert ("Requires RabbitMQ 3.13" in text) == (broker.release < (3, 13))
 
 
 def test_the_watching_user_is_enough_for_checks_and_nodes(broker, watcher, part):

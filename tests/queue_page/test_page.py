@@ -313,7 +313,9 @@ def test_it_sums_a_brokers_charts_over_the_vhosts_that_a_person_sees() -> None:
     assert whole["charts"]["waiting"]["values"]["ready"][-1] == 7_654_321
     assert "churn" in whole["charts"]
     limited = (
-        signed_in(make_user("v", (Role.VIEWER, broker, "mine"))).get(f"/brokers/{broker.pk}/cluster/points?range=5m").json()
+        signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
+        .get(f"/brokers/{broker.pk}/cluster/points?range=5m")
+        .json()
     )
     assert limited["charts"]["waiting"]["values"]["ready"][-1] == 7
     assert "churn" not in limited["charts"]

@@ -258,7 +258,9 @@ def _words(chart: ChartPage, points: Points) -> str:
     lines = {line.key for line, _ in chart.drawn}
     if all(value is None for key, values in points.points.values.items() if key in lines for value in values):
         never = any(line.measure.missing == NEVER for line, _ in chart.drawn)
-        return "no data for this time range, or the backlog was not shrinking" if never else "no data for this time range"
+        return (
+            "no data for this time range, or the backlog was not shrinking" if never else "no data for this time range"
+        )
     words = resolution_words(chart.window.step_ms, points.resolution_ms, chart.cadence_ms)
     before = [values for key, values in points.points.values.items() if key.endswith(":then")]
     if before and all(value is None for values in before for value in values):

@@ -115,6 +115,8 @@ def top_places(brokers: Sequence[BrokerFacts]) -> list[tuple[str, list[tuple[str
         places = [(f"All {kind.value}s on {broker.name}", f"{kind.value}:{broker.id}") for kind in kinds]
         for vhost in broker.vhosts[:_PLACES]:
             place = f"{broker.id}:{quote(vhost.name, safe='')}"
-            places += [(f"{kind.value.capitalize()}s in {visible(vhost.name)}", f"{kind.value}:{place}") for kind in kinds[:2]]
+            places += [
+                (f"{kind.value.capitalize()}s in {visible(vhost.name)}", f"{kind.value}:{place}") for kind in kinds[:2]
+            ]
         groups.append((broker.name, places))
     return groups

@@ -40,10 +40,8 @@ def sources_of(
         slots=None if everything else slots,
     )
     if not ranked:
-        return (
-            [],
-            f"{words(top_list, broker.name, window, sees_all_vhosts=broker.sees_all_vhosts)}: no data for this time range.",
-        )
+        name = words(top_list, broker.name, window, sees_all_vhosts=broker.sees_all_vhosts)
+        return [], f"{name}: no data for this time range."
     rows = BrokerObject.objects.filter(
         broker_id=broker.id, kind=top_list.kind.value, slot__in=[entry.slot for entry in ranked]
     )
