@@ -32,7 +32,7 @@ from dashboard.accounts.rights import Rights, Role
 from dashboard.acting import messages
 from dashboard.assistants.caller import CALLER, NoAnswerError, as_data, queue_path
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, brokers_seen, everywhere
-from dashboard.queries.find.page import find
+from dashboard.queries.find.objects import find
 from dashboard.queries.problems.open_problems import scope_problems
 from dashboard.queries.problems.page import PER_PAGE
 from dashboard.queries.problems.rows import with_starts

@@ -1,6 +1,6 @@
-// The keyboard: `/` or ⌘K finds, `g` and a letter goes to a room, `j` and `k` walk rows, `x` selects one, `t` turns
-// the theme, `?` lists the keys. What stands in a field, or with Ctrl, Alt or ⌘, is left alone.
+// Keyboard shortcuts; templates/shell/keys.html lists them. Single keys are ignored in fields and open dialogs.
 
+import { openPalette } from "./palette.js";
 import { toggle } from "./theme.js";
 
 const GO_MS = 1500;
@@ -9,14 +9,6 @@ let goUntil = 0;
 const typing = (element) =>
   element.closest?.("input:not([type=checkbox], [type=radio]), textarea, select, [contenteditable]");
 const open = () => document.querySelector("dialog[open], [popover]:popover-open:not(.tip)");
-
-function find() {
-  const box = document.getElementById("find");
-  if (!box) return false;
-  box.focus();
-  box.select();
-  return true;
-}
 
 function help() {
   const list = document.getElementById("keys");
@@ -27,12 +19,12 @@ function help() {
 }
 
 function go(letter) {
-  const room = document.querySelector(`[data-go="${CSS.escape(letter)}"]`);
-  room?.click();
-  return Boolean(room);
+  const link = document.querySelector(`[data-go="${CSS.escape(letter)}"]`);
+  link?.click();
+  return Boolean(link);
 }
 
-/** The rows that `j` and `k` walk: of the table that holds the focus, else of the page's first table with rows. */
+/** The rows for `j` and `k`: those of the focused table, or else of the page's first table with rows. */
 function rows() {
   const here = document.activeElement?.closest(".tbl");
   const table = here ?? [...document.querySelectorAll("main .tbl")].find((one) => one.tBodies[0]?.rows.length);
@@ -46,7 +38,7 @@ function walk(step) {
   const next = now < 0 ? (step > 0 ? 0 : all.length - 1) : Math.min(Math.max(now + step, 0), all.length - 1);
   const target = all[next].querySelector("a[href], button, input, [tabindex]");
   if (!target) return false;
-  // Focus by script after a key shows the ring, as focus by Tab does.
+  // Show the focus ring, as Tab does.
   target.focus({ focusVisible: true });
   all[next].scrollIntoView({ block: "nearest" });
   return true;
@@ -59,7 +51,7 @@ function select() {
 }
 
 const KEYS = {
-  "/": find,
+  "/": openPalette,
   "?": help,
   j: () => walk(1),
   k: () => walk(-1),
@@ -76,12 +68,8 @@ const KEYS = {
 
 function pressed(event) {
   if ((event.metaKey || event.ctrlKey) && !event.altKey && !event.shiftKey && event.key.toLowerCase() === "k")
-    return find();
+    return openPalette();
   if (event.metaKey || event.ctrlKey || event.altKey || event.isComposing) return false;
-  if (event.key === "Escape" && event.target.id === "find") {
-    event.target.blur();
-    return true;
-  }
   if (typing(event.target) || open()) return false;
   if (Date.now() < goUntil) {
     goUntil = 0;

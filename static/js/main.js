@@ -2,11 +2,11 @@
 import "./chosen.js";
 import "./confirm.js";
 import "./copy.js";
-import "./find.js";
 import "./forms.js";
 import "./dialogs.js";
 import "./keys.js";
 import "./live.js";
+import "./palette.js";
 import "./pins.js";
 import "./reading.js";
 import "./theme.js";

@@ -13,7 +13,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import rights_of
 from dashboard.queries.find.name_match import Nearness, nearness
-from dashboard.queries.find.page import SHOWN, find
+from dashboard.queries.find.objects import SHOWN, find
 from dashboard.queries.queues.addresses import queue_url
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
 from tests.support.cases import all_cases

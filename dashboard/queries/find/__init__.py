@@ -1,1 +1,1 @@
-"""The page that finds brokers, vhosts, queues, exchanges and nodes by name."""
+"""Search and the command palette: objects, pages and actions by name."""

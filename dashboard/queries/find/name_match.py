@@ -1,16 +1,16 @@
-"""How well a name answers what somebody typed. Pure."""
+"""How well a name matches a search."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
 
-# A longer question is cut off: no name is longer than 255 bytes, save an address that somebody pasted.
+# Longer searches are truncated: names have at most 255 bytes.
 LONGEST = 300
 
 
 class Nearness(IntEnum):
-    """How well a name answers a question, the best first."""
+    """The quality of a match, best first."""
 
     EXACT = 0
     CASE = 1
@@ -19,8 +19,13 @@ class Nearness(IntEnum):
     CONTAINS = 4
 
 
+def clean_search(search: str) -> str:
+    """Return the search trimmed, truncated and encodable."""
+    return search[:LONGEST].encode("utf-8", "replace").decode().strip()
+
+
 def nearness(name: str, search: str) -> Nearness | None:
-    """Tell how well a name answers, None where it does not; a word begins behind what is no letter or digit."""
+    """Return how well a name matches, or None. A word starts after any character that is not a letter or digit."""
     if name == search:
         return Nearness.EXACT
     folded, needle = name.casefold(), search.casefold()
@@ -39,10 +44,10 @@ def nearness(name: str, search: str) -> Nearness | None:
 
 
 def answers(name: str, where: Sequence[str], search: str) -> Nearness | None:
-    """Tell how well a thing answers a question, None where it does not.
+    """Return how well an object matches, or None.
 
-    Several words are each to be found in its name or in `where` it is (`payments dlq`, `orders shop`), one at least in
-    its name.
+    With several words (`payments dlq`, `orders shop`), each must be in the name or in `where`, and at least one in the
+    name.
     """
     of_phrase = nearness(name, search)
     words = search.split()
@@ -53,5 +58,5 @@ def answers(name: str, where: Sequence[str], search: str) -> Nearness | None:
         if near is None and not any(word.casefold() in part.casefold() for part in where):
             return None
     in_name = [near for near in of_words if near is not None]
-    # Only a whole name is exactly meant.
+    # Only the whole name is an exact match.
     return max(*in_name, Nearness.CASE) if in_name else None

@@ -1,0 +1,167 @@
+// The command palette. The server searches objects, pages and actions; this adds the page's `data-command` elements.
+
+const DEBOUNCE_MS = 80;
+
+const dialog = document.getElementById("palette");
+const input = document.getElementById("palette-input");
+const list = document.getElementById("palette-options");
+const status = dialog?.querySelector("[role=status]");
+// The element that each of the page's commands clicks.
+const commandTargets = new WeakMap();
+let timer = 0;
+let request = null;
+// The text that the listed options were found for, and whether Enter was pressed before they arrived.
+let shownFor = null;
+let enterPending = false;
+
+const options = () => [...list.querySelectorAll("[role=option]")];
+const selected = () => list.querySelector("[aria-selected=true]");
+const wordsOf = (text) => text.replace(/^\s*>/, "").toLowerCase().split(/\s+/).filter(Boolean);
+
+/** Open the palette, unless another dialog is open. Returns whether the palette is open. */
+export function openPalette() {
+  if (!dialog || document.querySelector("dialog[open]:not(#palette)")) return false;
+  if (!dialog.open) {
+    document.querySelector("[popover]:popover-open")?.hidePopover();
+    input.value = "";
+    show([], "");
+    shownFor = null;
+    dialog.showModal();
+    search();
+  }
+  input.select();
+  return true;
+}
+
+function select(option) {
+  selected()?.setAttribute("aria-selected", "false");
+  option?.setAttribute("aria-selected", "true");
+  if (option) input.setAttribute("aria-activedescendant", option.id);
+  else input.removeAttribute("aria-activedescendant");
+}
+
+/** Return the group of the page's commands that match, or null. The same link from the server's groups is removed. */
+function pageCommands(words, groups) {
+  const group = dialog.querySelector("template").content.firstElementChild.cloneNode(true);
+  const blank = group.removeChild(group.lastElementChild);
+  const labels = new Set();
+  const targets = [...document.querySelectorAll("[data-command]:not(:disabled, [aria-disabled=true])")];
+  // The shell's commands are on every page, so they come last, and only when searched for.
+  const own = targets.filter((target) => target.closest("main"));
+  for (const target of new Set(input.value.trim() ? [...own, ...targets] : own)) {
+    const label = target.dataset.command || target.textContent.trim().replace(/\s+/g, " ");
+    if (labels.has(label) || !words.every((word) => label.toLowerCase().includes(word))) continue;
+    labels.add(label);
+    const option = group.appendChild(blank.cloneNode(true));
+    option.querySelector("bdi").textContent = label;
+    const icon = target.querySelector("use")?.getAttribute("href");
+    if (icon) option.querySelector("use").setAttribute("href", icon);
+    commandTargets.set(option, target);
+    for (const link of groups.flatMap((other) => [...other.querySelectorAll("a[data-dialog]")])) {
+      if (link.href === target.href) link.remove();
+    }
+  }
+  return labels.size ? group : null;
+}
+
+function highlight(label, words) {
+  const pattern = words.map((word) => word.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|");
+  const parts = label.textContent.split(new RegExp(`(${pattern})`, "i"));
+  const mark = (text) => Object.assign(document.createElement("mark"), { textContent: text });
+  label.replaceChildren(...parts.map((part, index) => (index % 2 ? mark(part) : part)));
+}
+
+function show(groups, message) {
+  list.replaceChildren(...groups.filter((group) => group.querySelector("[role=option]")));
+  const all = options();
+  all.forEach((option, index) => (option.id = `palette-option-${index}`));
+  list.hidden = !all.length;
+  list.scrollTop = 0;
+  input.setAttribute("aria-expanded", String(all.length > 0));
+  status.textContent = message || (all.length ? `${all.length} ${all.length === 1 ? "result" : "results"}` : "");
+  status.classList.toggle("vh", !message);
+  select(all[0]);
+}
+
+/** Return the server's groups, or an error message. */
+async function fetchGroups(text, signal) {
+  try {
+    const url = `${input.dataset.url}&${new URLSearchParams({ q: text })}`;
+    const response = await fetch(url, { signal, headers: { "HX-Request": "true" } });
+    if (response.status === 401) return "Your session has expired. Reload the page to sign in.";
+    if (!response.ok) return `Search failed (error ${response.status}).`;
+    return [...new DOMParser().parseFromString(await response.text(), "text/html").body.children];
+  } catch {
+    return "Warren is not responding.";
+  }
+}
+
+async function search() {
+  clearTimeout(timer);
+  request?.abort();
+  const { signal } = (request = new AbortController());
+  const text = input.value;
+  const result = await fetchGroups(text, signal);
+  if (signal.aborted || text !== input.value) return;
+  const error = typeof result === "string" ? result : "";
+  const groups = error ? [] : result;
+  const words = wordsOf(text);
+  const commands = pageCommands(words, groups);
+  if (commands) {
+    // "purge" means this page's Purge. A name means the object, even if a command mentions it.
+    const label = commands.querySelector("bdi").textContent.toLowerCase();
+    if (label.startsWith(words[0] ?? "")) groups.unshift(commands);
+    else groups.push(commands);
+  }
+  show(groups, error || (groups.length ? "" : "No results"));
+  if (words.length) for (const label of list.querySelectorAll("[role=option] > bdi")) highlight(label, words);
+  shownFor = text;
+  if (enterPending && !error) selected()?.click();
+  enterPending = false;
+}
+
+function onKey(event) {
+  if (event.isComposing) return;
+  if (event.key === "ArrowDown" || event.key === "ArrowUp") {
+    event.preventDefault();
+    const all = options();
+    select(all.at((all.indexOf(selected()) + (event.key === "ArrowDown" ? 1 : -1)) % all.length));
+    selected()?.scrollIntoView({ block: "nearest" });
+  } else if (event.key === "Enter") {
+    event.preventDefault();
+    enterPending = shownFor !== input.value;
+    if (enterPending) search();
+    else selected()?.click();
+  }
+}
+
+if (dialog) {
+  if (/Mac|iPhone|iPad/.test(navigator.platform)) {
+    for (const key of document.querySelectorAll("kbd[data-modifier]")) key.textContent = "⌘";
+  }
+  document.querySelector("[data-palette-open]").addEventListener("click", (event) => {
+    if (openPalette()) event.preventDefault();
+  });
+  input.addEventListener("keydown", onKey);
+  input.addEventListener("input", () => {
+    enterPending = false;
+    clearTimeout(timer);
+    timer = setTimeout(search, DEBOUNCE_MS);
+  });
+  list.addEventListener("pointermove", (event) => {
+    const option = event.target.closest("[role=option]");
+    if (option) select(option);
+  });
+  dialog.addEventListener("click", (event) => {
+    const option = event.target.closest("[role=option]");
+    // The dialog itself is the target of a click on its backdrop.
+    if (option || event.target === dialog) dialog.close();
+    commandTargets.get(option)?.click();
+  });
+  dialog.addEventListener("close", () => {
+    if (dialog.open) return;
+    clearTimeout(timer);
+    request?.abort();
+    enterPending = false;
+  });
+}
