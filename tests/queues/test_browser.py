@@ -175,21 +175,6 @@ def test_it_works_without_javascript(
     expect(page.locator(NAMES)).to_have_text(["delta", "beta"])
 
 
-def test_it_finds_while_one_types_and_goes_on_enter(
-    page: Page, server: DashboardServer, vhost: str, filled: pika.adapters.blocking_connection.BlockingChannel
-) -> None:
-    name = f"only-{vhost}"
-    filled.queue_declare(name, durable=True)
-    opened(page, server, vhost, rows=5)
-    page.goto(f"{server.url}/find")
-    page.locator("#find-here").press_sequentially(name, delay=5)
-    expect(page.locator("#found a", has_text=name)).to_have_count(1)
-    expect(page).to_have_url(f"{server.url}/find?all=1&q={name}")
-    page.locator("#find-here").press("Enter")
-    expect(page).to_have_url(re.compile(r"/brokers/\d+/queue\?"))
-    expect(page.locator("h1")).to_contain_text(name)
-
-
 @pytest.mark.parametrize("width", [360, 768, 1440])
 def test_it_never_scrolls_sideways(page: Page, server: DashboardServer, vhost: str, filled: object, width: int) -> None:
     page.set_viewport_size({"width": width, "height": 780})

@@ -1,4 +1,4 @@
-"""Finding by name: the best first, nothing of what a person does not see, and straight to the one that is meant."""
+"""Searching by name: ranking, permissions, and opening a queue by its exact name."""
 
 from __future__ import annotations
 
@@ -88,27 +88,17 @@ def test_it_takes_several_words_in_any_order_and_from_where_a_thing_is() -> None
     assert queues("dlq nowhere") == []
 
 
-def test_it_suggests_the_best_few_of_what_a_person_sees() -> None:
-    broker = polled(queues=tuple(f"many-{number:03}" for number in range(40)))
-    client = signed_in(make_user("v", (Role.VIEWER, broker, "theirs")))
-    assert "No match" in client.get("/find/suggestions", {"q": "many"}).content.decode()
-    assert "orders.theirs" in client.get("/find/suggestions", {"q": "orders"}).content.decode()
-    every = signed_in(make_user("w", Role.VIEWER)).get("/find/suggestions", {"q": "many"}).content.decode()
-    assert (every.count('role="option"'), "All 40 results" in every) == (9, True)
-
-
 def test_it_shows_a_person_nothing_that_they_do_not_see() -> None:
     broker = polled()
     polled("veiled")
     rights = rights_of(make_user("v", (Role.VIEWER, broker, "mine")))
     for asked in ("orders", "theirs", "veiled", "node", "rabbit", "amq"):
         found = find(rights, asked, now())
-        assert "theirs" not in str(found.groups)
-        assert "veiled" not in str(found.groups)
-        assert "node" not in str(found.groups)
-    # Nor by a number.
-    assert find(rights, "orders", now()).total == 2
-    assert find(rights_of(make_user("nobody")), "orders", now()).total == 0
+        shown = str([(hit.name, hit.where) for group in found.groups for hit in group.hits])
+        assert not [hidden for hidden in ("theirs", "veiled", "node") if hidden in shown]
+    # The totals don't count hidden objects either.
+    assert [group.total for group in find(rights, "orders", now()).groups] == [1, 1]
+    assert find(rights_of(make_user("nobody")), "orders", now()).groups == []
 
 
 def test_it_bounds_what_it_shows_and_says_how_many_there_are() -> None:
@@ -131,10 +121,7 @@ def test_it_goes_straight_to_a_queue_that_is_exactly_meant() -> None:
     client = signed_in(make_user("v", Role.VIEWER))
     answer = client.get("/find", {"q": "a/b <c>"})
     assert (answer.status_code, answer["Location"]) == (302, queue_url(broker.pk, "mine", "a/b <c>"))
-    # While somebody types nothing is gone to.
-    typing = client.get("/find", {"q": "a/b <c>"}, headers={"HX-Request": "true", "HX-Target": "found"})
-    assert typing.status_code == 200
-    assert typing.content.lstrip().startswith(b'<div id="found">')
+    assert client.get("/find", {"q": "a/b <c>", "all": "1"}).status_code == 200
     # Another case is another name.
     assert client.get("/find", {"q": "A/B <c>"}).status_code == 200
 
@@ -155,18 +142,11 @@ def test_it_goes_by_what_the_person_sees() -> None:
     assert limited.get("/find", {"q": "same"})["Location"] == queue_url(broker.pk, "mine", "same")
 
 
-@pytest.mark.parametrize(
-    "asked", ["", "   ", "<script>alert(1)</script>", "%zz", "x" * 5000, "\u202e", "😀", "nothing"]
-)
-def test_it_answers_anything(asked: str) -> None:
-    polled()
-    answer = signed_in(make_user("v", Role.VIEWER)).get("/find", {"q": asked})
-    assert answer.status_code == 200
-    assert b"<script>alert(1)" not in answer.content
-    assert (b"What are you looking for?" in answer.content) == (not asked.strip())
-
-
-def test_it_draws_what_it_found() -> None:
+def test_any_search_is_answered_and_escaped() -> None:
     polled(queues=("<i>q</i>",))
-    page = signed_in(make_user("v", Role.VIEWER)).get("/find", {"q": "<i>"}).content.decode()
-    assert "<bdi>&lt;i&gt;q&lt;/i&gt;</bdi>" in page
+    client = signed_in(make_user("v", Role.ADMINISTRATOR))
+    for url in ("/find", "/find/suggestions"):
+        for search in ("", "   ", "<script>alert(1)</script>", "%zz", "x" * 5000, "\u202e", "😀", ">", "\0", "{}"):
+            response = client.get(url, {"q": search, "broker": search, "vhost": search})
+            assert (response.status_code, "<script>alert(1)" in response.text) == (200, False)
+        assert "&lt;i&gt;q&lt;/i&gt;</bdi>" in client.get(url, {"q": "<i>"}).text

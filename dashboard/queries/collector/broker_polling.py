@@ -97,7 +97,7 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
     cells: Cells = {
         f"{key}.often": Cell(text=often),
         f"{key}.cost": Cell(
-            text=f"about {formats.percent(health.share)} of one CPU" if tick.calls else "—",
+            text=f"{formats.percent(health.share)} of one CPU" if tick.calls else "—",
             share=min(1.0, health.share / CPU_WARNING_SHARE) if tick.calls else None,
             state="warning" if health.share > CPU_WARNING_SHARE else "",
             exact=f"Estimated from the number of queues. A full bar is {formats.percent(CPU_WARNING_SHARE)}.",
