@@ -18,18 +18,18 @@ from dashboard.charts.sparkline import sparkline
 
 # A state's icon, its word, and what it means.
 STATES = (
-    ("ok", "Keeping up", "Consumers keep up with the incoming messages."),
+    ("ok", "Keeping up", "Consumers are keeping up with incoming messages."),
     ("catching", "Catching up", "The backlog is shrinking."),
-    ("behind", "Falling behind", "Messages arrive faster than consumers process them."),
-    ("stalled", "Stalled", "Consumers are subscribed, but acknowledge nothing."),
-    ("stopped", "No consumer", "Messages are waiting and there is no consumer."),
-    ("dead", "Has dead letters", "A dead-letter queue with letters in it."),
+    ("behind", "Falling behind", "Messages are arriving faster than they are consumed."),
+    ("stalled", "Stalled", "Consumers are connected but are not acking."),
+    ("stopped", "No consumers", "Messages are waiting, but the queue has no consumers."),
+    ("dead", "Has dead letters", "A dead-letter queue that contains messages."),
     ("idle", "Idle", "The queue is empty and has no traffic."),
-    ("paused", "Paused", "Polling of this broker is paused."),
-    ("running", "Under way", "An action that has not finished."),
+    ("paused", "Paused", "Polling is paused for this broker."),
+    ("running", "Running", "An action that has not finished."),
     ("doubt", "In doubt", "An action that was interrupted."),
-    ("unknown", "Not enough data", "No figure shows whether consumers keep up."),
-    ("stale", "Stale", "The broker does not answer."),
+    ("unknown", "Waiting for data", "There are no metrics for this queue yet."),
+    ("stale", "Stale", "The broker is not responding."),
 )
 # The kind of a figure, and what is never shown in its place.
 FIGURES = (
@@ -39,7 +39,7 @@ FIGURES = (
     ("lag", "Lag", "13.2 minutes"),
     ("duration", "Duration", "431 seconds left"),
     ("size", "Size", "2253 B"),
-    ("percent", "Share", "0.009"),
+    ("percent", "Percentage", "0.009"),
     ("time", "Time", "2026-11-23T02:04Z"),
     ("age", "Age", "a moment ago"),
     ("zero", "Zero", "blank"),
@@ -61,7 +61,7 @@ WRITTEN = (
     '{% callout "notice" role="status" %}<p>Saved.</p>{% endcallout %}',
     '{% empty_state "No match" %}<p>No queue has this name.</p>{% endempty_state %}',
     '{% include "components/figure.html" with label="Ready" key="c.ready" %}',
-    '{% include "components/field.html" with name="reason" label="Reason" hint="Shown in the audit trail." only %}',
+    '{% copy_button "rabbitmqctl status" "command" %}',
 )
 LINES = ("ready", "publish", "confirm", "deliver", "ack", "redeliver", "dead")
 
@@ -85,13 +85,13 @@ def examples(now_ms: int) -> Cells:
         "c.figure.unknown": Cell(text="—", unknown="No publisher sets a timestamp."),
         "c.ready": Cell(text=formats.count(wave[-1] or 0)),
         "c.ready.spark": Cell(spark=sparkline(wave, floor=50)),
-        "c.ready.detail": Cell(text="an hour, a point a minute"),
+        "c.ready.detail": Cell(text="last hour, one point per minute"),
         "c.flow": Cell(text=formats.rate(42.1), unit="/s"),
         "c.flow.spark": Cell(spark=sparkline(wave, second=[(value or 0) * 0.9 for value in wave])),
         "c.flow.detail": Cell(text="two lines, the second dashed"),
-        "c.publish": Cell(text="—", unknown="Unknown since the broker last answered."),
+        "c.publish": Cell(text="—", unknown="The broker is not responding."),
         "c.publish.spark": Cell(spark=sparkline(gap)),
-        "c.publish.detail": Cell(text="a gap is a gap, never zero"),
+        "c.publish.detail": Cell(text="gaps are never drawn as zero"),
         "c.bar": Cell(text=formats.percent(0.42), share=0.42),
         "c.bar.warning": Cell(text=formats.percent(0.83), share=0.83, state="warning"),
         "c.bar.critical": Cell(text=formats.percent(0.97), share=0.97, state="critical"),

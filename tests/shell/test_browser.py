@@ -146,63 +146,48 @@ def test_a_double_click_sends_a_form_once(signed_in: Callable[..., Page], server
     page.get_by_role("button", name="Add member").evaluate(twice)
     # The answer to a second one would say that the name is taken.
     expect(page.get_by_text("Copy this temporary password now.")).to_be_visible()
+    # As on plain HTTP, where browsers have no Clipboard API.
+    page.context.grant_permissions(["clipboard-read"])
+    page.evaluate("() => { window.realClipboard = navigator.clipboard; delete Navigator.prototype.clipboard; }")
+    page.get_by_role("button", name="Copy password").click()
+    assert page.evaluate("() => window.realClipboard.readText()") == page.inner_text("#password")
 
 
-def test_it_goes_by_letters_and_leaves_fields_alone(signed_in: Callable[..., Page], server: DashboardServer) -> None:
-    page = signed_in()
-    page.keyboard.press("g")
-    page.keyboard.press("a")
-    page.wait_for_url(server.url + "/settings/audit")
-    page.keyboard.press("/")
-    expect(page.locator("#find")).to_be_focused()
-    page.keyboard.type("gq?t")
-    assert page.locator("#find").input_value() == "gq?t"
-    assert page.url == server.url + "/settings/audit"
-    page.keyboard.press("Escape")
-    expect(page.locator("#find")).not_to_be_focused()
-    page.keyboard.press("Control+k")
-    expect(page.locator("#find")).to_be_focused()
-    page.keyboard.type("shop")
-    page.keyboard.press("Enter")
-    page.wait_for_url("**/find?q=shop")
-
-
-def test_it_suggests_as_one_types_and_needs_no_mouse(signed_in: Callable[..., Page], server: DashboardServer) -> None:
-    page = signed_in()
-    field, options = page.locator("#find"), page.locator("#find-hits [role=option]")
-    for _ in range(60):
-        page.keyboard.press("/")
-        # At once: after a pause between two letters it would suggest twice, and forget what was chosen.
-        page.keyboard.insert_text("shop")
-        expect(options.first).to_be_visible()
-        if page.locator("#find-hits a").count():
-            break
-        page.keyboard.press("Escape")
-        page.wait_for_timeout(500)
-    assert field.get_attribute("aria-expanded") == "true"
-    page.keyboard.press("ArrowDown")
-    expect(options.first).to_have_attribute("aria-selected", "true")
-    assert field.get_attribute("aria-activedescendant") == options.first.get_attribute("id")
-    page.keyboard.press("Escape")
-    expect(page.locator("#find-hits [aria-selected]")).to_have_count(0)
-    page.keyboard.press("ArrowDown")
-    page.keyboard.press("Enter")
-    page.wait_for_url("**/brokers/1**")
-    page.keyboard.press("/")
-    page.keyboard.type("nothing is called so")
-    expect(options).to_have_text("No match")
-    page.keyboard.press("Escape")
-    expect(page.locator("#find-hits")).to_be_hidden()
-
-
-def test_it_lists_its_keys(signed_in: Callable[..., Page]) -> None:
+def test_shortcuts_palette_and_saved_views(signed_in: Callable[..., Page], server: DashboardServer) -> None:
     page = signed_in()
     page.keyboard.press("?")
-    keys = page.get_by_role("dialog", name="Keyboard")
-    expect(keys).to_be_visible()
-    expect(keys).to_contain_text("next and previous row")
+    keys = page.get_by_role("dialog", name="Keyboard shortcuts")
+    expect(keys).to_contain_text("Go to Settings")
     page.keyboard.press("Escape")
     expect(keys).to_be_hidden()
+    page.keyboard.press("g")
+    page.keyboard.press("s")
+    page.wait_for_url(server.url + "/settings/brokers")
+
+    field, options = page.get_by_role("combobox", name="Search or run"), page.locator("#palette [role=option]")
+    page.keyboard.press("/")
+    page.keyboard.type("gq?t")
+    expect(field).to_have_value("gq?t")
+    expect(page.locator("#palette [role=status]")).to_have_text("No results")
+    field.fill("settings")
+    expect(options.first).to_contain_text("Settings")
+    page.keyboard.press("ArrowDown")
+    expect(options.nth(1)).to_have_attribute("aria-selected", "true")
+    expect(field).to_have_attribute("aria-activedescendant", "palette-option-1")
+    # Enter waits for the results of what was typed.
+    field.fill("members")
+    page.keyboard.press("Enter")
+    page.wait_for_url(server.url + "/settings/members")
+
+    page.keyboard.press("Control+k")
+    field.fill("save view")
+    page.keyboard.press("Enter")
+    expect(page.locator("#view-name")).to_be_focused()
+    page.keyboard.type("The team")
+    page.keyboard.press("Enter")
+    expect(page.locator("#pins a")).to_have_attribute("href", "/settings/members")
+    page.get_by_role("button", name="Remove The team").click()
+    expect(page.locator("#pins")).to_be_hidden()
 
 
 def test_it_walks_rows(signed_in: Callable[..., Page], server: DashboardServer) -> None:
