@@ -9,7 +9,7 @@ from django.urls import resolve
 
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import broker_or_404, check_vhost
-from dashboard.accounts.models import Pin
+from dashboard.accounts.models import Pin, User
 from dashboard.accounts.rights import Rights, rights_for
 
 # For favorites and for saved views, each.
@@ -38,7 +38,7 @@ def pins_for(request: HttpRequest) -> list[Pin]:
     return pins
 
 
-def add_favorite(rights: Rights, kind: str, broker: Broker, vhost: str, name: str) -> None:
+def add_favorite(user: User, rights: Rights, kind: str, broker: Broker, vhost: str, name: str) -> None:
     """Add a queue or an exchange, unless it is a favorite already. Raises PinError and Http404."""
     check_vhost(rights, broker, vhost)
     others = [
@@ -49,10 +49,10 @@ def add_favorite(rights: Rights, kind: str, broker: Broker, vhost: str, name: st
     ]
     if len(others) >= MAX_PINS:
         raise PinError(f"You can have up to {MAX_PINS} favorites. Remove one first.")
-    Pin.objects.get_or_create(user_id=rights.user_id, kind=kind, broker=broker, vhost=vhost, name=name)
+    Pin.objects.get_or_create(user=user, kind=kind, broker=broker, vhost=vhost, name=name)
 
 
-def save_view(rights: Rights, name: str, path: str) -> None:
+def save_view(user: User, rights: Rights, name: str, path: str) -> None:
     """Save a local path under a name, replacing the member's view with that name. Raises PinError."""
     if sum(pin.kind == Pin.Kind.VIEW and pin.name != name for pin in visible_pins(rights)) >= MAX_PINS:
         raise PinError(f"You can have up to {MAX_PINS} saved views. Remove one first.")
@@ -68,7 +68,7 @@ def save_view(rights: Rights, name: str, path: str) -> None:
     if len(vhost) > _MAX_VHOST_LENGTH or "\0" in vhost:
         raise PinError("This page can't be saved as a view.")
     values = {"broker": broker, "vhost": vhost, "path": path}
-    Pin.objects.update_or_create(user_id=rights.user_id, kind=Pin.Kind.VIEW, name=name, defaults=values)
+    Pin.objects.update_or_create(user=user, kind=Pin.Kind.VIEW, name=name, defaults=values)
 
 
 def _is_visible(rights: Rights, pin: Pin) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import cast
+
 from django.forms import Form
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
@@ -11,7 +13,7 @@ from django.views.decorators.http import require_POST
 
 from dashboard.accounts import pins
 from dashboard.accounts.guards import broker_or_404
-from dashboard.accounts.models import Pin
+from dashboard.accounts.models import Pin, User
 from dashboard.accounts.rights import rights_for
 from dashboard.forms.pins import FavoriteForm, SavedViewForm
 
@@ -27,9 +29,9 @@ def set_favorite(request: HttpRequest, broker_id: int) -> HttpResponse:
     target = {field: form.cleaned_data[field] for field in ("kind", "vhost", "name")}
     try:
         if form.cleaned_data["favorite"]:
-            pins.add_favorite(rights, broker=broker, **target)
+            pins.add_favorite(_member(request), rights, broker=broker, **target)
         else:
-            Pin.objects.filter(user_id=rights.user_id, broker=broker, **target).delete()
+            Pin.objects.filter(user=_member(request), broker=broker, **target).delete()
     except pins.PinError as error:
         return _error(str(error))
     return render(request, "shell/pins.html")
@@ -42,7 +44,7 @@ def save_view(request: HttpRequest) -> HttpResponse:
     if not form.is_valid():
         return _error(_first_error(form))
     try:
-        pins.save_view(rights_for(request), **form.cleaned_data)
+        pins.save_view(_member(request), rights_for(request), **form.cleaned_data)
     except pins.PinError as error:
         return _error(str(error))
     return render(request, "shell/pins.html")
@@ -51,8 +53,12 @@ def save_view(request: HttpRequest) -> HttpResponse:
 @require_POST
 def remove_pin(request: HttpRequest, pin_id: int) -> HttpResponse:
     """Remove one of the member's own favorites or saved views."""
-    Pin.objects.filter(user_id=rights_for(request).user_id, pk=pin_id).delete()
+    Pin.objects.filter(user=_member(request), pk=pin_id).delete()
     return render(request, "shell/pins.html")
+
+
+def _member(request: HttpRequest) -> User:
+    return cast("User", request.user)
 
 
 def _first_error(form: Form) -> str:
