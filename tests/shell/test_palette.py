@@ -60,7 +60,7 @@ def test_finds_pages_objects_and_actions() -> None:
     for search, first, link in (
         ("policies", "Policies", f'{url}/policies?vhost=mine"'),
         ("orders.export", "orders.export Queue 1,200 ready", f'{url}/queue?vhost=mine&name=orders.export"'),
-        ("cap", "cap-mine Policy", "policy=cap-mine"),
+        ("cap", "cap-mine Policy", "/policy?vhost=mine&name=cap-mine"),
         ("reports", "reports-mine RabbitMQ user", f"{url}/access/user?name=reports-mine"),
         ("backlog", "Export backlog Alert rule", "/alerts/rules/"),
         ("stuck", "Stuck queues Saved view", '"/queues"'),

@@ -13,7 +13,8 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.operation_rights import may
 from dashboard.accounts.rights import Power, Rights, Role
-from dashboard.queries.find.catalog import EXCHANGES, QUEUES, Category, Item, Source, broker_url
+from dashboard.queries.figures.facts import BrokerFacts
+from dashboard.queries.find.catalog import EXCHANGES, QUEUES, Category, Item, broker_url
 from dashboard.queries.find.entry import Entry
 from dashboard.queries.find.name_match import Nearness
 from dashboard.queries.find.objects import Hit
@@ -76,7 +77,9 @@ def _may(operation: str, applies: Callable[[Item], bool] = lambda _: True) -> _A
 
 _CONFIRMS = "Asks for confirmation"
 OBJECT_ACTIONS = (
-    ObjectAction("peek", "Peek at messages in {}…", "eye", QUEUES, _can(Power.LOOK), ("messages",), suggested=True),
+    ObjectAction(
+        "peek", "Peek at messages in {}", "eye", QUEUES, _can(Power.LOOK), ("messages",), dialog=False, suggested=True
+    ),
     ObjectAction(
         "replay",
         "Replay from {}…",
@@ -102,12 +105,12 @@ OBJECT_ACTIONS = (
         note=_CONFIRMS,
     ),
     ObjectAction(
-        "delete", "Delete {}…", "x", QUEUES, _may("queue.delete"), ("operation", "queue.delete"), note=_CONFIRMS
+        "delete", "Delete {}…", "trash", QUEUES, _may("queue.delete"), ("operation", "queue.delete"), note=_CONFIRMS
     ),
     ObjectAction(
         "delete",
         "Delete {}…",
-        "x",
+        "trash",
         EXCHANGES,
         _may("exchange.delete", lambda item: not item.name.startswith("amq.")),
         ("operation", "exchange.delete"),
@@ -127,9 +130,9 @@ def split_verb(search: str) -> tuple[list[ObjectAction], str]:
     return [], search
 
 
-def general_actions(rights: Rights, sources: list[Source], vhost: str) -> Iterator[Entry]:
-    """Yield the actions that need no object, most common first. `sources` and `vhost` are the current scope."""
-    per_broker = [list(_broker_actions(rights, source, vhost)) for source in sources]
+def general_actions(rights: Rights, brokers: list[BrokerFacts], vhost: str) -> Iterator[Entry]:
+    """Yield the actions that need no object, most common first. `brokers` and `vhost` are the current scope."""
+    per_broker = [list(_broker_actions(rights, broker, vhost)) for broker in brokers]
     for actions in per_broker:
         yield from (entry for entry, common in actions if common)
     if rights.administers_all:
@@ -140,28 +143,28 @@ def general_actions(rights: Rights, sources: list[Source], vhost: str) -> Iterat
         yield from (entry for entry, common in actions if not common)
 
 
-def _broker_actions(rights: Rights, source: Source, vhost: str) -> Iterator[tuple[Entry, bool]]:
+def _broker_actions(rights: Rights, broker: BrokerFacts, vhost: str) -> Iterator[tuple[Entry, bool]]:
     """Yield a broker's actions, each with whether it is a common one."""
-    vhosts = [row.name for row in source.facts.vhosts if vhost in {"", row.name}]
+    vhosts = [row.name for row in broker.vhosts if vhost in {"", row.name}]
     if vhost and not vhosts:
         return
 
     def allowed(operation: Operation) -> bool:
-        if not operation.is_in(source.facts.version):
+        if not operation.is_in(broker.version):
             return False
-        return may(rights, operation, source.id) or any(may(rights, operation, source.id, name) for name in vhosts)
+        return may(rights, operation, broker.id) or any(may(rights, operation, broker.id, name) for name in vhosts)
 
-    def entry(label: str, icon: str, *page: str, dialog: bool = True, keywords: str = "", **query: str) -> Entry:
-        url = broker_url(page[0], source.id, *page[1:], vhost=vhost, **query)
-        return Entry(label + "…" * dialog, url, icon, broker=source, dialog=dialog, keywords=keywords)
+    def entry(label: str, icon: str, *page: str, dialog: bool = True, keywords: str = "") -> Entry:
+        url = broker_url(page[0], broker.id, *page[1:], vhost=vhost)
+        return Entry(label + "…" * dialog, url, icon, broker=broker, dialog=dialog, keywords=keywords)
 
     adds = "new add create"
     if allowed(OPERATIONS["queue.declare"]):
         yield entry("Declare queue", "queue", "new_queue", keywords=adds), True
         yield entry("Declare exchange", "exchange", "operation", "exchange.declare", keywords=adds), True
-        yield entry("Add policy", "filter", "policies", dialog=False, keywords=adds, new="1"), True
+        yield entry("Add policy", "filter", "policy_edit", keywords=adds), True
         yield entry("Import definitions", "copy", "definitions", dialog=False, keywords="compare restore"), False
-    if rights.may(Role.ADMINISTRATOR, source.id, vhost or None):
+    if rights.may(Role.ADMINISTRATOR, broker.id, vhost or None):
         yield entry("Export definitions", "down", "definitions_export", dialog=False, keywords="download"), False
     for operation in OPERATIONS.values():
         if not operation.deletes and operation.kind not in _NOT_GENERAL and allowed(operation):

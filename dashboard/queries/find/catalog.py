@@ -15,32 +15,21 @@ from brokers.access.records import RecordKind
 from brokers.alerts.models import Rule
 from brokers.health.details import decoded
 from brokers.registry.details import VhostDetail
-from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
 from dashboard.queries.access.visible_permissions import may_see
 from dashboard.queries.connections.addresses import client_url
 from dashboard.queries.connections.reading import CONNECTED
-from dashboard.queries.figures.facts import BrokerFacts, facts_of
+from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import exchange_url, queue_url, queues_url
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class Source:
-    """A broker that the member can see."""
-
-    id: int
-    name: str
-    production: bool
-    facts: BrokerFacts
 
 
 class Item(NamedTuple):
     """One searchable object. `polled` is set for queues and exchanges, `key` for alert rules."""
 
     name: str
-    broker: Source | None = None
+    broker: BrokerFacts | None = None
     vhost: str = ""
     polled: KnownObject | None = None
     key: int = 0
@@ -65,55 +54,49 @@ class Category:
     label: str
     plural: str
     icon: str
-    items: Callable[[Rights, list[Source]], Iterable[Item]]
+    items: Callable[[Rights, list[BrokerFacts]], Iterable[Item]]
     url: Callable[[Item], str]
 
 
-def visible_sources(rights: Rights, now_ms: int) -> list[Source]:
-    """Return the brokers that the member can see, by name."""
-    production = set(Broker.objects.filter(production=True).values_list("pk", flat=True))
-    return [Source(facts.id, facts.name, facts.id in production, facts) for facts in facts_of(rights, now_ms)]
-
-
-def _polled(kind: Kind) -> Callable[[Rights, list[Source]], Iterator[Item]]:
-    def items(rights: Rights, sources: list[Source]) -> Iterator[Item]:
-        for source in sources:
-            sees, snapshot = cache(rights.vhost_test(source.id)), source.facts.snapshot
+def _polled(kind: Kind) -> Callable[[Rights, list[BrokerFacts]], Iterator[Item]]:
+    def items(rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
+        for broker in brokers:
+            sees, snapshot = cache(rights.vhost_test(broker.id)), broker.snapshot
             for entry in snapshot.table(kind).objects if snapshot else ():
                 if sees(entry.vhost):
-                    yield Item(entry.name, source, entry.vhost, entry)
+                    yield Item(entry.name, broker, entry.vhost, entry)
 
     return items
 
 
-def _policies(*, operator: bool) -> Callable[[Rights, list[Source]], Iterator[Item]]:
-    def items(rights: Rights, sources: list[Source]) -> Iterator[Item]:
-        for source in sources:
-            sees, snapshot = rights.vhost_test(source.id), source.facts.snapshot
+def _policies(*, operator: bool) -> Callable[[Rights, list[BrokerFacts]], Iterator[Item]]:
+    def items(rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
+        for broker in brokers:
+            sees, snapshot = rights.vhost_test(broker.id), broker.snapshot
             for vhost in snapshot.table(Kind.VHOST).objects if snapshot else ():
                 if sees(vhost.name):
                     detail = decoded(vhost.detail, VhostDetail)
                     for policy in (detail.operator_policies if operator else detail.policies) or ():
-                        yield Item(policy.name, source, vhost.name)
+                        yield Item(policy.name, broker, vhost.name)
 
     return items
 
 
-def _brokers(_rights: Rights, sources: list[Source]) -> Iterator[Item]:
-    return (Item(source.name, source) for source in sources)
+def _brokers(_rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
+    return (Item(broker.name, broker) for broker in brokers)
 
 
-def _vhosts(_rights: Rights, sources: list[Source]) -> Iterator[Item]:
-    return (Item(vhost.name, source) for source in sources for vhost in source.facts.vhosts)
+def _vhosts(_rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
+    return (Item(vhost.name, broker) for broker in brokers for vhost in broker.vhosts)
 
 
-def _nodes(_rights: Rights, sources: list[Source]) -> Iterator[Item]:
-    return (Item(node.name, source) for source in sources for node in source.facts.nodes)
+def _nodes(_rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
+    return (Item(node.name, broker) for broker in brokers for node in broker.nodes)
 
 
-def _clients(rights: Rights, sources: list[Source]) -> Iterator[Item]:
+def _clients(rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
     """Yield the client names that are cached. An outdated list is refreshed in the background."""
-    reachable = {source.id: source for source in sources if source.facts.fresh}
+    reachable = {broker.id: broker for broker in brokers if broker.fresh}
     for broker_id, reading in CONNECTED.cached(reachable).items():
         sees = cache(rights.vhost_test(broker_id))
         for name, vhost in {(connection.client, connection.vhost) for connection in reading.connections}:
@@ -121,9 +104,9 @@ def _clients(rights: Rights, sources: list[Source]) -> Iterator[Item]:
                 yield Item(name, reachable[broker_id], vhost)
 
 
-def _users(rights: Rights, sources: list[Source]) -> Iterator[Item]:
+def _users(rights: Rights, brokers: list[BrokerFacts]) -> Iterator[Item]:
     """Yield RabbitMQ's users. As on the Access page, an operator of some vhosts sees only the users of those vhosts."""
-    allowed = {source.id: source for source in sources if may_see(rights, source.id)}
+    allowed = {broker.id: broker for broker in brokers if may_see(rights, broker.id)}
     stored = AccessSeen.objects.filter(broker_id__in=allowed, at_ms__isnull=False)
     for broker_id, packed in stored.values_list("broker_id", "records"):
         keys = history.unpack(bytes(packed))
@@ -135,7 +118,7 @@ def _users(rights: Rights, sources: list[Source]) -> Iterator[Item]:
         yield from (Item(name, allowed[broker_id]) for name in names)
 
 
-def _rules(rights: Rights, _sources: list[Source]) -> Iterator[Item]:
+def _rules(rights: Rights, _brokers: list[BrokerFacts]) -> Iterator[Item]:
     if rights.may(Role.VIEWER):
         yield from (Item(name, key=pk) for pk, name in Rule.objects.values_list("pk", "name"))
 
@@ -168,14 +151,14 @@ CATEGORIES = (
         "Policies",
         "filter",
         _policies(operator=False),
-        lambda item: broker_url("policies", item.broker_id, vhost=item.vhost, policy=item.name),
+        lambda item: broker_url("policy", item.broker_id, vhost=item.vhost, name=item.name),
     ),
     Category(
         "Operator policy",
         "Operator policies",
         "filter",
         _policies(operator=True),
-        lambda item: broker_url("policies", item.broker_id, vhost=item.vhost, policy=item.name, kind="operator"),
+        lambda item: broker_url("policy", item.broker_id, vhost=item.vhost, name=item.name, kind="operator"),
     ),
     Category(
         "RabbitMQ user",

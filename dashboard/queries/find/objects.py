@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from dashboard.accounts.rights import Rights
 from dashboard.formats import visible
-from dashboard.queries.find.catalog import BROKERS, CATEGORIES, QUEUES, Category, Item, Source, visible_sources
+from dashboard.queries.figures.facts import BrokerFacts, facts_of
+from dashboard.queries.find.catalog import BROKERS, CATEGORIES, QUEUES, Category, Item
 from dashboard.queries.find.name_match import Nearness, answers, clean_search
 from dashboard.queries.queues.addresses import queues_url
 
@@ -78,12 +79,12 @@ class SearchResults:
         return exact[0].url if len(exact) == 1 and exact[0].category is QUEUES else ""
 
 
-def match_objects(rights: Rights, sources: list[Source], categories: Iterable[Category], search: str) -> list[Hit]:
+def match_objects(rights: Rights, brokers: list[BrokerFacts], categories: Iterable[Category], search: str) -> list[Hit]:
     """Return every matching object that the member can see, unsorted. An empty search matches everything."""
     return [
         Hit(category, item, near)
         for category in categories
-        for item in category.items(rights, sources)
+        for item in category.items(rights, brokers)
         if (near := answers(item.name, item.where, search)) is not None
     ]
 
@@ -93,16 +94,16 @@ def find(rights: Rights, search: str, now_ms: int, limit: int = SHOWN) -> Search
     search = clean_search(search)
     if not search:
         return SearchResults("", [])
-    sources = visible_sources(rights, now_ms)
+    brokers = facts_of(rights, now_ms)
     # The queue list filters by one phrase, in names only.
     all_queues = (
-        "" if len(search.split()) > 1 else queues_url(sources[0].id if len(sources) == 1 else None, name=search)
+        "" if len(search.split()) > 1 else queues_url(brokers[0].id if len(brokers) == 1 else None, name=search)
     )
     groups = [
         HitGroup(
             category.plural, nsmallest(limit, hits, key=Hit.rank), len(hits), all_queues if category is QUEUES else ""
         )
         for category in CATEGORIES
-        if (hits := match_objects(rights, sources, [category], search))
+        if (hits := match_objects(rights, brokers, [category], search))
     ]
     return SearchResults(search, sorted(groups, key=lambda group: group.hits[0].nearness))

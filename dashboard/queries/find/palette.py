@@ -17,8 +17,9 @@ from dashboard import formats
 from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import visible_pins
 from dashboard.accounts.rights import Rights
+from dashboard.queries.figures.facts import facts_of
 from dashboard.queries.find.actions import OBJECT_ACTIONS, general_actions, queue_detail, split_verb
-from dashboard.queries.find.catalog import CATEGORIES, EXCHANGES, QUEUES, visible_sources
+from dashboard.queries.find.catalog import CATEGORIES, EXCHANGES, QUEUES
 from dashboard.queries.find.entry import Entry
 from dashboard.queries.find.name_match import Nearness, answers, clean_search
 from dashboard.queries.find.objects import Hit, match_objects
@@ -42,7 +43,7 @@ class Palette:
 
     def __init__(self, rights: Rights, broker_id: int | None, vhost: str, pages: list[Entry], now_ms: int) -> None:
         self._rights, self._broker_id, self._vhost, self._pages = rights, broker_id, vhost, pages
-        self._sources = visible_sources(rights, now_ms)
+        self._brokers = facts_of(rights, now_ms)
         self._pins = visible_pins(rights)
         self._favorites = {(pin.kind, pin.broker_id, pin.vhost, pin.name) for pin in self._pins}
 
@@ -51,7 +52,7 @@ class Palette:
         text = clean_search(text)
         if text.startswith(ACTIONS_ONLY):
             text = text.removeprefix(ACTIONS_ONLY).strip()
-            hits = self._best(match_objects(self._rights, self._sources, [QUEUES], text)) if text else []
+            hits = self._best(match_objects(self._rights, self._brokers, [QUEUES], text)) if text else []
             groups = [Group("Actions", self._actions(text, hits, limit=40))]
         elif text:
             groups = self._search_everything(text)
@@ -67,7 +68,7 @@ class Palette:
         ]
 
     def _search_everything(self, text: str) -> list[Group]:
-        hits = match_objects(self._rights, self._sources, CATEGORIES, text)
+        hits = match_objects(self._rights, self._brokers, CATEGORIES, text)
         best = self._best(hits)
         objects = [self._object_entry(hit) for hit in best]
         if len(hits) > len(best):
@@ -97,14 +98,14 @@ class Palette:
         return best[: OBJECTS_SHOWN - len(missing)] + missing
 
     def _general_actions(self) -> Iterator[Entry]:
-        in_scope = [source for source in self._sources if self._broker_id in {None, source.id}]
+        in_scope = [broker for broker in self._brokers if self._broker_id in {None, broker.id}]
         return general_actions(self._rights, in_scope, self._vhost)
 
     def _actions(self, text: str, best: list[Hit], limit: int) -> list[Entry]:
         general = _matching(self._general_actions(), text)
         named, rest = split_verb(text)
         if named:
-            hits = match_objects(self._rights, self._sources, {action.category for action in named}, rest)
+            hits = match_objects(self._rights, self._brokers, {action.category for action in named}, rest)
             nearness = Nearness.BEGINS
         else:
             named, nearness = [action for action in OBJECT_ACTIONS if action.suggested], Nearness.CONTAINS
@@ -120,7 +121,7 @@ class Palette:
     def _object_entry(self, hit: Hit) -> Entry:
         item, kind, icon, note = hit.item, hit.category.label, hit.category.icon, ""
         if hit.category is QUEUES and item.broker and item.polled:
-            facts = item.broker.facts
+            facts = item.broker
             ready = facts.snapshot.table(Kind.QUEUE).value(item.polled.slot, "ready") if facts.snapshot else math.nan
             note = f"{formats.count(ready)} ready" if facts.fresh and math.isfinite(ready) else ""
             if queue_detail(item).holds_letters:
@@ -136,7 +137,7 @@ class Palette:
 
     def _without_scope(self, entry: Entry) -> Entry:
         """Drop the broker and vhost that the palette's header already shows."""
-        selected = next((source.name for source in self._sources if source.id == self._broker_id), None)
+        selected = next((broker.name for broker in self._brokers if broker.id == self._broker_id), None)
         if entry.broker is not None and entry.broker.name != selected:
             return entry
         return replace(entry, broker=None, vhost="" if entry.vhost == self._vhost else entry.vhost)
