@@ -1,10 +1,11 @@
-"""The page at /brokers/<id>/dead-letters/group: what users say of a failure group, and whether it is silenced."""
+"""The page at /brokers/<id>/dead-letters/group: a failure group's note and silence."""
 
 from __future__ import annotations
 
 from urllib.parse import urlencode
 
 from django.contrib import messages
+from django.forms import model_to_dict
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
@@ -17,6 +18,7 @@ from dashboard.accounts.audit import by_request
 from dashboard.accounts.guards import broker_or_404, check_vhost, require_power
 from dashboard.accounts.rights import Power, rights_for
 from dashboard.acting import messages as acting
+from dashboard.forms.failure_group import FailureGroupForm
 
 
 @never_cache
@@ -32,12 +34,12 @@ def failure_group(request: HttpRequest, broker_id: int) -> HttpResponse:
     if group is None:
         raise Http404("This failure group does not exist. Peek at the queue again.")
     letters = f"{reverse('pages:letters', args=[broker.pk])}?{urlencode({'vhost': vhost, 'name': queue, 'look': 1})}"
-    if request.method == "POST":
-        note = request.POST.get("note", "").replace("\x00", "").strip()
-        acting.describe_group(by_request(request), broker, group, note, silenced="silenced" in request.POST)
+    form = FailureGroupForm(request.POST if request.method == "POST" else None, initial=model_to_dict(group))
+    if form.is_valid():
+        acting.describe_group(by_request(request), broker, group, **form.cleaned_data)
         messages.success(request, "Saved.")
         return redirect(letters)
-    context = {"broker": broker, "vhost": vhost, "queue": queue, "group": group, "letters_url": letters}
+    context = {"broker": broker, "vhost": vhost, "queue": queue, "group": group, "letters_url": letters, "form": form}
     return render(request, "letters/group.html", context)
 
 

@@ -99,6 +99,7 @@ def test_it_tells_where_letters_get_lost(shop: Broker) -> None:
 def test_the_summary_and_lost_messages_follow_the_vhost(shop: Broker) -> None:
     said = plain(page_of(make_user("v", Role.VIEWER), "/dead-letters?vhost=shop"))
     assert "107 messages in 2 of 3 dead-letter queues." in said
+    assert "veiled" not in said
 
 
 def test_it_shows_nothing_of_a_vhost_that_the_person_does_not_see(shop: Broker) -> None:

@@ -325,7 +325,7 @@ class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
         """Return the queues whose dead letters get lost, and the vhosts in which the user may replay."""
         parts = self.rows(rights, all_facts).parts
         places = {(part.broker_id, part.table.objects[row].vhost) for part in parts for row in part.visible.tolist()}
-        groups = lost(rows_of(rights, all_facts).parts)
+        groups = [group for group in lost(rows_of(rights, all_facts).parts) if query.vhost in {"", group.vhost}]
         return {
             "lost": groups[:SHOWN],
             "more_lost": max(0, len(groups) - SHOWN),
