@@ -43,20 +43,18 @@ def shown(page: Page, server: DashboardServer, address: str, wanted: str) -> Non
     expect(page.locator(wanted).first).to_be_visible(timeout=SLOW_MS)
 
 
-@pytest.mark.parametrize("width", [1440, 360])
 def test_they_keep_to_their_cells(
     new_context: Callable[..., BrowserContext],
     server: DashboardServer,
     vhost: str,
     amqp: pika.BlockingConnection,
-    width: int,
 ) -> None:
     channel = amqp.channel()
     channel.queue_declare(LONG, durable=True)
     channel.exchange_declare("long", "topic")
     channel.queue_bind(LONG, "long", LONG, {"x-note": LONG})
     channel.basic_consume(LONG, lambda *_: None, consumer_tag=LONG[:240], arguments={"x-priority": 5})
-    page = new_context(viewport={"width": width, "height": 900}).new_page()
+    page = new_context().new_page()
     sign_in_page(page, server)
     queue = f"/brokers/1/queue?{urlencode({'vhost': vhost, 'name': LONG})}"
     series = ":".join(("ready", "queue", "1", quote(vhost, safe=""), quote(LONG, safe="")))
@@ -65,8 +63,9 @@ def test_they_keep_to_their_cells(
     shown(page, server, queue, "h1 .badge--idle, h1 .badge--ok")
     for address, wanted in ((queue, ".consumers"), (queue.replace("?", "/routing?"), ".tbl"), (charts, "[data-chart-table] a")):
         shown(page, server, address, wanted)
-        page.wait_for_timeout(500)
-        assert page.evaluate(OVERLAPS) == []
-        assert not page.evaluate(SIDEWAYS)
-        if width > 1000:
-            assert page.evaluate(CUT_OFF) == []
+        for width in (1440, 360):
+            page.set_viewport_size({"width": width, "height": 900})
+            page.wait_for_function(f"() => !({SIDEWAYS})()")
+            assert page.evaluate(OVERLAPS) == []
+            if width > 1000:
+                assert page.evaluate(CUT_OFF) == []
