@@ -93,20 +93,12 @@ _REDELIVER = Trace("redeliver_rate", "redeliver", "--s-redeliver", dash=DOTTED, 
 
 WAITING = Figure("waiting", "Waiting", "messages", Axis.STOCK, (_READY, _UNACKED), floor=10)
 FLOW = Figure("flow", "Flow", "messages/s", Axis.FLOW, (_PUBLISH, _CONFIRM, _DELIVER, _ACK, _REDELIVER), floor=1)
-CONSUMERS = Figure(
-    "consumers",
-    "Consumers",
-    "subscribed",
-    Axis.STOCK,
-    (Trace("consumers", "consumers", "--s-ready", steps=True, band=True),),
-    floor=4,
-)
 LAG = Figure(
     "lag",
-    "Time lag",
-    "age of the oldest message, ready or unacknowledged",
+    "Consumer lag",
+    "age of the oldest message, ready or unacked",
     Axis.SECONDS,
-    (Trace("time_lag", "time lag", "--s-lag", area="plain", band=True),),
+    (Trace("time_lag", "consumer lag", "--s-lag", area="plain", band=True),),
     floor=5,
 )
 CHURN = Figure(
@@ -132,8 +124,8 @@ def readable(figure: Figure, kind: Kind) -> Figure | None:
 
 
 def queue_figures() -> tuple[Figure, ...]:
-    """Return the charts of a queue: what waits, how long, what moves, who consumes."""
-    return (msgspec.structs.replace(WAITING, tall=True), *_readable_ones((LAG, FLOW, CONSUMERS), Kind.QUEUE))
+    """Return the charts of a queue: depth, lag and rates."""
+    return _readable_ones((WAITING, LAG, FLOW), Kind.QUEUE)
 
 
 def broker_figures(kind: Kind) -> tuple[Figure, ...]:

@@ -131,6 +131,9 @@ def queue_page(
         "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
         "page.age": cell_of.age(facts),
     }
+    if queue.detail.dead_letters_of:
+        # RabbitMQ doesn't count them as published, so a growing dead-letter queue shows 0/s.
+        cells[f"{queue.key}.publish.detail"] = Cell(text="Excludes dead letters")
     undefined = CLOSED if queue.closed else "Waiting for data from the broker."
     return QueuePage(
         queue=queue,

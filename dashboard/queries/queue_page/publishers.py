@@ -11,6 +11,7 @@ from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.topology.evidence import clients_of
 
 _SHOWN = 50
+_PATIENCE_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +30,7 @@ class PublisherRow:
 def publishers_of(queue: VisibleQueue, exchanges: Collection[str]) -> list[PublisherRow] | None:
     """Return the clients that publish to one of the exchanges or to an unknown one, or None if clients are unknown."""
     broker = Broker.objects.filter(pk=queue.facts.id).first()
-    clients = clients_of(broker, queue.vhost) if broker else None
+    clients = clients_of(broker, queue.vhost, _PATIENCE_S) if broker else None
     if clients is None:
         return None
     rows = [
