@@ -144,7 +144,7 @@ TEMPLATES = [
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
                 "dashboard.in_place.messages",
-                "dashboard.navigation.navigation",
+                "dashboard.shell.navigation.navigation",
             ],
             "builtins": [f"dashboard.templatetags.{name}" for name in ("addresses", "components", "shortcuts")],
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],

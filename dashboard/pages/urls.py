@@ -31,6 +31,7 @@ from dashboard.pages import (
     letters,
     lists,
     load_tests,
+    moved,
     new_queue,
     operation_jobs,
     operations,
@@ -43,6 +44,7 @@ from dashboard.pages import (
     replays,
     retention,
     retry,
+    scope,
     selected_rows,
     topology,
     users,
@@ -93,4 +95,6 @@ urlpatterns = [
     *audit.urlpatterns,
     *components.urlpatterns,
     *health_checks.urlpatterns,
+    *scope.urlpatterns,
+    *moved.urlpatterns,
 ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import html
+import inspect
 from collections.abc import Callable
 from typing import Any, Literal, ParamSpec, cast
 
@@ -93,7 +94,7 @@ class _ComponentNode(SimpleBlockNode):
 
 def _component(function: Callable[_P, SafeString]) -> Callable[_P, SafeString]:
     """Register a `simple_block_tag` that accepts slots."""
-    register.simple_block_tag(function)
+    register.simple_block_tag(function, takes_context="context" in inspect.signature(function).parameters)
     parse = register.tags[function.__name__]
 
     @register.tag(function.__name__)
@@ -126,11 +127,24 @@ def _plain(markup: str) -> str:
 
 @_component
 def page_header(
-    content: SafeString, title: str = "", *, crumbs: str = "", summary: str = "", details: str = ""
+    context: template.Context,
+    content: SafeString,
+    title: str = "",
+    *,
+    crumbs: str = "",
+    summary: str = "",
+    details: str = "",
 ) -> SafeString:
-    """Render the top of a page. The content is the page's actions. `details` is markup below the summary."""
+    """Render the top of a page, and its section's tabs. The content is its actions; `details` follows the summary."""
     text = _optional("p", "crumb", crumbs), _element("h1", "", title), _optional("p", "ph__s", summary), details
-    return _element("header", "ph", _element("div", "ph__t", *text), _optional("div", "row", content))
+    header = _element("header", "ph", _element("div", "ph__t", *text), _optional("div", "row", content))
+    nav = context.get("nav")
+    if not nav or not nav.tabs:
+        return header
+    links = [
+        tab(link.url, link.label, link.url, link.url if link.current else "", count=link.count) for link in nav.tabs
+    ]
+    return header + tabs(SafeString("".join(links)), nav.section.label)
 
 
 @register.simple_block_tag

@@ -9,6 +9,7 @@ import "./live.js";
 import "./palette.js";
 import "./pins.js";
 import "./reading.js";
+import "./scope.js";
 import "./theme.js";
 import "./tips.js";
 import "./toasts.js";

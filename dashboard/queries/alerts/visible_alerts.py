@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from django.db.models import Case, F, QuerySet, When
 
 from brokers.alerts.models import Alert, AlertPhase
@@ -46,22 +44,3 @@ def ids_seen(rights: Rights, alerts: QuerySet[Alert]) -> list[int]:
 def reads_rules(rights: Rights) -> bool:
     """Tell whether a person may read rules and channels: they are about all brokers."""
     return rights.may(Role.VIEWER)
-
-
-def firing_count(rights: Rights, broker_ids: Iterable[int]) -> int:
-    """Count what fires and nobody has acknowledged: a rule on a broker counts once. One query."""
-    return _count(rights, broker_ids, FIRING)
-
-
-def _count(rights: Rights, broker_ids: Iterable[int], states: Iterable[AlertPhase]) -> int:
-    ids = [broker_id for broker_id in broker_ids if rights.sees_broker(broker_id)]
-    if not ids:
-        return 0
-    rows = (
-        Alert.objects.filter(broker_id__in=ids, state__in=list(states), acknowledged_ms=None)
-        .order_by()
-        .annotate(place=PLACE)
-        .values_list("rule_id", "broker_id", "place")
-        .distinct()
-    )
-    return len({(rule_id, broker_id) for rule_id, broker_id, vhost in rows if sees_place(rights, broker_id, vhost)})

@@ -28,10 +28,11 @@ _OFTEN_MS = 15_000
 class LateBroker:
     """A broker whose figures are late. `at_ms` is their time, None where there are none.
 
-    `cause` says why in some words (*shop answers slowly*), `more` what happened and what to do.
+    `cause` says why in some words (*shop is responding slowly*), `more` what happened and what to do.
     """
 
     id: int
+    name: str
     at_ms: int | None
     cause: str
     more: str
@@ -56,9 +57,22 @@ class LateFigures:
     read_ms: Mapping[str, int] = field(default_factory=dict)
 
     @property
+    def oldest_ms(self) -> int | None:
+        """The time of the oldest data; None if none of these brokers was ever polled."""
+        return min((broker.at_ms for broker in self.brokers if broker.at_ms), default=None)
+
+    @property
+    def subject(self) -> str:
+        """The broker's name, or the number of brokers."""
+        count = len(self.brokers) + self.others
+        return self.brokers[0].name if count == 1 else f"{count} brokers"
+
+    @property
     def cells(self) -> Cells:
         """The age of each broker's figures, and of those that are read less often."""
         late = {broker.key: Cell(since_ms=broker.at_ms) for broker in self.brokers if broker.at_ms}
+        # Always sent: the warning outlives the delay by a moment, and must not lose its number.
+        late["late.age"] = Cell(since_ms=self.oldest_ms) if self.oldest_ms else Cell(text="a few seconds")
         return late | {key: Cell(since_ms=at_ms) for key, at_ms in self.read_ms.items()}
 
     @property
@@ -86,7 +100,14 @@ def watched_brokers() -> Iterable[Broker]:
     failures = ("failures", "failing_since_ms", "error_kind", "error_sentence", "error_remedy")
     return (
         Broker.objects.select_related("poll_state")
-        .only("name", "paused", "cadence_s", "created_at", *(f"poll_state__{name}" for name in polls + failures))
+        .only(
+            "name",
+            "paused",
+            "cadence_s",
+            "created_at",
+            "production",
+            *(f"poll_state__{name}" for name in polls + failures),
+        )
         .order_by("name")
     )
 
@@ -121,16 +142,16 @@ def _late(rights: Rights, row: Broker, state: BrokerState) -> LateBroker:
     paused = state.condition is Condition.PAUSED
     more = (state.remedy if paused else f"{state.reason} {state.remedy}".strip()) if rights.sees_whole(row.pk) else ""
     may_try = not paused and rights.may(Role.OPERATOR, row.pk)
-    return LateBroker(row.pk, poll.last_ok_ms if poll else None, cause(row.name, state, poll), more, may_try)
+    return LateBroker(row.pk, row.name, poll.last_ok_ms if poll else None, cause(row.name, state, poll), more, may_try)
 
 
 def cause(name: str, state: BrokerState, poll: PollState | None) -> str:
     """Say in some words why a broker's figures are late."""
     if state.condition is Condition.PAUSED:
-        return f"polling of {name} is paused"
+        return f"Polling of {name} is paused"
     if state.no_room:
-        return f"Warren’s disk is full, so {name} is not polled"
+        return f"Warren’s disk is full, so {name} is not being polled"
     if state.collector_stopped:
-        return f"Warren does not poll {name} at the moment"
+        return f"The collector is not polling {name}"
     slow = poll is None or not poll.failures or poll.error_kind == ErrorKind.TOO_SLOW
-    return f"{name} answers slowly" if slow and state.condition is Condition.LATE else f"{name} does not answer"
+    return f"{name} is responding slowly" if slow and state.condition is Condition.LATE else f"{name} is not responding"

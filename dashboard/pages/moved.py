@@ -1,0 +1,18 @@
+"""Redirects from the page URLs of earlier releases, for bookmarks and for links in old notifications."""
+
+from __future__ import annotations
+
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.generic import RedirectView
+
+# The old route, and the name of the page that replaces it. Both take the same arguments.
+MOVED = {
+    "inbox": "inbox",
+    "inbox/letters/<id:letter_id>": "inbox_letter",
+    "brokers/<id:broker_id>/inbox": "broker_inbox",
+}
+
+urlpatterns: list[URLPattern] = [
+    path(route, RedirectView.as_view(pattern_name=f"pages:{name}", query_string=True)) for route, name in MOVED.items()
+]

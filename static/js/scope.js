@@ -1,0 +1,26 @@
+// Remembers the scope for pages whose URL has none, and keeps a list's filters when the scope changes.
+
+const scope = document.querySelector("[data-scope]");
+
+// The tab in use writes the cookie again, so that each tab keeps its own scope.
+function remember() {
+  const secure = location.protocol === "https:" ? "; secure" : "";
+  document.cookie = `warren_scope=${scope.dataset.scope}; path=/; samesite=lax${secure}`;
+}
+
+function keepFilters(event) {
+  const link = event.target.closest("a[href]");
+  if (!link || !("keepsFilters" in scope.dataset)) return;
+  const url = new URL(link.href);
+  const present = new Set([...url.searchParams.keys(), "vhost", "broker", "page"]);
+  for (const [name, value] of new URLSearchParams(location.search)) {
+    if (!present.has(name)) url.searchParams.append(name, value);
+  }
+  link.href = url;
+}
+
+if (scope) {
+  if (!document.hidden) remember();
+  for (const type of ["focus", "pageshow", "pointerdown"]) addEventListener(type, () => document.hidden || remember());
+  scope.addEventListener("click", keepFilters);
+}
