@@ -59,7 +59,7 @@ def test_publish_and_peek_stay_on_the_queue(
     sign_in_page(page, dashboard_server)
     wait_for_dead_letter_queue(page, url.replace("/queue?", "/dead-letters/queue?"))
     page.goto(url)
-    page.get_by_role("link", name="Publish").click()
+    page.get_by_role("link", name="Publish…").click()
     dialog = page.get_by_role("dialog", name="Publish a message")
     queue, body = dialog.get_by_label("Queue", exact=True), dialog.get_by_label("Body")
     publish = dialog.get_by_role("button", name="Publish", exact=True)

@@ -38,6 +38,7 @@ def test_it_lists_queues_and_finds_letters_by_text(here: Broker, vhost: str, sho
     client = kept(here, vhost)
     for scope in ("/archive", f"/brokers/{here.pk}/archive?vhost={vhost}"):
         assert "9 messages from 1 queue." in client.get(scope).content.decode()
+    assert client.get(f"/brokers/{here.pk}/inbox?vhost=v")["Location"] == f"/brokers/{here.pk}/archive?vhost=v"
     assert "No archived messages" in client.get("/archive?vhost=other").content.decode()
     page = client.get(address(here, vhost, text="CardRefused")).content.decode()
     assert "Replay 3…" in page

@@ -57,12 +57,6 @@ def inbox_queues(rights: Rights, broker_id: int | None = None, only_vhost: str =
     )
 
 
-def inbox_count(rights: Rights) -> int:
-    """Count the messages of the archive that a user knows of. One query."""
-    counted = InboxLetter.objects.filter(place=Place.HERE).values_list("broker_id", "vhost").annotate(Count("id"))
-    return sum(count for pk, vhost, count in counted.order_by() if rights.sees_vhost(pk, vhost))
-
-
 def inbox_url(broker_id: int, vhost: str, name: str) -> str:
     """Return the URL of a queue's archived messages."""
     return f"{reverse('pages:broker_inbox', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
