@@ -58,7 +58,7 @@ def test_letters_of_twelve_kinds_are_dealt_with_in_twelve_clicks(
     person.click(page.get_by_role("button", name="Edit…").first)
     page.get_by_label("Body").fill('{"customer": "c-1"}')
     person.click(page.get_by_role("button", name="Publish", exact=True))
-    person.click(page.get_by_role("link", name="Back to the messages"))
+    person.click(page.get_by_role("link", name="Done", exact=True))
 
     # One group can go back to the queue in which it died, and to no other.
     away = groups.filter(has_text="ProviderTimeout").filter(has_text="payments")
