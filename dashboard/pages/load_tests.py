@@ -54,7 +54,9 @@ def new_load_test(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = broker_for(rights_for(request), broker_id, Role.ADMINISTRATOR)
     form, problem = LoadTestForm(vhosts_seen(rights_for(request), broker), request.GET), ""
     if not form.is_valid():
-        return _list(request, broker, form)
+        problem = " ".join(str(error) for errors in form.errors.values() for error in errors)
+        context = {"broker": broker, "announcement": "", "problem": problem}
+        return render(request, "load_tests/confirm.html", context, status=HTTPStatus.BAD_REQUEST)
     if request.method == "POST":
         try:
             job = acting.start(by_request(request), broker, form.load, request.POST.get("typed", ""))
@@ -117,8 +119,7 @@ def _list(request: HttpRequest, broker: Broker, form: LoadTestForm) -> HttpRespo
         "form": form,
         "may_run": rights.may(Role.ADMINISTRATOR, broker.pk),
     }
-    status = HTTPStatus.BAD_REQUEST if form.errors else HTTPStatus.OK
-    return render(request, "load_tests/list.html", context, status=status)
+    return render(request, "load_tests/list.html", context)
 
 
 urlpatterns: list[URLPattern] = [

@@ -8,6 +8,10 @@ from django.views.generic import RedirectView
 
 # The old route, and the name of the page that replaces it. Both take the same arguments.
 MOVED = {
+    "alerts/channels": "alert_channels",
+    "alerts/channels/new": "alert_channel_new",
+    "alerts/channels/<id:channel_id>": "alert_channel",
+    "alerts/pending": "problems",
     "inbox": "inbox",
     "inbox/letters/<id:letter_id>": "inbox_letter",
     "brokers/<id:broker_id>/inbox": "broker_inbox",

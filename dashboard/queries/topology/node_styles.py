@@ -19,6 +19,7 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.figures.facts import BrokerFacts
 from dashboard.queries.queues.addresses import exchange_url, queue_url, queues_url
+from dashboard.queries.queues.badges import row_badges
 from dashboard.queries.queues.states import STATE_BADGES, ranks, state_at
 from dashboard.queries.queues.visible_queues import rows_of
 from dashboard.queries.topology.picture import NodeStyle
@@ -47,6 +48,7 @@ class NodeStyles:
         self._queues = {
             names.at(row): (float(ready[row]), float(consumers[row]), state_at(int(states[row]))) for row in here
         }
+        self._rows, self._row_of = rows, {names.at(row): row for row in here}
         entering = rows.figure("publish_rate")
         self._inflow = {names.at(row): float(entering[row]) for row in here}
         self._rates = _publish_rates(facts, vhost)
@@ -88,8 +90,8 @@ class NodeStyles:
     def _queue(self, name: str) -> NodeStyle:
         if name not in self._queues:
             return NodeStyle("waiting for data", queue_url(self._id, self._vhost, name))
-        has, readers, state = self._queues[name]
-        saying = STATE_BADGES[state]
+        has, readers, _ = self._queues[name]
+        saying = row_badges(self._rows, self._row_of[name])[0]
         detail = f"{formats.count(has)} ready"
         if saying.edge:
             detail += f", {saying.word.lower()}"
