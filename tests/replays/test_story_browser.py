@@ -184,10 +184,10 @@ def test_somebody_on_call_puts_dead_letters_back_to_work(
     # The audit trail tells the story afterwards, the latest first.
     page.goto(f"{server.url}/settings/audit")
     acts = page.locator("tbody tr")
-    told = [text for text in acts.locator("b.nowrap").all_inner_texts() if text.startswith("letters.")]
+    told = [text.split()[0] for text in acts.locator("pre").all_text_contents() if text.startswith("letters.")]
     first_try = ["letters.resume_replay", "letters.replay", "letters.dry_run", "letters.dry_run", "letters.look"]
     assert told == ["letters.replay", "letters.dry_run", "letters.look", *first_try]
-    replayed = acts.filter(has=page.get_by_text("letters.replay", exact=True)).last
+    replayed = acts.filter(has=page.get_by_text("Replay messages", exact=True)).last
     expect(replayed).to_contain_text("dead")
     expect(replayed).to_contain_text("Done")
     expect(replayed).to_contain_text("12")
