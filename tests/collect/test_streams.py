@@ -91,7 +91,7 @@ def test_it_names_the_plugin_that_is_not_enabled(status: int, read: Tick, tick: 
     why = "the rabbitmq_stream_management plugin is not enabled"
     assert why in streams.decode(state.stream_readers).why
     # That it is not there is no fault of the broker's.
-    assert "consumers of its streams" not in state.definitions_error
+    assert "stream consumers" not in state.definitions_error
 
 
 @pytest.mark.django_db(transaction=True)
