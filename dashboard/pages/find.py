@@ -12,10 +12,11 @@ from django.views.decorators.http import require_safe
 from brokers import leases
 from dashboard.accounts.rights import rights_for
 from dashboard.ids import id_of
-from dashboard.navigation import shell
 from dashboard.queries.find.entry import Entry
 from dashboard.queries.find.objects import find
 from dashboard.queries.find.palette import Palette
+from dashboard.shell.navigation import Navigation
+from dashboard.shell.scope import Scope, scope_in_url
 
 _PER_CATEGORY = 50
 # Other words that people use for a page, by the end of its label.
@@ -46,17 +47,17 @@ def find_page(request: HttpRequest) -> HttpResponse:
 def palette_results(request: HttpRequest) -> HttpResponse:
     """Return the palette's options for `q` in the scope of `broker` and `vhost`."""
     rights, now_ms = rights_for(request), leases.now_ms()
-    nav = shell(rights, "", id_of(request.GET.get("broker", "")) or None, now_ms)
-    broker_id, vhost = nav.here.id if nav.here else None, request.GET.get("vhost", "")
+    scope = Scope(id_of(request.GET.get("broker", "")) or None, scope_in_url(request).vhost)
+    nav = Navigation(rights, "", scope, scope, now_ms)
     pages = [
         Entry(link.label, link.url, link.icon, keywords=_KEYWORDS.get(link.label.rpartition(" › ")[2], ""))
-        for link in nav.rooms
+        for link in nav.destinations
     ]
     pages += [
         Entry("Account › API tokens", reverse("accounts:tokens"), "key"),
         Entry("Account › Change password", reverse("accounts:password"), "lock"),
     ]
-    groups = Palette(rights, broker_id, vhost, pages, now_ms).search(request.GET.get("q", ""))
+    groups = Palette(rights, nav.scope.broker_id, nav.scope.vhost, pages, now_ms).search(request.GET.get("q", ""))
     return render(request, "shell/suggestions.html", {"groups": groups})
 
 

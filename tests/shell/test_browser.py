@@ -157,11 +157,11 @@ def test_shortcuts_palette_and_saved_views(signed_in: Callable[..., Page], serve
     page = signed_in()
     page.keyboard.press("?")
     keys = page.get_by_role("dialog", name="Keyboard shortcuts")
-    expect(keys).to_contain_text("Go to Brokers")
+    expect(keys).to_contain_text("Go to Settings")
     page.keyboard.press("Escape")
     expect(keys).to_be_hidden()
     page.keyboard.press("g")
-    page.keyboard.press("b")
+    page.keyboard.press("s")
     page.wait_for_url(server.url + "/settings/brokers")
 
     field, options = page.get_by_role("combobox", name="Search or run"), page.locator("#palette [role=option]")
@@ -169,15 +169,25 @@ def test_shortcuts_palette_and_saved_views(signed_in: Callable[..., Page], serve
     page.keyboard.type("gq?t")
     expect(field).to_have_value("gq?t")
     expect(page.locator("#palette [role=status]")).to_have_text("No results")
-    field.fill("broker")
-    expect(options.first).to_contain_text("Brokers")
+    field.fill("settings")
+    expect(options.first).to_contain_text("Settings")
     page.keyboard.press("ArrowDown")
     expect(options.nth(1)).to_have_attribute("aria-selected", "true")
     expect(field).to_have_attribute("aria-activedescendant", "palette-option-1")
     # Enter waits for the results of what was typed.
-    field.fill("users")
+    field.fill("members")
     page.keyboard.press("Enter")
     page.wait_for_url(server.url + "/settings/members")
+
+    page.keyboard.press("Control+k")
+    field.fill("save view")
+    page.keyboard.press("Enter")
+    expect(page.locator("#view-name")).to_be_focused()
+    page.keyboard.type("The team")
+    page.keyboard.press("Enter")
+    expect(page.locator("#pins a")).to_have_attribute("href", "/settings/members")
+    page.get_by_role("button", name="Remove The team").click()
+    expect(page.locator("#pins")).to_be_hidden()
 
 
 def test_it_walks_rows(signed_in: Callable[..., Page], server: DashboardServer) -> None:

@@ -58,7 +58,7 @@ def test_finds_pages_objects_and_actions() -> None:
     Pin.objects.create(user=admin, kind="view", name="Stuck queues", path="/queues")
     url = f"/brokers/{shop.pk}"
     for search, first, link in (
-        ("policies", "Policies", f'{url}/policies"'),
+        ("policies", "Policies", f'{url}/policies?vhost=mine"'),
         ("orders.export", "orders.export Queue 1,200 ready", f'{url}/queue?vhost=mine&name=orders.export"'),
         ("cap", "cap-mine Policy", "/policy?vhost=mine&name=cap-mine"),
         ("reports", "reports-mine RabbitMQ user", f"{url}/access/user?name=reports-mine"),
@@ -69,7 +69,7 @@ def test_finds_pages_objects_and_actions() -> None:
         ("orders pur", "Purge orders.export…", "queue.purge"),
         ("> export", "Export definitions", f"{url}/definitions/export?vhost=mine"),
     ):
-        text, tag = next(iter(options(admin, search, broker=shop.pk, vhost="mine").items()))
+        text, tag = next(iter(options(admin, search, vhost="mine").items()))
         assert text.startswith(first), search
         assert link in tag, search
 
@@ -100,9 +100,9 @@ def test_offers_only_what_the_member_may_see_and_do() -> None:
         assert not options(viewer, search), search
     assert not options(operator, "purge")
     Grant.objects.filter(user=operator).update(may_purge=True)
-    assert list(options(operator, "purge", broker=shop.pk)) == ["Purge orders… Asks for confirmation vhost mine"]
-    assert list(options(operator, "reports", broker=shop.pk)) == ["reports-mine RabbitMQ user"]
-    assert list(options(operator, "cap", broker=shop.pk)) == ["cap-mine Policy vhost mine"]
+    assert list(options(operator, "purge")) == ["Purge orders… Asks for confirmation vhost mine"]
+    assert list(options(operator, "reports")) == ["reports-mine RabbitMQ user"]
+    assert list(options(operator, "cap")) == ["cap-mine Policy vhost mine"]
 
 
 def test_every_link_opens() -> None:
