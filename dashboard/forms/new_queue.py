@@ -53,7 +53,7 @@ class NewQueueForm(Form):
 
 
 def _form_field(spec: Argument) -> forms.Field:
-    hint = f"{spec.name}. {spec.says}"
+    label, hint = f"{spec.label} ({spec.name})", spec.says
     if spec.choices:
-        return Choice(spec.label, hint, choices=[("", "Default"), *((choice, choice) for choice in spec.choices)])
-    return Text(spec.label, hint, mono=True) if spec.text else WholeNumber(spec.label, hint, unit=spec.unit)
+        return Choice(label, hint, choices=[("", "Default"), *((choice, choice) for choice in spec.choices)])
+    return Text(label, hint, mono=True) if spec.text else WholeNumber(label, hint, unit=spec.unit)

@@ -48,7 +48,9 @@ def _view_of(listing: Listing[Any, Any, Any]) -> Any:
         back = f"{listing.url(broker_id)}{listing.read(dict(request.GET.lists())).query()}"
         chosen = _selected(request, listing, operation, rights, broker_id)
         if not chosen.things:
-            messages.warning(request, "Nothing was changed. Select at least one row that you have permission to change.")
+            messages.warning(
+                request, "Nothing was changed. Select at least one row that you have permission to change."
+            )
             return redirect(back)
         fields = [field for field in operation.fields if field not in operation.named]
         texts = {field.name: request.POST.get(field.name, "") for field in fields}

@@ -31,7 +31,7 @@ function open() {
     opened.remove();
     if (dialog === opened) dialog = null;
   });
-  // Outside of <main>, which live updates redraw. First, so that its labels find its fields if the page has the same IDs.
+  // Outside of <main>, which live updates redraw. First, so that its IDs win over the same IDs in the page.
   document.body.prepend(opened);
   opened.showModal();
   dialog = opened;

@@ -8,9 +8,7 @@ VHOST = Field(name="vhost", label="Vhost")
 NAME = Field(name="name", label="Name")
 NODE = Field(name="node", label="Node")
 ARGUMENTS = Field(name="arguments", label="Arguments", kind=FieldKind.OBJECT, default={})
-DURABLE = Field(
-    name="durable", label="Durable", says="Survives a broker restart.", kind=FieldKind.FLAG, default=True
-)
+DURABLE = Field(name="durable", label="Durable", says="Survives a broker restart.", kind=FieldKind.FLAG, default=True)
 QUEUE = (
     VHOST,
     NAME,
@@ -102,7 +100,9 @@ SHOVEL = (
         key="value.src-queue",
         replaces=("src-exchange", "src-exchange-key"),
     ),
-    Field(name="target_uri", label="Destination URI", key="value.dest-uri", kind=FieldKind.URIS, default=HERE, says=_URI),
+    Field(
+        name="target_uri", label="Destination URI", key="value.dest-uri", kind=FieldKind.URIS, default=HERE, says=_URI
+    ),
     Field(
         name="target_queue",
         label="Destination queue",

@@ -116,7 +116,7 @@ _ALL = (
         fields=(VHOST, NAME),
         done="Queue {name} was purged.",
         right=Right.PURGE,
-        lasting="Purged messages can't be restored.",
+        lasting="Warren doesn’t keep a copy of purged messages.",
         loses_messages=True,
     ),
     Operation(

@@ -53,7 +53,7 @@ def describe_policy(change: Change, *, drops_messages: bool) -> Iterator[str]:
             "These can push older messages out of a dead-letter queue that has a length limit."
         )
     if later := sorted(_DROPS_LATER.intersection(change.body.get("definition") or ())):
-        yield f"This count covers current messages only. Future messages can also be dropped by {', '.join(later)}."
+        yield f"This count covers current messages. Future messages can also be dropped by {', '.join(later)}."
 
 
 def count_of(number: int, noun: str) -> str:
