@@ -12,7 +12,7 @@ let tokenMayBeStale = false;
 
 const isCancel = (button) =>
   button.matches("[data-cancel]") ||
-  (["Cancel", "Done"].includes(button.textContent.trim()) && !(button.form && button.type === "submit"));
+  (button.textContent.trim() === "Cancel" && !(button.form && button.type === "submit"));
 const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
 
 function request(url, options = {}) {

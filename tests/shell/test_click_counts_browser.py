@@ -1,7 +1,8 @@
 """How many clicks common tasks take in a real browser.
 
-A click is a press of a link, button, select or checkbox. Navigation counts: after the first page, no URL is opened
-directly, and no shortcut or palette is used. Choosing a file counts as one click. Typing is not counted.
+A click is a press of a link, button, select or checkbox. Navigation counts: the story starts on the queue list, and
+uses no URL, shortcut or palette. Choosing a file counts as one click. Typing is not counted, and neither is
+Enter in a field that was just filled in. The mouse-only numbers count a click for each such Enter.
 """
 
 from __future__ import annotations
@@ -62,13 +63,16 @@ class User:
 
 @pytest.fixture
 def worker(any_broker: TestBroker, vhost: str) -> Iterator[pika.BlockingConnection]:
-    """A client named invoice-1 that has declared the exchange `orders`."""
+    """A client named invoice-1 that has declared the exchange `orders`, and the queue `mails` with a message."""
     url, name = urlsplit(any_broker.amqp), {"connection_name": "invoice-1"}
     credentials = pika.PlainCredentials(any_broker.username, any_broker.password)
     connection = pika.BlockingConnection(
         pika.ConnectionParameters(url.hostname, url.port, vhost, credentials, heartbeat=0, client_properties=name)
     )
-    connection.channel().exchange_declare("orders", "topic", durable=True)
+    channel = connection.channel()
+    channel.exchange_declare("orders", "topic", durable=True)
+    channel.queue_declare("mails", durable=True)
+    channel.basic_publish("", "mails", b"Dear customer")
     yield connection
     if connection.is_open:
         connection.close()
@@ -104,6 +108,11 @@ def test_common_tasks_take_few_clicks(
 
     _export_and_import(user, tmp_path / "definitions.json")
     wait_until(lambda: any_broker.api("GET", f"queues/{vhost}/refunds", expect=(200, 404)), 60, "the import")
+
+    page.goto(f"{broker}/queue?{scope}&name=mails")
+    user.task = "peek"
+    user.click("Peek at messages")
+    expect(page.locator("#main")).to_contain_text("Dear customer")
 
     mouse_only = user.clicks + user.saved_by_enter
     assert sum(user.clicks[task] for task in STORY) <= 16, user.clicks
@@ -145,8 +154,7 @@ def _use_queue(user: User) -> None:
     user.click("Publish…")
     user.dialog.locator("[name=body]").fill("order 4711")
     user.click("Publish", "#dialog")
-    expect(user.dialog.get_by_role("status")).to_contain_text("Published")
-    user.page.keyboard.press("Escape")
+    user.sees("Published")
 
     user.task = "purge"
     user.click("Actions")
@@ -154,10 +162,6 @@ def _use_queue(user: User) -> None:
     expect(user.dialog).to_contain_text("Up to 1 message will be deleted")
     user.submit(typed="fraud")
     user.sees("Queue fraud was purged. This deleted 1 message.")
-
-    user.task = "peek"
-    user.click("Peek at messages")
-    expect(user.page.locator("#main")).to_contain_text("empty")
 
 
 def _delete_and_undo(user: User) -> None:
