@@ -139,7 +139,9 @@ SECTIONS = (
         gap_above=True,
     ),
     Section("Exchanges", "exchange", "e", (_list("Exchanges", "exchanges", "exchange"),)),
-    Section("Connections", "conn", "c", (_list("Connections", "connections", "connection"),)),
+    Section(
+        "Connections", "conn", "c", (_list("Connections", "connections", "connection"), _list("Channels", "channels"))
+    ),
     DEAD_LETTERS,
     Section(
         "Topology",

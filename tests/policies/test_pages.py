@@ -86,6 +86,12 @@ def test_a_member_sees_only_the_policies_of_their_vhosts(shop, any_broker, vhost
 
 def test_a_failed_read_is_not_shown_as_no_policies(admin):
     with misbehaving(answers({"error": "not_authorized"}, 401)) as server:
-        page = Page.open(admin, f"/brokers/{make_broker('shop', management_url=server.url).pk}/policies")
+        base = f"/brokers/{make_broker('shop', management_url=server.url).pk}"
+        page = Page.open(admin, f"{base}/policies")
+        assert "Could not read the policy." in Page.open(admin, f"{base}/policy", vhost="eu", name="cap").text
+        form = Page.open(admin, f"{base}/policy/edit", vhost="eu")
+        refused = form.press("Save", name="cap", key="expires", value="1")
+    assert refused.status == 422
+    assert "Could not read the current policies." in refused.text
     assert "Could not read the policies." in page.text
     assert "No policies" not in page.text
