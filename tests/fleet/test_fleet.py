@@ -166,7 +166,7 @@ def test_a_full_queue_that_dead_letters_loses_nothing() -> None:
     full_queue(at_ms, {"x-dead-letter-exchange": "dlx"})
     [need] = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, at_ms).top_problems
     assert need.severity == "warning"
-    assert "sends its oldest message to its dead-letter exchange" in need.detail
+    assert "is dead-lettering its oldest messages" in need.detail
 
 
 def test_a_dead_letter_queue_that_grows_needs_somebody_and_leads_to_its_letters() -> None:
@@ -331,9 +331,9 @@ def test_figures_of_a_broker_that_is_late_by_some_seconds_still_count() -> None:
 
 
 def test_it_says_how_entering_and_leaving_compare() -> None:
-    assert balance(100, 100.4) == "as much as published"
+    assert balance(100, 100.4) == "Matches publish rate"
     assert balance(100, 174).startswith("74")
-    assert balance(100, 174).endswith("more than published")
+    assert balance(100, 174).endswith("above publish rate")
     assert balance(float("nan"), 3) == ""
     assert churn(0.2, 0.15) == "12 opened, 9 closed per minute"
 

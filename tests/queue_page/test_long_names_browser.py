@@ -61,7 +61,11 @@ def test_they_keep_to_their_cells(
     charts = f"/charts?{urlencode({'s': series})}"
     # The queue's page works before its first poll, but the charts page doesn't.
     shown(page, server, queue, "h1 .badge--idle, h1 .badge--ok")
-    for address, wanted in ((queue, ".consumers"), (queue.replace("?", "/routing?"), ".tbl"), (charts, "[data-chart-table] a")):
+    for address, wanted in (
+        (queue, ".consumers"),
+        (queue.replace("?", "/routing?"), ".tbl"),
+        (charts, "[data-chart-table] a"),
+    ):
         shown(page, server, address, wanted)
         for width in (1440, 360):
             page.set_viewport_size({"width": width, "height": 900})

@@ -97,7 +97,7 @@ def test_it_lists_what_an_address_asks_for() -> None:
     assert shown(page) == ["orders", "secret", "letters", "mail"]
     assert "4 queues on shop, 33,028 ready. 2 have a backlog and no consumers." in plain(page)
     assert shown(text(client, queues_url(broker.pk, name="r", vhost="a"))) == ["orders"]
-    assert "1 of 4 queues on shop, 32,949 ready." in plain(text(client, queues_url(broker.pk, name="r", vhost="a")))
+    assert "1 of 2 queues on shop, 32,949 ready." in plain(text(client, queues_url(broker.pk, name="r", vhost="a")))
 
 
 def test_it_lists_over_all_brokers() -> None:
