@@ -51,7 +51,7 @@ def _pages(folder: Path, version: str | None) -> list[Result]:
     choose_source()
     found = versions()
     if not found:
-        sys.exit("There is no RabbitMQ to measure against: see the README on how tests find brokers.")
+        sys.exit("There is no RabbitMQ to measure against: see CONTRIBUTING.md on how tests find brokers.")
     try:
         return ten_thousand_queues.run(broker_of(version or found[-1]))
     finally:

@@ -149,7 +149,7 @@ def main() -> None:
     choose_source()
     names = sys.argv[1:] or versions()
     if not names:
-        sys.exit("There is no RabbitMQ to measure against: see the README on how tests find brokers.")
+        sys.exit("There is no RabbitMQ to measure against: see CONTRIBUTING.md on how tests find brokers.")
     folder = Path(tempfile.mkdtemp(prefix="warren-bench-"))
     folder.joinpath("pid").write_text(str(os.getpid()))
     os.environ[RUN_DIR] = str(folder)

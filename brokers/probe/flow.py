@@ -133,7 +133,7 @@ def run(address: Address, queue_type: str, within_s: float = _WITHIN_S, protocol
     except BrokerError as error:
         sentence, remedy = error.sentence, error.remedy
         if connection is not None and connection.blocked and error.kind is ErrorKind.TOO_SLOW:
-            sentence = f"{address.where} blocks publishers: {unwrapped(connection.blocked)}."
+            sentence = f"{address.where} is blocking publishers: {unwrapped(connection.blocked)}."
             remedy = "Free memory or disk space on the node with the alarm, or wait for the consumers."
         return Round(tuple(watch.steps), watch.took_ms, watch.now, sentence, remedy, is_setup_error(error))
     else:
@@ -242,7 +242,7 @@ def _over_0_9_1(watch: _Stopwatch, connection: Connection, address: Address, que
 
 
 def _rejected() -> BrokerError:
-    remedy = f"Look at the node's log, and for a policy that limits queues named {PREFIX}…"
+    remedy = f"Check the node's log, and whether a policy limits the queues named {PREFIX}…"
     return UnreachableError(ErrorKind.SERVER_ERROR, "The broker rejected the message.", remedy)
 
 

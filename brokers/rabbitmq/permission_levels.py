@@ -1,6 +1,6 @@
 """The broker permissions that Warren recommends, and the features that each level enables. Pure.
 
-The broker form, the connection test and the README use this table. Print the README's section with
+The broker form, the connection test and docs/brokers.md use this table. Print the section for the docs with
 `python -m brokers.rabbitmq.permission_levels`.
 """
 
@@ -125,7 +125,7 @@ def level_of(feature: Feature) -> Level:
 
 
 def markdown() -> str:
-    """Return the levels as the README shows them."""
+    """Return the levels as docs/brokers.md shows them."""
     lines = ["| level | enables |", "|---|---|"]
     for number, level in enumerate(LEVELS):
         names = ["All of the above"] * bool(number) + [feature.name for feature in level.features]

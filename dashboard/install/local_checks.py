@@ -57,7 +57,7 @@ def _wrong_settings(environment: Mapping[str, str]) -> Iterator[Finding]:
     for name in sorted(environment):
         if name.startswith("WARREN_") and name not in VARIABLES and not name.startswith("WARREN_TEST_"):
             meant = get_close_matches(name, VARIABLES, 1)
-            remedy = f"Did you mean {meant[0]}?" if meant else "The README lists the settings."
+            remedy = f"Did you mean {meant[0]}?" if meant else "See docs/settings.md for all settings."
             yield Finding("Settings", f"{name} is not a setting of Warren and has no effect.", remedy)
     if settings.DEBUG:
         yield Finding("Settings", "WARREN_DEBUG is on: error pages show code and settings.", "Unset it.")

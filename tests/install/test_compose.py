@@ -17,8 +17,8 @@ FIXED = {"WARREN_PORT"}
 
 
 def settings() -> set[str]:
-    """Return the names in the README's table of settings."""
-    table = (ROOT / "README.md").read_text().split("## Settings")[1].split("\n## ")[0]
+    """Return the names in the table in docs/settings.md."""
+    table = (ROOT / "docs/settings.md").read_text()
     return {name for row in re.findall(r"^\|([^|]+)\|", table, re.MULTILINE) for name in re.findall(r"WARREN_\w+", row)}
 
 

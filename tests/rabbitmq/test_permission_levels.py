@@ -230,7 +230,7 @@ def test_refusals_name_the_permission_and_the_vhost(broker: TestBroker, vhost: s
 
 
 def test_the_form_and_the_readme_show_the_table(client: Client) -> None:
-    assert permission_levels.markdown() in (Path(__file__).parents[2] / "README.md").read_text()
+    assert permission_levels.markdown() in (Path(__file__).parents[2] / "docs/brokers.md").read_text()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     page = unescape(client.get("/settings/brokers/add").content.decode())
     assert all(level.script in page for level in LEVELS)
