@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, field, replace
 
+from brokers.messages.look import count
 from brokers.messages.look_plan import GiveBack, Guard, Method, QueueFacts, WayToLook, may_return, plan
 from brokers.rabbitmq.amqp.address import Address, address_at
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
@@ -77,8 +78,18 @@ def look(address: Address, queue: str, facts: QueueFacts) -> Looked:
                     found.plan = again
                     break
         for channel, letters in lanes:
+            ready, returned = count(connection, queue)[0] or 0, len(found.seen)
             _settle(channel, letters, facts, found)
+            if channel is not lanes[-1][0] and found.plan.give_back is GiveBack.CLOSE:
+                _await_ready(connection, queue, ready + len(found.seen) - returned)
     return found
+
+
+def _await_ready(connection: Connection, queue: str, expected: int) -> None:
+    """A quorum queue requeues a closed channel's messages after the close-ok, so the next channel could overtake it."""
+    end = time.monotonic() + 5
+    while (count(connection, queue)[0] or 0) < expected and time.monotonic() < end:
+        connection.pump(0.005)
 
 
 def _lanes(chosen: WayToLook) -> list[int]:
@@ -93,8 +104,8 @@ def _settle(channel: Channel, letters: list[Delivery], facts: QueueFacts, found:
     limit = None if found.plan.guard is Guard.RAISED_LIMIT else facts.delivery_limit
     back = []
     for one in letters:
-        count = delivery_count(headers_of(one.properties))
-        if found.plan.method is Method.TAKE or not may_return(facts.version, facts.queue_type, limit, count):
+        returns = delivery_count(headers_of(one.properties))
+        if found.plan.method is Method.TAKE or not may_return(facts.version, facts.queue_type, limit, returns):
             channel.ack(one.tag)
             found.taken.append(one)
         else:
