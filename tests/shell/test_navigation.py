@@ -1,197 +1,212 @@
-"""The shell around every page: the rooms that a person may enter, the brokers that they see, and what it costs."""
+"""The scope, the sidebar and the tabs around every page."""
 
-from __future__ import annotations
+import html
+import re
 
-import msgspec
 import pytest
-from django.test import Client
-from pytest_django import DjangoAssertNumQueries
+from django.urls import get_resolver
 
-from brokers.collect.answers.costs import TickMeasures
-from brokers.collect.models import PollState
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard.accounts.models import Role, User
+from dashboard.accounts.models import Role
 from dashboard.accounts.rights import NOBODY, rights_of
-from dashboard.navigation import Navigation, initials, role_words, shell
-from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
+from dashboard.pages.moved import MOVED
+from dashboard.shell import menu
+from dashboard.shell.navigation import Navigation, describe_roles, initials
+from dashboard.shell.scope import COOKIE, LISTED_VHOSTS, Scope
+from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
+from tests.support.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 
-
-def of(user: User, path: str = "/", broker: Broker | None = None) -> Navigation:
-    """Return the shell as the person gets it."""
-    return shell(rights_of(user), path, broker.pk if broker else None, now_ms())
-
-
-def labels(nav: Navigation) -> list[str]:
-    """Return the rooms, each with its section where it has one."""
-    return [
-        f"{part.heading}: {room.label}" if part.heading else room.label for part in nav.sections for room in part.rooms
-    ]
+SIDEBAR = [
+    *("Overview", "Problems", "Queues", "Exchanges", "Connections", "Dead letters", "Topology"),
+    *("Policies", "Access", "Charts", "Cluster", "Settings"),
+]
 
 
-def polled(broker: Broker, queues: int) -> None:
-    """Say that the broker's last poll saw so many queues."""
-    measures = msgspec.json.encode(TickMeasures(rows={"queue": queues}))
-    PollState.objects.filter(broker=broker).update(measures=measures, last_tick_ms=now_ms(), last_ok_ms=now_ms())
+def broker_with(name, *vhosts, **fields):
+    broker = make_broker(name, **fields)
+    objects = {Kind.VHOST: [Seen("", one) for one in vhosts], Kind.QUEUE: [seen_queue(one, "orders") for one in vhosts]}
+    append_snapshot(broker, objects)
+    return broker
 
 
-def test_it_leads_an_administrator_to_every_room() -> None:
-    make_broker("shop")
-    assert labels(of(make_user("mara", Role.ADMINISTRATOR))) == [
-        "Fleet",
-        "Queues",
-        "Connections",
-        "Charts",
-        "Alerts",
-        "Access",
-        "Messages: Dead letters",
-        "Messages: Inbox",
-        "Messages: Replays",
-        "Warren: Brokers",
-        "Warren: Collector",
-        "Warren: Users",
-        "Warren: Audit trail",
-    ]
+def shell(user, url_name, in_url=None, remembered=None):
+    return Navigation(rights_of(user), url_name, in_url or Scope(), remembered, now_ms())
+
+
+def urls(links):
+    return {link.label: link.url for link in links}
+
+
+def test_sidebar_is_the_same_on_every_page_and_marks_its_section():
+    shop, _ = broker_with("shop", "a"), broker_with("other", "a")
+    admin = make_user("mara", Role.ADMINISTRATOR)
+    sections = {
+        "fleet": "Overview",
+        "broker_queues": "Queues",
+        "queue": "Queues",
+        "broker_edit": "Settings",
+        "alert_channel_new": "Settings",
+        "alert_rule": "Problems",
+        "inbox": "Dead letters",
+        "new_replay": "Dead letters",
+        "shovels": "Topology",
+        "access_plan": "Access",
+        "load_test": "Cluster",
+        "components": None,
+    }
+    for url_name, section in sections.items():
+        for in_url in (Scope(), Scope(shop.pk, "a")):
+            links = shell(admin, url_name, in_url).links
+            assert [link.label for link in links] == SIDEBAR
+            assert [link.label for link in links if link.current] == ([section] if section else []), url_name
+    assert len({section.key for section in menu.SECTIONS}) == len(SIDEBAR)
+
+
+def test_menu_names_existing_pages():
+    names = get_resolver().namespace_dict["pages"][1].reverse_dict
+    assert [name for _, page in menu.PAGES for name in (page.everywhere, page.of_broker) if name not in {"", *names}] == []
 
 
 @pytest.mark.parametrize(
-    ("role", "pattern", "rooms"),
+    ("role", "pattern", "settings"),
     [
-        (Role.ADMINISTRATOR, "", ["Brokers", "Collector", "Audit trail"]),
-        (Role.OPERATOR, "", ["Collector", "Audit trail"]),
-        (Role.VIEWER, "", ["Collector", "Audit trail"]),
-        (Role.ADMINISTRATOR, "tenant-*", ["Audit trail"]),
+        (Role.ADMINISTRATOR, "", ["Brokers", "Collector", "Audit log"]),
+        (Role.VIEWER, "", ["Collector", "Audit log"]),
+        (Role.OPERATOR, "tenant-*", ["Audit log"]),
     ],
 )
-def test_it_leads_to_settings_as_far_as_the_role_reaches(role: Role, pattern: str, rooms: list[str]) -> None:
-    nav = of(make_user("mara", (role, make_broker("shop"), pattern)))
-    assert [room.label for room in nav.sections[-1].rooms] == rooms
-
-
-@pytest.mark.parametrize(
-    ("role", "pattern"),
-    [(Role.ADMINISTRATOR, ""), (Role.VIEWER, ""), (Role.VIEWER, "tenant-*")],
-)
-def test_it_leads_nowhere_that_refuses(client: Client, role: Role, pattern: str) -> None:
-    shop = make_broker("shop")
+def test_menu_offers_only_pages_that_the_user_may_open(role, pattern, settings):
+    shop = broker_with("shop", "tenant-a")
     user = make_user("mara", (role, shop, pattern))
-    client.force_login(user)
-    for room in of(user, f"/brokers/{shop.pk}", shop).rooms:
-        assert client.get(room.url).status_code == 200, room.label
+    nav, client = shell(user, "broker", Scope(shop.pk, "tenant-a")), signed_in(user)
+    assert [page.label for page in nav.pages_of(menu.SETTINGS)] == settings
+    for link in nav.destinations:
+        assert client.get(link.url).status_code not in {403, 404, 500}, link.label
 
 
-def test_it_names_only_brokers_that_the_person_sees(client: Client) -> None:
-    shop, hidden = make_broker("shop"), make_broker("hidden-broker")
-    user = make_user("mara", (Role.VIEWER, shop))
-    nav = of(user)
-    assert [choice.name for choice in nav.brokers] == ["shop"]
-    assert nav.rooms[0].count == "1"
-    client.force_login(user)
-    for path in ("/", "/queues", f"/brokers/{hidden.pk}", "/settings/collector", "/settings/audit", "/account/tokens"):
-        assert "hidden-broker" not in client.get(path).content.decode()
+def test_links_carry_the_scope():
+    shop, _ = broker_with("shop", "a/b"), broker_with("other", "c")
+    admin = make_user("mara", Role.ADMINISTRATOR)
+    links = urls(shell(admin, "broker_queues", Scope(shop.pk, "a/b")).links)
+    assert links["Topology"] == f"/brokers/{shop.pk}/topology?vhost=a%2Fb"
+    assert links["Charts"] == f"/charts?broker={shop.pk}&vhost=a%2Fb"
+    assert links["Settings"] == "/settings/brokers"
+    assert urls(shell(admin, "queues", Scope(None, "c")).links)["Exchanges"] == "/exchanges?vhost=c"
 
 
-def test_it_counts_queues_by_the_last_poll() -> None:
-    shop, other = make_broker("shop"), make_broker("other")
-    polled(shop, 10_014)
-    polled(other, 6)
-    make_broker("never-polled")
-    nav = of(make_user("mara", Role.VIEWER), f"/brokers/{shop.pk}", shop)
-    assert [room.count for room in nav.rooms if room.label == "Queues"] == ["10,020", "10,014"]
+def test_menu_page_url_decides_the_scope_and_other_pages_keep_it():
+    shop, other = broker_with("shop", "a", "b"), broker_with("other", "a")
+    admin = make_user("mara", Role.ADMINISTRATOR)
+    a, b = Scope(shop.pk, "a"), Scope(shop.pk, "b")
+    cases = [
+        ("queues", Scope(), a, Scope()),
+        ("broker_queues", Scope(shop.pk), a, Scope(shop.pk)),
+        ("audit", Scope(), a, a),
+        ("cluster", Scope(shop.pk), a, a),
+        ("cluster", Scope(other.pk), b, Scope(other.pk)),
+        # Opening a queue doesn't narrow the scope, but the top bar never names a different broker or vhost.
+        ("queue", a, Scope(), Scope()),
+        ("queue", a, Scope(shop.pk), Scope(shop.pk)),
+        ("queue", a, b, a),
+        ("queue", a, Scope(other.pk, "a"), a),
+        ("queue", a, None, a),
+        ("audit", Scope(), Scope(other.pk + 1, "a"), Scope()),
+    ]
+    for url_name, in_url, remembered, expected in cases:
+        assert shell(admin, url_name, in_url, remembered).scope == expected, (url_name, in_url, remembered)
 
 
-def test_it_counts_only_queues_of_vhosts_that_the_person_sees() -> None:
-    shop = make_broker("shop")
-    queues = [seen_queue("tenant-a", f"q{number}") for number in range(3)] + [seen_queue("secret", "q", ready=5)]
-    append_snapshot(shop, {Kind.QUEUE: queues})
-    polled(shop, 4)
-    nav = of(make_user("noor", (Role.VIEWER, shop, "tenant-*")))
-    assert [room.count for room in nav.rooms if room.label == "Queues"] == ["3"]
+def test_switching_broker_stays_on_the_page_and_keeps_a_vhost_that_exists_there():
+    shop, twin, other = broker_with("a-shop", "a"), broker_with("b-twin", "a"), broker_with("c-other", "c")
+    admin = make_user("mara", Role.ADMINISTRATOR)
+    nav = shell(admin, "policies", Scope(shop.pk, "a"))
+    assert [choice.url for choice in nav.brokers[1:]] == [
+        f"/brokers/{twin.pk}/policies?vhost=a",
+        f"/brokers/{other.pk}/policies",
+    ]
+    assert shell(admin, "queue", Scope(shop.pk, "a")).all_brokers_url == "/queues?vhost=a"
+    assert shell(admin, "audit").brokers[0].url == f"/brokers/{shop.pk}"
 
 
-def test_it_counts_nothing_where_nothing_is_known() -> None:
-    make_broker("shop")
-    assert [room.count for room in of(make_user("mara", Role.VIEWER)).rooms if room.label == "Queues"] == [""]
+def test_single_broker_pages_ask_for_a_broker_only_if_there_are_several():
+    shop = broker_with("shop", "a")
+    client = signed_in(make_user("mara", Role.VIEWER))
+    assert client.get("/choose-broker/topology?vhost=a")["Location"] == f"/brokers/{shop.pk}/topology?vhost=a"
+    other = broker_with("other", "c")
+    main = client.get("/choose-broker/topology").content.decode().split("<main")[1]
+    assert re.findall(r'href="/brokers/(\d+)/topology"', main) == [str(other.pk), str(shop.pk)]
+    assert client.get("/choose-broker/broker_queues").status_code == 404
 
 
-def test_it_marks_the_room_and_the_broker_that_the_page_is_of() -> None:
-    shop = make_broker("shop")
-    user = make_user("mara", Role.ADMINISTRATOR)
-    marks = {
-        "/": "Fleet",
-        "/queues": "Queues",
-        "/charts": "Charts",
-        f"/brokers/{shop.pk}": "shop: Overview",
-        f"/brokers/{shop.pk}/queues": "shop: Queues",
-        f"/brokers/{shop.pk}/queue": "shop: Queues",
-        f"/settings/brokers/{shop.pk}": "Warren: Brokers",
-        "/settings/members/add": "Warren: Users",
-        "/archive": "Messages: Inbox",
-        "/alerts/rules/3": "Alerts",
-        "/replays/3": "Messages: Replays",
-        f"/brokers/{shop.pk}/replay": "Messages: Replays",
-        "/account/tokens": "",
-    }
-    for path, marked in marks.items():
-        nav = of(user, path, shop if path.startswith("/brokers") else None)
-        current = [name for name, room in zip(labels(nav), nav.rooms, strict=True) if room.current]
-        assert current == ([marked] if marked else []), path
-        assert (nav.here is not None) == path.startswith("/brokers")
+def test_hidden_brokers_and_vhosts_are_never_named():
+    shop, hidden = broker_with("shop", "tenant-a", "secret-vhost"), broker_with("hidden-broker", "tenant-hidden")
+    client = signed_in(make_user("noor", (Role.VIEWER, shop, "tenant-*")))
+    client.cookies[COOKIE] = Scope(hidden.pk, "tenant-hidden").cookie
+    for path in ("/", "/queues", "/settings/audit", f"/brokers/{hidden.pk}", f"/scope/vhosts?broker={hidden.pk}"):
+        page = client.get(path).content.decode()
+        assert "tenant-a" in page, path
+        assert not re.search("hidden-broker|tenant-hidden|secret-vhost", page), path
 
 
-def test_it_stays_on_queues_when_the_broker_is_switched() -> None:
-    shop = make_broker("shop")
-    user = make_user("mara", Role.VIEWER)
-    assert of(user, "/queues").brokers[0].url == f"/brokers/{shop.pk}/queues"
-    assert of(user, f"/brokers/{shop.pk}/queues", shop).all_url == "/queues"
-    assert of(user, "/settings/audit").brokers[0].url == f"/brokers/{shop.pk}"
+def test_long_vhost_list_is_cut_and_searchable():
+    shop = broker_with("shop", *(f"tenant-{number:03}" for number in range(LISTED_VHOSTS + 20)))
+    client = signed_in(make_user("mara", Role.VIEWER))
+    top = client.get(f"/brokers/{shop.pk}/exchanges").content.decode().split("<main")[0]
+    assert top.count("/exchanges?vhost=") == LISTED_VHOSTS
+    search = html.unescape(re.search(r'hx-get="(/scope/vhosts[^"]*)"', top)[1])
+    found = client.get(f"{search}&q=T-049").content.decode()
+    assert re.findall(r'href="([^"]*)"', found) == [f"/brokers/{shop.pk}/exchanges?vhost=tenant-049"]
 
 
-def test_it_gives_every_room_a_letter_of_its_own() -> None:
-    shop = make_broker("shop")
-    keys = [room.key for room in of(make_user("mara", Role.ADMINISTRATOR), f"/brokers/{shop.pk}", shop).rooms]
-    assert len(set(keys)) == len(keys)
+def test_top_bar_marks_production_also_while_all_brokers_are_selected():
+    shop, _ = broker_with("shop", "a", production=True), broker_with("other", "a")
+    client = signed_in(make_user("mara", Role.VIEWER))
+    queue = f"/brokers/{shop.pk}/queue?vhost=a&name=orders"
+    assert "Production" in re.search(r'id="scope-broker".*?</button>', client.get(queue).content.decode(), re.DOTALL)[0]
+    client.cookies[COOKIE] = Scope().cookie
+    assert "Production" in re.search(r"Viewing .*?</header>", client.get(queue).content.decode(), re.DOTALL)[0]
 
 
-def test_it_costs_four_queries_however_many_brokers(django_assert_num_queries: DjangoAssertNumQueries) -> None:
-    for _ in range(12):
-        polled(make_broker(), 7)
+def test_query_count_does_not_grow_with_brokers(django_assert_max_num_queries):
+    brokers = [broker_with(f"b{number}", "a") for number in range(12)]
     rights = rights_of(make_user("mara", Role.VIEWER))
-    with django_assert_num_queries(4):
-        shell(rights, "/", None, now_ms())
+
+    def render():
+        nav = Navigation(rights, "broker_queues", Scope(brokers[0].pk, "a"), None, now_ms())
+        return nav.links, nav.brokers, nav.find_vhosts(), nav.late
+
+    render()
+    with django_assert_max_num_queries(4):
+        render()
 
 
-def test_it_costs_one_more_for_people_who_see_only_vhosts(django_assert_num_queries: DjangoAssertNumQueries) -> None:
-    some = [make_broker() for _ in range(12)]
-    rights = rights_of(make_user("noor", *[(Role.VIEWER, broker, "tenant-*") for broker in some]))
-    with django_assert_num_queries(5):
-        shell(rights, "/", None, now_ms())
+def test_old_page_urls_redirect_with_their_query():
+    broker_with("shop", "a")
+    client = signed_in(make_user("mara", Role.ADMINISTRATOR))
+    for route in (*MOVED, "alerts", "alerts/channels"):
+        old = "/" + re.sub(r"<[^>]+>", str(Broker.objects.get().pk), route)
+        answer = client.get(f"{old}?vhost=a")
+        assert answer.status_code in {301, 302}, old
+        assert answer["Location"].endswith("?vhost=a"), old
+        assert get_resolver().resolve(answer["Location"].split("?")[0]).namespace == "pages"
 
 
-def test_it_says_what_a_person_may_do() -> None:
+def test_roles_and_initials():
     shop, other = make_broker("shop"), make_broker("other")
     names = {shop.pk: "shop", other.pk: "other"}
-    assert role_words(rights_of(make_user("a", Role.OPERATOR)), names) == "operator on all brokers"
+    assert describe_roles(rights_of(make_user("a", Role.OPERATOR)), names) == "operator on all brokers"
     one = make_user("b", (Role.VIEWER, shop, "tenant-*"))
-    assert role_words(rights_of(one), names) == "viewer on shop, vhosts tenant-*"
-    two = make_user("c", (Role.VIEWER, shop), (Role.OPERATOR, other))
-    assert role_words(rights_of(two), names) == "2 grants"
-    assert role_words(NOBODY, names) == "no grants"
+    assert describe_roles(rights_of(one), names) == "viewer on shop, vhosts tenant-*"
+    assert describe_roles(rights_of(make_user("c", (Role.VIEWER, shop), (Role.OPERATOR, other))), names) == "2 roles"
+    assert describe_roles(NOBODY, names) == "no roles"
+    assert [initials(name) for name in ("oncall", "on-call", "mara.lind@shop.example", "@")] == ["ON", "OC", "ML", "@"]
 
 
-@pytest.mark.parametrize(
-    ("name", "letters"),
-    [("oncall", "ON"), ("on-call", "OC"), ("mara.lind@shop.example", "ML"), ("m", "M"), ("@", "@")],
-)
-def test_it_takes_two_letters_of_a_name(name: str, letters: str) -> None:
-    assert initials(name) == letters
-
-
-def test_it_signs_out_by_post_alone(client: Client) -> None:
-    client.force_login(make_user("mara", Role.VIEWER))
-    page = client.get("/").content.decode()
+def test_sign_out_requires_post():
+    page = signed_in(make_user("mara", Role.VIEWER)).get("/").content.decode()
     assert '<form method="post" action="/account/sign-out">' in page
     assert 'href="/account/sign-out"' not in page
