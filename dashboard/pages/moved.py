@@ -15,6 +15,10 @@ MOVED = {
     "inbox": "inbox",
     "inbox/letters/<id:letter_id>": "inbox_letter",
     "brokers/<id:broker_id>/inbox": "broker_inbox",
+    "settings/users": "users",
+    "settings/users/add": "user_add",
+    "settings/users/<id:pk>": "user",
+    "settings/users/<id:pk>/remove": "user_remove",
 }
 
 urlpatterns: list[URLPattern] = [

@@ -49,10 +49,13 @@ if (popover) {
   const form = popover.querySelector("form");
   const errorLine = form.querySelector("[role=alert]");
   const name = form.elements.namedItem("name");
-  popover.addEventListener("toggle", (event) => {
+  popover.addEventListener("beforetoggle", (event) => {
     if (event.newState !== "open") return;
     errorLine.hidden = true;
     name.value = document.title.split(" · ")[0].slice(0, name.maxLength);
+  });
+  popover.addEventListener("toggle", (event) => {
+    if (event.newState !== "open") return;
     name.focus();
     name.select();
   });

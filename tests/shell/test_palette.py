@@ -105,6 +105,11 @@ def test_offers_only_what_the_member_may_see_and_do() -> None:
     assert list(options(operator, "cap")) == ["cap-mine Policy vhost mine"]
 
 
+def test_the_old_users_url_redirects(client: Client) -> None:
+    client.force_login(make_user("admin", Role.ADMINISTRATOR))
+    assert client.get("/settings/users?q=a")["Location"] == "/settings/members?q=a"
+
+
 def test_every_link_opens() -> None:
     polled("shop", "orders.dlq")
     admin, client = make_user("admin", Role.ADMINISTRATOR), Client()

@@ -83,12 +83,14 @@ class Palette:
         return sorted((group for group in groups if group.entries), key=lambda group: group.entries[0].nearness)
 
     def _rank(self, hit: Hit) -> tuple[object, ...]:
-        """Sort the current scope first, then exact names, then favorites."""
+        """Sort the current scope first, then exact names, favorites and queues."""
         item = hit.item
         other_broker = item.broker is not None and self._broker_id not in {None, item.broker_id}
         other_vhost = bool(item.vhost) and self._vhost not in {"", item.vhost}
         favorite = (hit.category.label.lower(), item.broker_id, item.vhost, item.name) in self._favorites
-        return (other_broker, other_vhost, hit.nearness > Nearness.CASE, not favorite, hit.rank())
+        is_partial, is_queue = hit.nearness > Nearness.CASE, hit.category is QUEUES
+        built_in, nearness, *by_name = hit.rank()
+        return (other_broker, other_vhost, is_partial, not favorite, built_in, nearness, not is_queue, by_name)
 
     def _best(self, hits: list[Hit]) -> list[Hit]:
         """Return the top hits. An exact name is always among them, even if the scope has many partial matches."""
