@@ -153,7 +153,7 @@ def enable_templates(request: HttpRequest) -> HttpResponse:
 
 
 urlpatterns: list[URLPattern] = [
-    path("alerts", RedirectView.as_view(pattern_name="pages:problems"), name="alerts"),
+    path("alerts", RedirectView.as_view(pattern_name="pages:problems", query_string=True), name="alerts"),
     path("alerts/rules", rules_page, name="alert_rules"),
     path("alerts/silences", silences_page, name="alert_silences"),
     path("alerts/history", history_page, name="alert_history"),

@@ -39,11 +39,11 @@ def polled(name: str, age_s: int, **state: Any) -> Broker:
 
 def warnings(client: Client, path: str) -> list[str]:
     """Return what a page says of late figures, as people read it, with AGE for their age."""
-    found = re.findall(
-        r"<div[^>]* data-late>(.*?)</span>\s*(?:<form|</div>)", client.get(path).content.decode(), re.DOTALL
-    )
-    said = [" ".join(html.unescape(re.sub(r"<[^>]+>", "", one)).split()) for one in found]
-    return [re.sub(r"are \d+ min( \d+ s)? old", "are AGE old", one) for one in said]
+    page = client.get(path).content.decode()
+    line = re.findall(r'<span class="stale__t">(.*?)</span>\s*<button', page, re.DOTALL)
+    causes = re.findall(r'<p class="wrap-any">(.*?)</p>', page.partition('id="late-causes"')[2], re.DOTALL)[:1]
+    said = [" ".join(html.unescape(re.sub(r"<[^>]+>", "", one)).split()) for one in line + causes]
+    return [re.sub(r"is \d+ min( \d+ s)? old", "is AGE old", one) for one in said]
 
 
 def test_every_page_that_shows_a_broker_says_how_old_its_figures_are() -> None:
@@ -52,23 +52,25 @@ def test_every_page_that_shows_a_broker_says_how_old_its_figures_are() -> None:
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
     for path in (*PAGES, *(f"/brokers/{slow.pk}{one}" for one in OWN_PAGES)):
-        assert warnings(client, path) == ["Figures are AGE old: production answers slowly. Late!"], path
+        assert warnings(client, path) == ["Data is AGE old · production", "production is responding slowly. Late!"], (
+            path
+        )
     assert warnings(client, "/settings/members") == []
 
 
 @pytest.mark.parametrize(
     ("state", "says"),
     [
-        ({"last_tick_ms": 0, "claimed_until_ms": 0}, "Warren does not poll shop at the moment"),
-        ({"failures": 1, "error_kind": "refused"}, "shop does not answer"),
-        ({"failures": 3, "error_kind": "too_slow"}, "shop does not answer"),
+        ({"last_tick_ms": 0, "claimed_until_ms": 0}, "The collector is not polling shop"),
+        ({"failures": 1, "error_kind": "refused"}, "shop is not responding"),
+        ({"failures": 3, "error_kind": "too_slow"}, "shop is not responding"),
     ],
 )
 def test_it_says_why(state: dict[str, Any], says: str) -> None:
     broker = polled("shop", 60, **{"last_tick_ms": now_ms(), **state})
     client = Client()
     client.force_login(make_user("v", (Role.VIEWER, broker, "mine")))
-    assert warnings(client, f"/brokers/{broker.pk}") == [f"Figures are AGE old: {says}."]
+    assert warnings(client, f"/brokers/{broker.pk}") == ["Data is AGE old · shop", f"{says}."]
 
 
 def test_a_paused_broker_is_named_on_its_own_pages_alone() -> None:
@@ -78,7 +80,8 @@ def test_a_paused_broker_is_named_on_its_own_pages_alone() -> None:
     client.force_login(make_user("v", Role.VIEWER))
     assert warnings(client, "/") == []
     assert warnings(client, f"/brokers/{broker.pk}") == [
-        "Figures are AGE old: polling of shop is paused. Resume it in the settings."
+        "Data is AGE old · shop",
+        "Polling of shop is paused. Resume it in the settings.",
     ]
 
 
@@ -92,7 +95,7 @@ def test_live_updates_have_the_same_and_a_new_shape_when_it_begins_or_ends() -> 
     well = view()
     PollState.objects.update(last_ok_ms=now_ms() - 900_000)
     old = view()
-    assert (len(well.cells), len(old.cells)) == (0, 1)
+    assert (well.cells["late.age"].text, len(old.cells)) == ("a few seconds", 2)
     assert well.shape != old.shape == view().shape
 
 
@@ -104,8 +107,8 @@ def test_a_large_brokers_pages_say_how_old_rates_and_consumers_are() -> None:
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
     page = html.unescape(re.sub(r"<[^>]+>", "", client.get(f"/brokers/{broker.pk}/queues").content.decode()))
-    assert re.search(r"Rates read 2 min( \d+ s)? ago", page)
-    assert "Consumers read" not in page
+    assert re.search(r"Rates updated 2 min( \d+ s)? ago", page)
+    assert "Consumers updated" not in page
 
 
 def test_the_collectors_page_calls_nothing_on_time_that_is_late() -> None:

@@ -68,7 +68,9 @@ def test_sidebar_is_the_same_on_every_page_and_marks_its_section():
 
 def test_menu_names_existing_pages():
     names = get_resolver().namespace_dict["pages"][1].reverse_dict
-    assert [name for _, page in menu.PAGES for name in (page.everywhere, page.of_broker) if name not in {"", *names}] == []
+    assert [
+        name for _, page in menu.PAGES for name in (page.everywhere, page.of_broker) if name not in {"", *names}
+    ] == []
 
 
 @pytest.mark.parametrize(
