@@ -41,7 +41,7 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     expect(page.locator("#rule-says")).to_contain_text(
         "consumer lag above 2 min, on queues payments.capture in payments"
     )
-    page.get_by_role("button", name="Save").click()
+    page.get_by_role("button", name="Save", exact=True).click()
     expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min"))).to_contain_text("Normal")
 
     # The page updates without a reload.
@@ -54,7 +54,7 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     row.get_by_role("button", name="Silence Consumer lag").click()
     row.get_by_label("Reason").fill("Rolling back")
     row.get_by_role("button", name="Silence", exact=True).click()
-    page.get_by_role("link", name="Silences").click()
+    page.locator("#main").get_by_role("link", name="Silences").click()
     silence = page.get_by_role("row", name=re.compile("payments.capture in payments on shop"))
     expect(silence).to_contain_text("Rolling back")
     silence.get_by_role("button", name="End now").click()
@@ -64,5 +64,5 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     expect(row).to_be_visible()
     polls(server, "go_on(5, 14)")
     expect(row).to_have_count(0)
-    page.get_by_role("link", name="History").click()
+    page.locator("#main").get_by_role("link", name="History").click()
     expect(page.get_by_role("region", name="History")).to_contain_text("Resolved: Consumer lag")

@@ -65,7 +65,7 @@ def test_each_node_has_its_figures_and_leads_to_its_page(shop: Broker, vhost: st
     append_snapshot(shop, {Kind.QUEUE: queues, Kind.EXCHANGE: exchanges}, cadence_ms=SELDOM_MS)
     page = topology(shop, vhost)
     assert {"mails, 0 ready, 2 consumers", "log, stream", "new, waiting for data"} <= page.links.keys()
-    assert page.links["stuck, 1,200 ready, stopped"].endswith("name=stuck")
+    assert page.links["stuck, 1,200 ready, no consumers"].endswith("name=stuck")
     assert "Leads to 4" in page.follow("orders, topic").text
 
 
@@ -81,7 +81,7 @@ def test_many_queues_are_one_node_that_opens(
     page = topology(shop, vhost)
     assert "eu.mails, " not in " ".join(page.links)
     opened = page.follow("eu.…, 3 queues, 1 warning")
-    assert {"eu.mails, 5 ready, stopped", "us.…, 3 queues"} <= opened.links.keys()
+    assert {"eu.mails, 5 ready, no consumers", "us.…, 3 queues"} <= opened.links.keys()
 
 
 def test_a_retry_is_one_node_with_what_waits_in_it(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
