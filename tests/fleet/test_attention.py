@@ -260,4 +260,4 @@ def test_it_says_that_the_entered_address_does_not_answer_and_who_is_asked() -> 
 def test_it_says_how_to_switch_a_plugin_on() -> None:
     (found,) = problem_notices(broker(prometheus_missing=f"{plugin_off('rabbit@rabbit-1')}."))
     assert (found.severity, found.command) == (Severity.NOTICE, "rabbitmq-plugins enable rabbitmq_prometheus")
-    assert "The Prometheus plugin is off on rabbit@rabbit-1." in found.detail
+    assert found.detail.endswith("disabled on rabbit@rabbit-1. To enable it, run:")

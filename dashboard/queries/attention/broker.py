@@ -109,7 +109,7 @@ def _prometheus_unusable(facts: BrokerFacts, problem: Problem) -> ProblemNotice:
         "prometheus",
         problem,
         "Prometheus endpoint unavailable",
-        f"{reason}. The plugin provides more metrics with less load on the broker." if colon else reason,
+        f"{reason}:" if colon else reason,
         url=_broker_url(facts),
         command=f"rabbitmq-plugins{command}".rstrip(".") if colon else "",
     )
