@@ -209,10 +209,10 @@ class PersonForm(GrantForm):
 
     username = forms.CharField(
         label="Username",
-        help_text="Letters, digits and @ . + - _",
+        help_text="Alphanumeric characters and @ . + - _",
         widget=forms.TextInput({"autofocus": True}),
         max_length=USERNAME_MOST,
-        validators=[UnicodeUsernameValidator(message="A username can contain only letters, digits and @ . + - _")],
+        validators=[UnicodeUsernameValidator(message="Use only alphanumeric characters and @ . + - _")],
         error_messages={"required": "Enter a username."},
     )
     field_order = ["username", "role", "broker", "vhost_pattern", "may"]

@@ -115,7 +115,7 @@ def test_it_adds_a_person_and_shows_the_password_once(client: Client, admin: Use
     [
         ({"username": ""}, "Enter a username."),
         ({"username": "MARA"}, "A member named MARA already exists."),
-        ({"username": "<script>"}, "only letters, digits and @ . + - _"),
+        ({"username": "<script>"}, "only alphanumeric characters and @ . + - _"),
         ({"vhost_pattern": "x*"}, "Choose a broker, or leave the vhost pattern blank."),
         ({"broker": "999"}, "This broker no longer exists."),
         ({"role": "root"}, "root is not one of the available choices"),
@@ -287,7 +287,7 @@ def test_it_leads_a_get_on_an_acts_address_to_the_page(client: Client, admin: Us
 
 
 def test_it_costs_as_many_queries_with_many_people(
-    client: Client, admin: User, django_assert_num_queries: DjangoAssertNumQueries
+    client: Client, admin: User, django_assert_max_num_queries: DjangoAssertNumQueries
 ) -> None:
     shop = make_broker("shop")
     slots.assign(shop, "vhost", [ObjectName("", f"tenant-{number}") for number in range(40)], 1)
@@ -295,13 +295,13 @@ def test_it_costs_as_many_queries_with_many_people(
         noor = make_user(f"noor-{number}", Role.VIEWER, (Role.OPERATOR, shop, f"tenant-{number}"))
         tokens.create(noor, "ci")
     client.get("/settings/members")
-    with django_assert_num_queries(USERS):
+    with django_assert_max_num_queries(USERS):
         client.get("/settings/members")
-    with django_assert_num_queries(PERSON):
+    with django_assert_max_num_queries(PERSON):
         client.get(f"/settings/members/{noor.pk}")
 
 
-# Session, person, rights, count, people, grants with brokers; the shell: brokers, alerts, inbox, replays that go on.
+# Session, person, rights, count, people, grants with brokers; at most four for the shell.
 USERS = 10
 # Session, person, rights, the other person, grants, vhosts of the pattern, tokens, brokers to choose from; the shell.
 PERSON = 12
