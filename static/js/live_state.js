@@ -1,8 +1,8 @@
-// Where the page says how live it is: a word in the foot, and what nobody may overlook above the page.
+// Where the page says how live it is: a word in the top bar, and what nobody may overlook above the page.
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** Set the word in the foot; `state` is live, late, paused, reconnecting or stopped; `link` is {text, address}. */
+/** Set the word in the top bar; `state` is live, late, paused, reconnecting or stopped; `link` is {text, address}. */
 export function say(state, words, link) {
   const place = document.getElementById("live-state");
   if (!place) return;
@@ -40,10 +40,10 @@ export function clear(kind) {
 
 /** Say that nothing came since a moment; `shownAt` is that of the figures. Both in milliseconds, 0 if unknown. */
 export function sayNoConnection(since, shownAt, { noDatabase }) {
-  const warren = noDatabase ? "Warren’s database has not answered" : "No connection to Warren";
-  const why = navigator.onLine ? warren : "Your browser is offline";
-  const from = shownAt > 0 ? clock(shownAt) : "then";
-  notice("lost", `${why} since ${clock(since)}. Figures are from ${from}. Reconnecting…`);
+  const warren = noDatabase ? "Warren’s database has been unavailable" : "No connection to Warren";
+  const why = navigator.onLine ? warren : "Your browser has been offline";
+  const age = shownAt > 0 ? `Showing data from ${clock(shownAt)}.` : "The data may be stale.";
+  notice("lost", `${why} since ${clock(since)}. ${age} Reconnecting…`);
 }
 
 /** Say that the page is only asked for again now and then, and why. */
@@ -52,8 +52,8 @@ export function sayNoWebsocket(seconds) {
   say("late", `Updated every ${seconds} s`);
   notice(
     "no-websocket",
-    `A proxy between your browser and Warren passes no websockets, so this page is updated every ${seconds} s only. ` +
-      "Ask your administrator to let it upgrade /ws/live.",
+    `A proxy is blocking WebSockets, so this page only refreshes every ${seconds} s. ` +
+      "Ask your administrator to allow WebSocket upgrades for /ws/live.",
   );
 }
 

@@ -166,8 +166,8 @@ def test_it_offers_try_now_only_to_those_who_may() -> None:
     fail(broker)
     viewer = signed_in(make_user("v", (Role.VIEWER, broker))).get(f"/brokers/{broker.pk}").content.decode()
     operator = signed_in(make_user("o", (Role.OPERATOR, broker))).get(f"/brokers/{broker.pk}").content.decode()
-    assert "Try now" not in viewer
-    assert "Try now" in operator
+    assert "Poll now" not in viewer
+    assert "Poll now" in operator
 
 
 @pytest.mark.parametrize(("path", "most"), [("/", 12), ("/brokers/{id}/cluster", 14), ("/settings/collector", 1)])

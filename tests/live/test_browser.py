@@ -246,12 +246,12 @@ def test_a_broker_that_falls_silent_turns_so_on_the_open_page_and_comes_back(
     # The row and the warning are no cells: they are drawn anew.
     expect(fleet.locator("tr.is-stale")).to_have_count(1, timeout=SLOW_MS)
     expect(fleet.locator('[data-live="b.1.state"]')).to_have_text("Unreachable")
-    expect(broker.locator(".staleband")).to_contain_text("does not answer", timeout=SLOW_MS)
+    expect(broker.locator("#late-causes")).to_contain_text("is not responding", timeout=SLOW_MS)
     expect(broker.locator("#live-state")).to_have_text("Data is stale", timeout=SLOW_MS)
     for switch in watched.switches:
         switch.on()
     expect(fleet.locator("tr.is-stale")).to_have_count(0, timeout=SLOW_MS)
-    expect(broker.locator(".staleband")).to_have_count(0, timeout=SLOW_MS)
+    expect(broker.locator("[data-late]")).to_have_count(0, timeout=SLOW_MS)
     expect(broker.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
     assert {page.evaluate("window.loaded") for page in (fleet, broker)} == {"once"}
 

@@ -96,7 +96,7 @@ def test_it_waits_longer_each_time_and_says_so_where_it_lasts(
     page.clock.run_for(20_000)
     notice = page.locator('[data-live-notice="lost"]')
     expect(notice).to_contain_text("No connection to Warren since")
-    expect(notice).to_contain_text("Figures are from then")
+    expect(notice).to_contain_text("The data may be stale.")
     complaints.clear()
 
 
@@ -109,9 +109,9 @@ def test_it_says_at_once_that_the_database_is_away_and_how_old_the_figures_are(
     server.send("state", cells={"x": cell("5")}, at_ms=polled_ms)
     server.sockets[-1].close(code=1013)
     notice = page.locator('[data-live-notice="lost"]')
-    expect(notice).to_contain_text("Warren’s database has not answered since")
+    expect(notice).to_contain_text("Warren’s database has been unavailable since")
     shown = page.evaluate("ms => new Date(ms).toLocaleTimeString('en-GB')", polled_ms)
-    expect(notice).to_contain_text(f"Figures are from {shown}.")
+    expect(notice).to_contain_text(f"Showing data from {shown}.")
     server.wait_for("subscribe")
     server.send("state", cells={"x": cell("7")})
     expect(page.locator("#live-state")).to_have_text("Live")

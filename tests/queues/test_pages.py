@@ -261,13 +261,13 @@ def test_it_shows_the_last_figures_of_a_silent_broker_as_such() -> None:
     )
     whole = text(signed_in(make_user("v", Role.VIEWER)), queues_url(broker.pk))
     assert whole.count('class="is-stale"') == 4
-    assert "staleband" in whole
+    assert "data-late" in whole
     assert "Connection refused" in whole
     assert "32,949" in whole
     assert not re.search(r'data-live="q.\d+.\d+.publish">\d', whole)
     limited = text(signed_in(make_user("w", (Role.VIEWER, broker, "a"))), "/queues")
     assert limited.count('class="is-stale"') == 2
-    assert re.search(r"Figures are [\dminsh ]+ old: shop does not answer\.", plain(limited))
+    assert re.search(r"Data is [\dminsh ]+ old.*shop is not responding\.", plain(limited))
     assert "10.4.0.12" not in limited
 
 

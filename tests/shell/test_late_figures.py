@@ -81,7 +81,7 @@ def test_a_paused_broker_is_named_on_its_own_pages_alone() -> None:
     assert warnings(client, "/") == []
     assert warnings(client, f"/brokers/{broker.pk}") == [
         "Data is AGE old · shop",
-        "Polling of shop is paused. Resume it in the settings.",
+        "Polling of shop is paused. Resume polling in Settings › Brokers.",
     ]
 
 
