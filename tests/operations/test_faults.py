@@ -140,7 +140,7 @@ def test_killed_job_repeats_no_step_and_keeps_every_undo(any_broker, vhost, amqp
     if operation == "queue.purge":
         for name in ("a", "b"):
             channel.basic_publish("", name, b"new")
-        assert "2 of 3 queues done. This deleted 2 messages. 1 has an unknown outcome." in go_on(job).sentence
+        assert "Purged 2 of 3 queues. This deleted 2 messages. 1 has an unknown outcome." in go_on(job).sentence
         assert [channel.basic_get(name)[2] for name in names] == [b"new", b"new", None]
     else:
         assert go_on(job).sentence == "Deleted 3 queues. This deleted 3 messages."
