@@ -40,7 +40,7 @@ def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> I
         queues = calls.read("queues", values["vhost"], columns=f"name,{kind}") or ()
         yield f"This policy applies to {count_of(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
     if kind == "shovel":
-        yield "A temporary or auto-delete source queue is deleted too. Warren can only count its messages on this broker."
+        yield "A temporary or auto-delete source queue is deleted too. Warren can only count queues on this broker."
     if kind == "federation_upstream":
         yield "Exchange links delete their queues on the upstream broker, with any messages that are waiting there."
 
