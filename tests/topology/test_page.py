@@ -66,7 +66,7 @@ def test_each_node_has_its_figures_and_leads_to_its_page(shop: Broker, vhost: st
     page = topology(shop, vhost)
     assert {"mails, 0 ready, 2 consumers", "log, stream", "new, waiting for data"} <= page.links.keys()
     assert page.links["stuck, 1,200 ready, no consumers"].endswith("name=stuck")
-    assert "Leads to 4" in page.follow("orders, topic").text
+    assert {"log", "mails", "new", "stuck"} <= page.follow("orders, topic").links.keys()
 
 
 def test_many_queues_are_one_node_that_opens(
