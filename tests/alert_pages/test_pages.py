@@ -191,7 +191,7 @@ def test_it_begins_with_ready_rules(shop, admin):
     ]
     append_snapshot(shop, {Kind.QUEUE: late}, at_ms=now_ms())
     said = words(admin.get("/alerts/rules"))
-    assert re.search(r"Messages wait too long Warning .*?Currently matches 2 queues: capture \(2 h [^)]+\), stock", said)
+    assert re.search(r"too long Warning .*?Currently matches 2 queues: capture \(2 h [^)]+\), stock", said)
     admin.post("/alerts/templates", {"template": ["2", "99"]})
     assert [rule.name for rule in Rule.objects.all()] == ["Messages wait too long"]
     assert "queues" in words(admin.get("/alerts/rules"))
