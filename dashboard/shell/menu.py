@@ -12,6 +12,7 @@ from django.urls import reverse
 
 from dashboard.accounts.rights import Rights, Role
 from dashboard.queries.access.visible_permissions import may_see
+from dashboard.queries.alerts.visible_alerts import reads_rules
 from dashboard.shell.scope import Scope
 
 
@@ -69,6 +70,10 @@ def _administers_a_vhost(rights: Rights, broker_id: int) -> bool:
     return any(scope.role >= Role.ADMINISTRATOR and scope.broker_id in {None, broker_id} for scope in rights.scopes)
 
 
+def _reads_rules(rights: Rights, _broker_id: int) -> bool:
+    return reads_rules(rights)
+
+
 def _operates(rights: Rights, broker_id: int) -> bool:
     return rights.may(Role.OPERATOR, broker_id)
 
@@ -92,7 +97,7 @@ PROBLEMS = Section(
     "p",
     (
         Page("Open", "problems", "broker_problems"),
-        Page("Alert rules", "alert_rules", subpages=("alert_rule*", "alert_templates")),
+        Page("Alert rules", "alert_rules", subpages=("alert_rule*", "alert_templates"), allowed=_reads_rules),
         Page("Silences", "alert_silences", subpages=("alerts_silence",)),
         Page("History", "alert_history"),
     ),

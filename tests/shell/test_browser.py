@@ -227,12 +227,12 @@ def test_it_switches_brokers_and_reaches_every_room_on_a_phone(
     signed_in: Callable[..., Page], server: DashboardServer
 ) -> None:
     page = signed_in(viewport={"width": 360, "height": 740})
-    page.get_by_role("button", name="All brokers").click()
-    page.locator("#scope").get_by_role("link", name="shop").click()
+    page.locator("#scope-broker").click()
+    page.locator("#scope-brokers").get_by_role("link", name="shop").click()
     page.wait_for_url(server.url + "/brokers/1")
     page.get_by_role("button", name="More").click()
-    page.locator("#more").get_by_role("link", name="Audit trail").click()
-    page.wait_for_url(server.url + "/settings/audit")
+    page.locator("#more").get_by_role("link", name="Settings").click()
+    page.wait_for_url(server.url + "/settings/brokers")
     page.get_by_role("button", name="More").click()
     page.locator("#more").get_by_role("button", name="Sign out").click()
     page.wait_for_url("**/account/sign-in**")
