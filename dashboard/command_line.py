@@ -15,8 +15,8 @@ from dashboard.command_help import overview, release
 from dashboard.data_folder import nothing_stored
 
 _NO_DRIVER = (
-    "WARREN_DATABASE_URL names a PostgreSQL, and the Python package that speaks to it is not installed. Install "
-    "psycopg[binary] beside Warren, or Warren with its extra `machines`."
+    "WARREN_DATABASE_URL points to PostgreSQL, but the driver is not installed. Install psycopg[binary] in Warren's "
+    "environment, or install Warren as warren[machines]."
 )
 
 
@@ -42,7 +42,7 @@ def main() -> None:
     try:
         missing = nothing_stored(sys.argv[1:])
     except PermissionError as error:
-        missing = f"You may not read {error.filename}. Run this as the user that Warren runs as."
+        missing = f"Can't read {error.filename}: permission denied. Run this command as the user that runs Warren."
     if missing:
         # Before the settings make a folder and a key in it.
         _fail(arguments[0], missing)

@@ -55,10 +55,7 @@ def data_dir(environment: Mapping[str, str] = os.environ) -> Path:
 
 def unusable(folder: Path, error: OSError) -> str:
     """Return what to say where the data folder can't be made, read or written."""
-    return (
-        f"Warren cannot use its data folder {folder}: {error.strerror}. Set WARREN_DATA_DIR to a folder that it may "
-        "write to."
-    )
+    return f"Warren cannot use its data folder {folder}: {error.strerror}. Set WARREN_DATA_DIR to a writable folder."
 
 
 def nothing_stored(arguments: Sequence[str], environment: Mapping[str, str] = os.environ) -> str:
@@ -75,15 +72,15 @@ def nothing_stored(arguments: Sequence[str], environment: Mapping[str, str] = os
     if environment.get("WARREN_DATABASE_URL") or {"-h", "--help"} & {*arguments} or (folder / DATABASE).is_file():
         return ""
     named = (
-        "that WARREN_DATA_DIR names"
+        "set by WARREN_DATA_DIR"
         if environment.get("WARREN_DATA_DIR")
-        else "that is taken since WARREN_DATA_DIR is not set"
+        else "the default, because WARREN_DATA_DIR is not set"
     )
     candidates = [place for place in (default_data_dir(), default_data_dir() / "demo") if (place / DATABASE).is_file()]
     hint = f" There is one in {' and in '.join(map(str, candidates))}." if candidates else ""
     example = candidates[0] if candidates else "/srv/warren"
     return (
-        f"There is no database of Warren's in {folder}, the folder {named}.{hint} Set WARREN_DATA_DIR to the folder "
-        f"that Warren runs on, as in WARREN_DATA_DIR={example} {COMMAND} {command} …, or "
-        f"WARREN_DATABASE_URL to its database. `{COMMAND} up` makes a new one when it starts."
+        f"There is no Warren database in {folder} ({named}).{hint} Set WARREN_DATA_DIR to Warren's data folder, for "
+        f"example WARREN_DATA_DIR={example} {COMMAND} {command} …, or set WARREN_DATABASE_URL. To create a new "
+        f"database, run `{COMMAND} up`."
     )

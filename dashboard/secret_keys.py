@@ -40,7 +40,7 @@ def load_keys(environment: str | None, path: Path) -> list[str]:
                 f"`{COMMAND} make_key` prints a new one."
             ) from error
     if not keys:
-        raise ImproperlyConfigured(f"{source} holds no key. `{COMMAND} make_key` prints a new one.")
+        raise ImproperlyConfigured(f"{source} contains no key. `{COMMAND} make_key` prints a new one.")
     return keys
 
 

@@ -160,8 +160,8 @@ if _database_url:
         DATABASES = {"default": dj_database_url.parse(_database_url, conn_max_age=60, conn_health_checks=True)}
     except ValueError:
         raise ImproperlyConfigured(
-            "WARREN_DATABASE_URL can't be read. Write it as postgres://user:password@host/name, with the characters "
-            ":/?#[]@ of the password percent-encoded."
+            "WARREN_DATABASE_URL is not a valid URL. Use postgres://user:password@host/name, and percent-encode any "
+            "of :/?#[]@ in the password."
         ) from None
 else:
     DATABASES = {

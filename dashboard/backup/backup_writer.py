@@ -26,7 +26,7 @@ def write_file(path: Path) -> dict[str, int]:
     Raises BackupError where something else is at `path`.
     """
     if path.exists() and not (path.is_file() and contents.is_backup(path)):
-        raise BackupError(f"{path} is there already and is not a backup. Name another file.")
+        raise BackupError(f"{path} already exists and is not a backup. Choose another file.")
     with beside(path) as part:
         counts = _fill(part)
         with part.open("rb") as file:
@@ -66,9 +66,11 @@ def _fill(part: Path) -> dict[str, int]:
     source = connections[DEFAULT_DB_ALIAS]
     where = database_name(source)
     if unknown_migrations(source):
-        raise BackupError(f"A newer version of Warren made the tables in {where}. Back it up with that version.")
+        raise BackupError(
+            f"The tables in {where} were created by a newer version of Warren. Back up with that version."
+        )
     if not rows.has_rows(source):
-        raise BackupError(f"Nothing is stored in {where}. Is WARREN_DATA_DIR the folder that Warren runs on?")
+        raise BackupError(f"There is no data in {where}. Check that WARREN_DATA_DIR is Warren's data folder.")
     with connected(_ALIAS, new_file(part)) as target, frozen(source):
         models = rows.tables(source)
         rows.make_tables(models, target, like=source)

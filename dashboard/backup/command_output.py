@@ -27,7 +27,7 @@ def command_errors(what: str) -> Iterator[None]:
     except (BackupError, CannotStartError) as error:
         raise CommandError(str(error)) from error
     except KeyboardInterrupt:
-        raise CommandError(f"{what}: it was ended before it was done.") from None
+        raise CommandError(f"{what}: the command was interrupted.") from None
     except DatabaseError as error:
         lines = str(error).strip().splitlines() or [type(error).__name__]
         raise CommandError(f"{what}: {lines[0]}.") from error
@@ -47,7 +47,7 @@ def describe_kept(kept: KeptMessages) -> str:
     """Report the archived messages that survived `--replace`."""
     text = f"Kept {kept.count:,} archived message{'s' * (kept.count != 1)} that only the replaced database had."
     if kept.brokers:
-        text += f" These brokers were kept for them, paused and without history or grants: {', '.join(kept.brokers)}."
+        text += f" Their brokers were also kept, paused and without history or grants: {', '.join(kept.brokers)}."
     return text
 
 

@@ -48,12 +48,12 @@ def finish(path: Path) -> None:
 def check(path: Path) -> Contents:
     """Read the whole file and return what it holds. Raises BackupError where it is no whole backup."""
     if not is_backup(path):
-        raise BackupError("This is not a backup, or not a whole one.")
+        raise BackupError("This file is not a complete Warren backup.")
     try:
         with closing(sqlite3.connect(address(path), uri=True)) as file:
             (version,) = file.execute("PRAGMA user_version").fetchone()
             if version > FORMAT:
-                raise BackupError("The backup was made by a newer version of Warren. Update Warren here first.")
+                raise BackupError("The backup was created by a newer version of Warren. Upgrade Warren first.")
             (text,) = file.execute(f"SELECT contents FROM {_LIST}").fetchone()  # noqa: S608 - a name of our own
             contents = msgspec.json.decode(text, type=Contents)
             tables = _tables(file)
@@ -61,7 +61,7 @@ def check(path: Path) -> Contents:
         raise BackupError(_damaged(str(error))) from error
     wrong = sorted(name for name in contents.tables | tables if contents.tables.get(name) != tables.get(name))
     if wrong:
-        raise BackupError(_damaged(f"not as written: {', '.join(wrong)}"))
+        raise BackupError(_damaged(f"checksum mismatch: {', '.join(wrong)}"))
     return contents
 
 
@@ -93,4 +93,6 @@ def _summed(file: sqlite3.Connection, name: str, definition: str) -> Table:
 
 
 def _damaged(why: str) -> str:
-    return f"The backup is damaged or was cut short ({why}). Nothing was changed. Copy it again, or take an older one."
+    return (
+        f"The backup is damaged or truncated ({why}). Nothing was changed. Copy the file again, or use an older backup."
+    )

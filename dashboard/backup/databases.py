@@ -127,7 +127,4 @@ def database_name(connection: BaseDatabaseWrapper) -> str:
 
 
 def _in_use(connection: BaseDatabaseWrapper, who: str) -> str:
-    return (
-        f"{who[0].upper()}{who[1:]} has {database_name(connection)} open. Stop Warren first, on every "
-        "machine, so that nothing is written meanwhile."
-    )
+    return f"Stop Warren first, on every machine: {database_name(connection)} is in use by {who}."

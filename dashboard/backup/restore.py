@@ -46,8 +46,8 @@ from dashboard.supervisor.start_checks import lock_folder
 _ALIAS = "other"
 _OLD_NEWS_MS = 3_600_000
 _PAUSED = (
-    "Paused, since it was under way when the backup was taken. It may have gone on after that: look what is left to do "
-    "before you resume it."
+    "Paused because the job was running when the backup was taken. It may have continued after the backup, so check "
+    "what is left before you resume it."
 )
 
 
@@ -121,22 +121,22 @@ def move_to(url: str, *, replace: bool) -> MoveOutcome:
     Raises BackupError, having changed nothing there but to make the tables.
     """
     if not url.startswith(("postgres://", "postgresql://")):
-        raise BackupError("Name a PostgreSQL database, as in postgres://user:password@host/name.")
+        raise BackupError("Enter a PostgreSQL URL, such as postgres://user:password@host/name.")
     if find_spec("psycopg") is None:
         raise BackupError("The Python package psycopg is not installed. Install Warren as warren[machines].")
     try:
         target_settings = dj_database_url.parse(url)
     except ValueError as error:
-        raise BackupError(f"The address can't be read: {error}. Percent-encode special characters in it.") from error
+        raise BackupError(f"Invalid database URL: {error}. Percent-encode any special characters.") from error
     with _stopped(), connected(_ALIAS, target_settings) as target:
         if missing_migrations():
-            raise BackupError("The tables here are of an older version. Run `migrate` first, or start Warren once.")
+            raise BackupError("The current database has an older schema. Run `migrate` first, or start Warren once.")
         if is_same(connections[DEFAULT_DB_ALIAS], target):
-            raise BackupError("Warren runs on that database already.")
+            raise BackupError("Warren already uses that database.")
         _make_ready(target, replace=replace)
         # Both places have the entry then.
         with act(by_command(), "backup.move", needs=None, intent={"to": database_name(target)}) as done:
-            done.sentence = "Copying began."
+            done.sentence = "Started copying the database."
         with transaction.atomic(using=_ALIAS):
             counts, archive = _put(DEFAULT_DB_ALIAS, _ALIAS)
             return MoveOutcome(counts, archive.bring_back())
@@ -175,15 +175,15 @@ def _make_ready(target: BaseDatabaseWrapper, *, replace: bool) -> None:
     require_sole_user(target)
     name = database_name(target)
     if unknown_migrations(target):
-        raise BackupError(f"A newer version of Warren made the tables in {name}. Update Warren here first.")
+        raise BackupError(f"The tables in {name} were created by a newer version of Warren. Upgrade Warren first.")
     if rows.has_rows(target) and not replace:
         archived = count_waiting(target)
         exception = (
             f" Archived messages ({archived:,} now) are kept if only this database has them." if archived else ""
         )
         raise BackupError(
-            f"Warren has stored something in {name} already. `--replace` deletes all of that, users and brokers too, "
-            f"and puts the other rows in its place.{exception}"
+            f"Warren already has data in {name}. Use `--replace` to delete and replace all of it, including users and "
+            f"brokers.{exception}"
         )
     if missing_migrations(target.alias):
         call_command("migrate", database=target.alias, interactive=False, verbosity=0)
@@ -194,7 +194,7 @@ def _brought_up_to_date(path: Path) -> Iterator[None]:
     """Open a backup as `_ALIAS`; one of an older version is copied into the data folder and migrated there."""
     with connected(_ALIAS, read_only(path)) as file:
         if unknown_migrations(file):
-            raise BackupError("The backup was made by a newer version of Warren. Update Warren here first.")
+            raise BackupError("The backup was created by a newer version of Warren. Upgrade Warren first.")
         if not missing_migrations(file.alias):
             yield
             return

@@ -98,8 +98,9 @@ def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> i
                 cursor.executemany(insert, ready)
             except DataError as error:
                 raise BackupError(
-                    f"A value in the table {model._meta.db_table}, rows {batch[0][0]} to {batch[-1][0]}, does not fit "
-                    f"there: {str(error).splitlines()[0]}. Nothing was changed. Correct it here, and try again."
+                    f"The target database rejected a value in table {model._meta.db_table}, rows {batch[0][0]} to "
+                    f"{batch[-1][0]}: {str(error).splitlines()[0]}. Nothing was changed. Correct the value in the "
+                    "source and try again."
                 ) from error
             copied += len(batch)
     return copied

@@ -71,7 +71,9 @@ def _keep(folder: Path) -> int:
     )
     try:
         if started.returncode != 0:
-            raise LocalRabbitMQError(f"Docker did not start {IMAGE}: {started.stderr.decode(errors='replace').strip()}")
+            raise LocalRabbitMQError(
+                f"Docker could not start {IMAGE}: {started.stderr.decode(errors='replace').strip()}"
+            )
         while not signals:
             time.sleep(0.3)
             if not ready.exists() and answers(broker):
@@ -79,7 +81,7 @@ def _keep(folder: Path) -> int:
                 sys.stdout.write(f"RabbitMQ ({IMAGE}) is ready on {broker.management}\n")
                 sys.stdout.flush()
             elif int(time.monotonic()) % 5 == 0 and _docker("inspect", container).returncode != 0:
-                raise LocalRabbitMQError(f"The container {container} ended.")
+                raise LocalRabbitMQError(f"Container {container} exited.")
     except LocalRabbitMQError as error:
         sys.stderr.write(f"{error}\n")
         return 1

@@ -152,8 +152,8 @@ class LocalRabbitMQ:
         server = find_server()
         if server is None:
             raise LocalRabbitMQError(
-                "No rabbitmq-server is installed here. `apt-get install --no-install-recommends rabbitmq-server` "
-                "installs one; a running Docker engine serves too."
+                "rabbitmq-server is not installed. Install it with `apt-get install --no-install-recommends "
+                "rabbitmq-server`, or start Docker."
             )
         return server
 
@@ -257,7 +257,7 @@ def _epmd() -> Path:
     for candidate in (shutil.which("epmd"), "/usr/lib/erlang/bin/epmd"):
         if candidate and os.access(candidate, os.X_OK):
             return Path(candidate)
-    raise LocalRabbitMQError("Erlang's epmd was not found beside rabbitmq-server; install Debian's erlang-base.")
+    raise LocalRabbitMQError("Erlang's epmd was not found next to rabbitmq-server. Install Debian's erlang-base.")
 
 
 def free_ports(count: int) -> list[int]:
@@ -328,7 +328,7 @@ def _keep(folder: Path, watched: int | None) -> int:
             if select.select([reading, *watching], [], [], 0.2)[0]:
                 return 0
             if not node.alive():
-                sys.stderr.write(f"RabbitMQ ended. Its last words:\n{node.last_words()}\n")
+                sys.stderr.write(f"RabbitMQ exited. Last log lines:\n{node.last_words()}\n")
                 return 1
             if not ready and answers(broker):
                 ready = True

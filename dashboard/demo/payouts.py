@@ -80,7 +80,7 @@ def pay(payout: dict[str, Any], away: Callable[[], bool]) -> None:
     if payout["currency"] not in _RATES:
         raise UnsupportedCurrencyError(f"No exchange rate for {payout['currency']}")
     if away():
-        raise ProviderUnavailableError(f"The payment provider answered 503 to payout {payout['payout']}")
+        raise ProviderUnavailableError(f"The payment provider returned 503 for payout {payout['payout']}")
 
 
 def provider_away(elapsed_s: float) -> bool:

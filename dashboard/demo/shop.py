@@ -63,7 +63,7 @@ def run(folder: Path) -> int:
     if broker is None:
         return 0
     open_file.touch()
-    _say(f"The shop is open: {len(PARTS)} publishers and consumers.")
+    _say(f"The demo shop is running with {len(PARTS)} publishers and consumers.")
     threads = [
         threading.Thread(target=_play, args=(broker, part, index, over), name=part.name, daemon=True)
         for index, part in enumerate(PARTS)
@@ -74,7 +74,11 @@ def run(folder: Path) -> int:
     while not over.wait(1):
         if connected != bool(_connected):
             connected = bool(_connected)
-            _say("The shop is open again." if connected else "The shop has lost its RabbitMQ; it comes back with it.")
+            _say(
+                "The demo shop reconnected."
+                if connected
+                else "The demo shop lost its RabbitMQ connection. Reconnecting."
+            )
     # Each closes its connection in order, if it is quick.
     end = time.monotonic() + 1.5
     for thread in threads:
@@ -94,7 +98,7 @@ def _open(folder: Path, over: threading.Event) -> LocalBroker | None:
             except _AWAY as error:
                 if time.monotonic() > patient_until:
                     patient_until = time.monotonic() + 30
-                    _say(f"The shop could not be declared yet: {error!r}")
+                    _say(f"Could not declare the demo shop's topology yet: {error!r}")
             else:
                 return broker
         over.wait(0.2)

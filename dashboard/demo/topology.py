@@ -177,6 +177,6 @@ def connect(broker: LocalBroker, vhost: str, user: str, password: str, name: str
             credentials=pika.PlainCredentials(user, password),
             heartbeat=30,
             blocked_connection_timeout=60,
-            client_properties={"connection_name": name, "product": "the little shop"},
+            client_properties={"connection_name": name, "product": "Warren demo shop"},
         )
     )

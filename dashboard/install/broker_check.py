@@ -22,16 +22,18 @@ def brokers() -> Iterator[Finding]:
     """Yield a finding for each broker that is polled. Raises DatabaseError."""
     polled = list(Broker.objects.filter(paused=False).order_by("name"))
     if not polled:
-        yield Finding("Brokers", "None is polled. Add one on the page Brokers, or by WARREN_BROKERS.")
+        yield Finding(
+            "Brokers", "No brokers are being polled. Add one under Settings > Brokers, or set WARREN_BROKERS."
+        )
         return
     endpoints: dict[str, Endpoint] = {}
     for broker in polled:
         try:
             endpoints[broker.name] = endpoint_of(broker)
         except SealedError as error:
-            yield Finding(broker.name, str(error), "Enter its credentials again, or put the old key back.")
+            yield Finding(broker.name, str(error), "Enter the broker's credentials again, or restore the old key.")
         except BrokerError as error:
-            yield Finding(broker.name, error.sentence, error.remedy or "Enter its address again.")
+            yield Finding(broker.name, error.sentence, error.remedy or "Enter the broker's URL again.")
     with ThreadPoolExecutor(_AT_ONCE) as pool:
         yield from pool.map(_reached, endpoints, endpoints.values())
 
@@ -39,7 +41,7 @@ def brokers() -> Iterator[Finding]:
 def _reached(name: str, endpoint: Endpoint) -> Finding:
     failed = next((step for step in check(endpoint, total_s=_SECONDS) if step.verdict is Verdict.CRITICAL), None)
     if failed is None:
-        return Finding(name, f"The broker answers at {endpoint.management_url}.")
+        return Finding(name, f"Reachable at {endpoint.management_url}.")
     todo = " ".join([failed.remedy, *failed.commands]).strip()
     return Finding(
         name, f"{failed.name}: {failed.sentence}", todo or "Test the connection on the broker's settings page."

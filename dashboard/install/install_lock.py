@@ -34,7 +34,7 @@ def _file(data_dir: Path, say: Callable[[str], object]) -> Iterator[None]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say(f"Another process prepares {data_dir}. Waiting until it is done.")
+            say(f"Another process is preparing {data_dir}. Waiting for it to finish.")
             fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
     finally:
@@ -50,7 +50,7 @@ def _database(say: Callable[[str], object]) -> Iterator[None]:
     with connection.cursor() as cursor:
         cursor.execute("SELECT pg_try_advisory_lock(%s)", [_LOCK])
         if not cursor.fetchone()[0]:
-            say("Another process prepares the database. Waiting until it is done.")
+            say("Another process is preparing the database. Waiting for it to finish.")
             cursor.execute("SELECT pg_advisory_lock(%s)", [_LOCK])
     try:
         yield

@@ -50,7 +50,7 @@ def settings_findings(environment: Mapping[str, str] = os.environ) -> Iterator[F
     """Yield what is wrong with the settings, else that nothing is."""
     wrong = list(_wrong_settings(environment))
     count = sum(name in VARIABLES for name in environment)
-    yield from wrong or [Finding("Settings", f"{count} of {len(VARIABLES)} are set; the others have their defaults.")]
+    yield from wrong or [Finding("Settings", f"{count} of {len(VARIABLES)} are set. The others use their defaults.")]
 
 
 def _wrong_settings(environment: Mapping[str, str]) -> Iterator[Finding]:
@@ -58,38 +58,40 @@ def _wrong_settings(environment: Mapping[str, str]) -> Iterator[Finding]:
         if name.startswith("WARREN_") and name not in VARIABLES and not name.startswith("WARREN_TEST_"):
             meant = get_close_matches(name, VARIABLES, 1)
             remedy = f"Did you mean {meant[0]}?" if meant else "See docs/settings.md for all settings."
-            yield Finding("Settings", f"{name} is not a setting of Warren and has no effect.", remedy)
+            yield Finding("Settings", f"{name} is not a Warren setting and has no effect.", remedy)
     if settings.DEBUG:
-        yield Finding("Settings", "WARREN_DEBUG is on: error pages show code and settings.", "Unset it.")
+        yield Finding(
+            "Settings", "WARREN_DEBUG is enabled, so error pages show code and settings.", "Unset WARREN_DEBUG."
+        )
     if not environment.get("WARREN_ALLOWED_HOSTS", "").split() and _refuses_others():
         yield Finding(
             "Settings",
-            f"Warren listens on {settings.WARREN_HOST or 'all addresses'}, and WARREN_ALLOWED_HOSTS is not set: "
-            "browsers on other machines get an error 400.",
-            "Set WARREN_ALLOWED_HOSTS to the names and addresses that people open Warren by. Set it to localhost if "
-            "they are all on this machine.",
+            f"Warren listens on {settings.WARREN_HOST or 'all addresses'}, but WARREN_ALLOWED_HOSTS is not set. "
+            "Browsers on other machines get HTTP 400.",
+            "Set WARREN_ALLOWED_HOSTS to the host names and IP addresses used to open Warren. Set it to localhost if "
+            "all users are on this machine.",
         )
     for host in settings.ALLOWED_HOSTS:
         if "/" in host or (":" in host and not host.endswith("]")):
             yield Finding(
                 "Settings",
-                f"WARREN_ALLOWED_HOSTS has {host}, which is no name or address alone: browsers get an error 400.",
-                "Write it without https:// and without a port, and an IPv6 address in brackets.",
+                f"WARREN_ALLOWED_HOSTS contains {host}, which is not a host name or IP address. Browsers get HTTP 400.",
+                "Remove the scheme and port. Put IPv6 addresses in brackets.",
             )
     for origin in settings.CSRF_TRUSTED_ORIGINS:
         if "://" not in origin:
             yield Finding(
                 "Settings",
-                f"WARREN_TRUSTED_ORIGINS has {origin}, which is no origin: forms from there are refused, and links in "
-                "notifications lead nowhere.",
-                f"Write it with its scheme, as in https://{origin}.",
+                f"WARREN_TRUSTED_ORIGINS contains {origin}, which is not a valid origin. Form submissions from there "
+                "are rejected, and links in notifications are broken.",
+                f"Include the scheme, for example https://{origin}.",
             )
     if settings.SESSION_COOKIE_SECURE and not settings.WARREN_PROXIES:
         yield Finding(
             "Settings",
-            "WARREN_HTTPS says that a proxy is in front, and WARREN_PROXIES that none is: everybody seems to come from "
-            "the proxy's address, so that one person's wrong passwords lock out the others.",
-            "Set WARREN_PROXIES to the number of proxies in front, mostly 1.",
+            "WARREN_HTTPS is enabled, but WARREN_PROXIES is 0. All requests appear to come from the proxy's IP "
+            "address, so one user's failed sign-ins can lock out others.",
+            "Set WARREN_PROXIES to the number of proxies in front of Warren, usually 1.",
         )
 
 
@@ -107,20 +109,21 @@ def data_folder() -> Finding:
         if path.exists() and not os.access(path, os.W_OK):
             return Finding(
                 "Data folder",
-                f"User {os.geteuid()} may not write to {path}.",
-                "Run this as the user that Warren runs as, or give that user the folder with all that is in it.",
+                f"User {os.geteuid()} can't write to {path}.",
+                "Run this command as the user that runs Warren, or make that user the owner of the folder and its "
+                "contents.",
             )
     if not folder.is_dir():
-        return Finding("Data folder", f"There is no folder {folder}.", "`warren prepare` makes it.")
+        return Finding("Data folder", f"{folder} does not exist.", "Run `warren prepare` to create it.")
     disk = os.statvfs(folder)
     free_mb = disk.f_bavail * disk.f_frsize // 2**20
     if free_mb < settings.WARREN_LEAST_ROOM_MB:
         return Finding(
             "Data folder",
-            f"The disk of {folder} has {free_mb:,} MiB free. Polling stops below {settings.WARREN_LEAST_ROOM_MB:,}.",
-            "Free space there, or keep less history (WARREN_HISTORY_HOURS, and each broker's retention).",
+            f"{folder} has only {free_mb:,} MiB free. Polling stops below {settings.WARREN_LEAST_ROOM_MB:,} MiB.",
+            "Free up disk space, or keep less history (WARREN_HISTORY_HOURS and each broker's retention).",
         )
-    return Finding("Data folder", f"{folder} can be written and has {free_mb:,} MiB free.")
+    return Finding("Data folder", f"{folder} is writable and has {free_mb:,} MiB free.")
 
 
 def keys() -> Finding:
@@ -134,14 +137,14 @@ def keys() -> Finding:
     if lost:
         return Finding(
             "Keys",
-            f"No key opens the credentials of {', '.join(lost)}.",
-            "Put the key that they were stored under at the end of the list (WARREN_SECRET_KEYS, or the file "
-            "secret-keys in the data folder), or enter the credentials again.",
+            f"No key decrypts the credentials of {', '.join(lost)}.",
+            "Add the old key to the end of the key list (WARREN_SECRET_KEYS, or the secret-keys file in the data "
+            "folder), or enter the credentials again.",
         )
     path = Path(settings.WARREN_DATA_DIR) / "secret-keys"
     if not os.environ.get("WARREN_SECRET_KEYS") and path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
         return Finding("Keys", f"Other users of this machine can read {path}.", f"chmod 600 {path}")
-    return Finding("Keys", "They open all stored credentials.")
+    return Finding("Keys", "All stored credentials can be decrypted.")
 
 
 def _opens(broker: Broker) -> bool:

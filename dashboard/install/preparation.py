@@ -90,7 +90,7 @@ def make_first_admin() -> list[str]:
         return [f"Sign in as {admin.username} with the password in WARREN_ADMIN_PASSWORD."]
     return [
         f"Sign in as {admin.username} with the password {admin.password}",
-        "It is shown this one time; it can be changed on the account page.",
+        "This password is shown only once. You can change it on the account page.",
     ]
 
 
@@ -101,7 +101,7 @@ def register_brokers(addresses: Iterable[str]) -> list[str]:
         if broker.outcome is AddressOutcome.REFUSED:
             lines.append(broker.sentence)
         elif broker.outcome is not AddressOutcome.UNCHANGED:
-            lines.append(f"Broker {broker.name} of WARREN_BROKERS was {broker.outcome.value}.")
+            lines.append(f"Broker {broker.name} was {broker.outcome.value} from WARREN_BROKERS.")
     return lines
 
 
@@ -118,7 +118,7 @@ def _audited(change: PendingRegistration) -> Iterator[None]:
     ) as done:
         yield
         done.sentence = (
-            "WARREN_BROKERS has another address or sign-in." if change.broker else "WARREN_BROKERS names it."
+            "The URL or credentials changed in WARREN_BROKERS." if change.broker else "Added from WARREN_BROKERS."
         )
 
 

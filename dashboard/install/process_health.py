@@ -44,12 +44,12 @@ def alive(patience_s: float = PATIENCE_S) -> Iterator[Finding]:
             # Where a jobs process takes it now, it was beat that did not say that it waits.
             look.apply_async(expires=patience_s, retry=False)
         by_us = by_beat or _within(patience_s / 2, job_done)
-        yield _process("worker", _within(patience_s / 2, worker_answered), "it polls brokers")
-        yield _process("jobs", by_us, "it replays messages and sends notifications")
+        yield _process("worker", _within(patience_s / 2, worker_answered), "polls brokers")
+        yield _process("jobs", by_us, "replays messages and sends notifications")
         if by_us:
-            yield _process("beat", by_beat, "it says when polls are due")
+            yield _process("beat", by_beat, "schedules polls")
         else:
-            yield Finding("beat", "Whether it runs can't be told before a jobs process does.")
+            yield Finding("beat", "Can't be checked until a jobs process is running.")
     finally:
         ours.delete()
 
@@ -60,11 +60,12 @@ def _web() -> Finding:
     for url in filter(None, urls):
         # Whatever name people use, this machine may ask by its own.
         if _answers(url, {"Host": "localhost"} if url == here else {}):
-            return Finding("web", f"It answers at {url}.")
+            return Finding("web", f"Responding at {url}.")
     return Finding(
         "web",
-        f"No web process answers at {' or '.join(filter(None, urls))}.",
-        f"Start one (`{COMMAND} up`, or `{COMMAND} run web`), or set WARREN_HOST and WARREN_PORT to where it listens.",
+        f"No web process is responding at {' or '.join(filter(None, urls))}.",
+        f"Start one with `{COMMAND} up` or `{COMMAND} run web`, or set WARREN_HOST and WARREN_PORT to where it "
+        "listens.",
     )
 
 
@@ -79,11 +80,11 @@ def _answers(url: str, headers: Mapping[str, str]) -> bool:
 
 def _process(name: str, runs: bool, does: str) -> Finding:
     if runs:
-        return Finding(name, "It runs.")
+        return Finding(name, "Running.")
     return Finding(
         name,
-        f"None has answered ({does}).",
-        f"Start one (`{COMMAND} up`, or `{COMMAND} run {name}`), and look at its log.",
+        f"Not responding. This process {does}.",
+        f"Start one with `{COMMAND} up` or `{COMMAND} run {name}`, and check its log.",
     )
 
 

@@ -31,23 +31,23 @@ def database() -> Finding:
         return Finding(
             "Database",
             f"Warren cannot use {named}: {lines[0]}.",
-            "Look whether its server runs and WARREN_DATABASE_URL has its address, user and password.",
+            "Check that the database server is running, and check the host, user and password in WARREN_DATABASE_URL.",
         )
     if missing:
         return Finding("Database", f"{missing} migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
     if unknown:
         return Finding(
             "Database",
-            f"A newer version of Warren has prepared {named} ({unknown[-1][0]}.{unknown[-1][1]}).",
-            "Bring this installation up to the same version.",
+            f"A newer version of Warren has migrated {named} ({unknown[-1][0]}.{unknown[-1][1]}).",
+            "Upgrade this installation to the same version.",
         )
-    return Finding("Database", f"It answers and is up to date: {named}.")
+    return Finding("Database", f"Connected to {named}. The schema is up to date.")
 
 
 def redis() -> Finding:
     """Tell whether what carries messages between beat and workers answers."""
     if not settings.WARREN_REDIS_URL:
-        return Finding("Redis", "Not used: messages between the processes are files in the data folder.")
+        return Finding("Redis", "Not used. Processes communicate through files in the data folder.")
     at = urlsplit(settings.WARREN_REDIS_URL)
     named = f"{at.hostname}:{at.port or 6379}"
     try:
@@ -56,7 +56,7 @@ def redis() -> Finding:
         return Finding(
             "Redis",
             "The Python package redis is not installed.",
-            "Install it beside Warren, or Warren with its extra `machines`.",
+            "Install redis in Warren's environment, or install Warren as warren[machines].",
         )
     try:
         with Redis.from_url(
@@ -66,10 +66,10 @@ def redis() -> Finding:
     except (RedisError, ValueError) as error:
         return Finding(
             "Redis",
-            f"{named} does not answer: {str(error).rstrip('.')}.",
-            "Look whether it runs, and whether WARREN_REDIS_URL is right.",
+            f"Can't connect to {named}: {str(error).rstrip('.')}.",
+            "Check that Redis is running and that WARREN_REDIS_URL is correct.",
         )
-    return Finding("Redis", f"{named} answers.")
+    return Finding("Redis", f"Connected to {named}.")
 
 
 def clock() -> Finding:
@@ -83,16 +83,16 @@ def clock() -> Finding:
         if abs(apart) > _MOST_APART_S:
             return Finding(
                 "Clock",
-                f"This machine's clock is {abs(apart):.0f} s {'behind' if apart > 0 else 'ahead of'} that of the "
-                "database's server.",
-                "Let NTP set the clocks of all machines.",
+                f"This machine's clock is {abs(apart):.0f} s {'behind' if apart > 0 else 'ahead of'} the database "
+                "server's clock.",
+                "Synchronize the clocks of all machines with NTP.",
             )
     last_ms = PollState.objects.order_by("-last_ok_ms").values_list("last_ok_ms", flat=True)
     ahead_s = (next((at_ms for at_ms in last_ms if at_ms), 0) / 1000) - time.time()
     if ahead_s > _MOST_APART_S:
         return Finding(
             "Clock",
-            f"The last poll is stored with a time that is {ahead_s:.0f} s from now: a clock was set back, or differs.",
-            "Let NTP set the clocks of all machines. If this clock is right, run drop_future_history.",
+            f"The last poll's timestamp is {ahead_s:.0f} s in the future. A clock was set back or is out of sync.",
+            "Synchronize the clocks of all machines with NTP. If this clock is correct, run drop_future_history.",
         )
-    return Finding("Clock", "It agrees with what is stored.")
+    return Finding("Clock", "Consistent with the stored history.")

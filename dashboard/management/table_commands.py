@@ -30,8 +30,8 @@ def on_prepared_tables() -> Iterator[None]:
         if not _tables_are_missing():
             raise CommandError(f"The database returned an error:  {error}") from error
         raise CommandError(
-            f"Warren's tables are not there yet, or are out of date, in {_where()}. `{COMMAND} up` makes them when it "
-            f"starts; `{COMMAND} migrate` makes them without starting. Is WARREN_DATA_DIR set to Warren's data folder?"
+            f"Warren's tables are missing or out of date in {_where()}. Run `{COMMAND} migrate`, or start Warren with "
+            f"`{COMMAND} up`. Also check that WARREN_DATA_DIR is Warren's data folder."
         ) from error
 
 
@@ -40,8 +40,8 @@ def person(username: str) -> User:
     user = User.objects.filter(username=username).first()
     if user is None:
         raise CommandError(
-            f"There is no person named {username} in {_where()}. `{COMMAND} user list` lists everybody. "
-            "For another installation, set WARREN_DATA_DIR."
+            f"There is no user named {username} in {_where()}. `{COMMAND} user list` lists all users. For another "
+            "installation, set WARREN_DATA_DIR."
         )
     return user
 
@@ -53,7 +53,7 @@ def where_valid() -> str:
         return sentence
     if address := running_at(settings.WARREN_DATA_DIR):
         return f"{sentence} That installation is running at {address}."
-    return f"{sentence} No `{COMMAND} up` is running on it now. For another installation, set WARREN_DATA_DIR."
+    return f"{sentence} `{COMMAND} up` is not running there. For another installation, set WARREN_DATA_DIR."
 
 
 def _tables_are_missing() -> bool:
@@ -74,6 +74,10 @@ def broker_named(name: str) -> Broker:
     if broker is None:
         names = list(Broker.objects.order_by("name").values_list("name", flat=True)[: _MOST_NAMED + 1])
         more = ", …" if len(names) > _MOST_NAMED else ""
-        hint = f"There are: {', '.join(names[:_MOST_NAMED])}{more}." if names else "Warren has no broker yet."
+        hint = (
+            f"Available brokers: {', '.join(names[:_MOST_NAMED])}{more}."
+            if names
+            else "No brokers have been added yet."
+        )
         raise CommandError(f"There is no broker named {name}. {hint}")
     return broker

@@ -85,12 +85,12 @@ class Measures(Collector):
         families = _Families()
         left_out = GaugeMetricFamily(
             "warren_broker_vhosts_left_out",
-            "Vhosts without series, being smaller than those that have some.",
+            "Number of smaller vhosts omitted because of the series limit.",
             labels=["broker"],
         )
         failed = GaugeMetricFamily(
             "warren_broker_figures_failed",
-            "1 where Warren could not read its own figures of the broker.",
+            "1 if Warren could not read its stored metrics for the broker.",
             labels=["broker"],
         )
         for broker in Broker.objects.select_related("poll_state").order_by("id"):
@@ -105,7 +105,7 @@ class Measures(Collector):
                 self._queues(families, broker.name, snapshot)
             except Exception:
                 # One broker's figures must not take everybody's scrape away.
-                logger.exception("The figures of %s can't be given to Prometheus.", broker.name)
+                logger.exception("Could not export the metrics of %s to Prometheus.", broker.name)
                 failed.add_metric([broker.name], 1)
                 continue
             failed.add_metric([broker.name], 0)

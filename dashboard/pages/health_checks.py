@@ -96,19 +96,17 @@ def run_checks(now_ms: int) -> list[Check]:
         with connection.cursor() as cursor:
             cursor.execute("SELECT 1")
             cursor.fetchone()
-        checks = [Check("database", True, True, "The database answers.")]
+        checks = [Check("database", True, True, "The database is responding.")]
         missing = not _is_migrated()
         checks.append(
-            Check(
-                "migrations", False, True, f"Migrations are missing: run `{COMMAND} migrate`, as `{COMMAND} up` does."
-            )
+            Check("migrations", False, True, f"Migrations are missing. Run `{COMMAND} migrate`.")
             if missing
             else Check("migrations", True, True, "All migrations are applied.")
         )
         return checks if missing else [*checks, _storing(), _collecting(now_ms)]
     except DatabaseError as error:
-        logger.warning("Not ready: the database does not answer (%s).", error)
-        return [Check("database", False, True, "The database does not answer. See Warren's log.")]
+        logger.warning("Not ready: the database is not responding (%s).", error)
+        return [Check("database", False, True, "The database is not responding. See Warren's log.")]
 
 
 def _is_migrated() -> bool:
@@ -131,7 +129,7 @@ def _collecting(now_ms: int) -> Check:
     states = [state_of(broker, now_ms) for broker in Broker.objects.select_related("poll_state")]
     word, _ = whether_it_runs(states, max((state.since_ms or 0 for state in states), default=0))
     well = not any(state.collector_stopped for state in states)
-    return Check("collector", well, False, f"Collecting: {word.text.lower()}.")
+    return Check("collector", well, False, f"Collector: {word.text.lower()}.")
 
 
 urlpatterns: list[URLPattern] = [

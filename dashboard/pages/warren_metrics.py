@@ -44,13 +44,13 @@ class Health(Collector):
         yield self._states(brokers, conditions)
         yield from self._polls(brokers)
         yield from self._history(brokers)
-        sockets = GaugeMetricFamily("warren_websockets_open", "Open websockets that this web process feeds.")
+        sockets = GaugeMetricFamily("warren_websockets_open", "Open WebSocket connections to this web process.")
         sockets.add_metric([], watching())
         yield sockets
 
     @staticmethod
     def _counted(conditions: dict[int, Condition]) -> Metric:
-        family = GaugeMetricFamily("warren_brokers", "Brokers by how collecting from them stands.", labels=["state"])
+        family = GaugeMetricFamily("warren_brokers", "Number of brokers by collection state.", labels=["state"])
         for condition in Condition:
             family.add_metric([condition.value], sum(state is condition for state in conditions.values()))
         return family
@@ -58,7 +58,9 @@ class Health(Collector):
     @staticmethod
     def _states(brokers: list[Broker], conditions: dict[int, Condition]) -> Metric:
         family = GaugeMetricFamily(
-            "warren_broker_state", "1 for the state that a broker is in, 0 for the others.", labels=["broker", "state"]
+            "warren_broker_state",
+            "1 for the broker's current state, 0 for the other states.",
+            labels=["broker", "state"],
         )
         for broker in brokers:
             for condition in Condition:
@@ -69,17 +71,19 @@ class Health(Collector):
         def family(name: str, says: str, *labels: str) -> GaugeMetricFamily:
             return GaugeMetricFamily(f"warren_broker_{name}", says, labels=["broker", *labels])
 
-        age = family("poll_age_seconds", "Time since the last poll that ended in a snapshot.")
-        failures = family("poll_failures", "Polls that failed in a row.")
-        cadence = family("poll_cadence_seconds", "Time between two polls, stretched where the broker is slow.")
-        answering = family("tick_broker_seconds", "Time that the broker's nodes spent answering the last poll.")
-        cpu = family("tick_cpu_seconds", "CPU time of the worker in the last poll.")
-        row = family("answer_to_row_seconds", "Time from the broker's last answer to the stored row, in the last poll.")
+        age = family("poll_age_seconds", "Time since the last poll that stored a snapshot.")
+        failures = family("poll_failures", "Consecutive failed polls.")
+        cadence = family("poll_cadence_seconds", "Effective polling interval.")
+        answering = family("tick_broker_seconds", "Time that the broker's nodes spent responding to the last poll.")
+        cpu = family("tick_cpu_seconds", "Worker CPU time in the last poll.")
+        row = family(
+            "answer_to_row_seconds", "Time from the broker's last response to the stored snapshot, in the last poll."
+        )
         share = family(
             "answering_ratio",
-            "Part of the time that the broker spends answering Warren: polls and definitions together.",
+            "Fraction of time that the broker spends responding to Warren's metric and definition polls.",
         )
-        wire = family("tick_wire_bytes", "Bytes that crossed the wire in the last poll.")
+        wire = family("tick_wire_bytes", "Bytes transferred in the last poll.")
         objects = family("objects", "Objects in the last snapshot.", "kind")
         for broker in brokers:
             poll = getattr(broker, "poll_state", None)
@@ -107,14 +111,14 @@ class Health(Collector):
     def _history(self, brokers: list[Broker]) -> Iterator[Metric]:
         """What is kept, and how far making blocks and roll-ups of it lies behind. Two queries for all brokers."""
         waiting = GaugeMetricFamily(
-            "warren_history_snapshots", "Snapshots that are not yet in blocks.", labels=["broker"]
+            "warren_history_snapshots", "Snapshots not yet compacted into blocks.", labels=["broker"]
         )
         size = GaugeMetricFamily(
-            "warren_history_bytes", "Disk that stored history takes, by resolution.", labels=["broker", "resolution"]
+            "warren_history_bytes", "Disk space used by stored history, by resolution.", labels=["broker", "resolution"]
         )
         behind = GaugeMetricFamily(
             "warren_history_oldest_snapshot_age_seconds",
-            "Age of the oldest snapshot that is not yet in a block: how far compaction lies behind.",
+            "Compaction lag: the age of the oldest snapshot not yet compacted into a block.",
             labels=["broker"],
         )
         names = {broker.pk: broker.name for broker in brokers}

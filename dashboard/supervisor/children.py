@@ -110,5 +110,5 @@ def reason(code: int) -> str:
     if code >= 0:
         return f"exited with {code}"
     with suppress(ValueError):
-        return f"was ended by {signal.Signals(-code).name}"
-    return f"was ended by signal {-code}"
+        return f"was killed by {signal.Signals(-code).name}"
+    return f"was killed by signal {-code}"

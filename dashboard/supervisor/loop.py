@@ -74,9 +74,7 @@ class Supervisor:
             except OSError as error:
                 # Too many processes, or a new version is being installed: what runs goes on.
                 wait = running.plan_restart()
-                self.log.say(
-                    f"{running.child.name} can't be started: {error.strerror}; it is tried again in {wait:g} s."
-                )
+                self.log.say(f"{running.child.name} can't be started: {error.strerror}; retrying in {wait:g} s.")
                 continue
             self._selector.register(output, selectors.EVENT_READ, running)
         if due:
@@ -124,7 +122,7 @@ class Supervisor:
             # What it started must not run beside its successor.
             running.kill_group()
             wait = running.plan_restart()
-            self.log.say(f"{running.child.name} {reason(code)}; it starts again in {wait:g} s.")
+            self.log.say(f"{running.child.name} {reason(code)}; restarting in {wait:g} s.")
 
     def _drain(self, running: ChildProcess) -> None:
         if running.process is None or running.process.stdout is None:
@@ -144,8 +142,15 @@ class Supervisor:
         given_up = time.monotonic() - self._begun > _READY_PATIENCE_S
         self._ready = (not waiting or given_up) and _answers(self.plan.ready_url)
         if self._ready:
-            late = ["What runs beside it is not ready yet; its own lines above say why."] if waiting else []
-            for line in ["", f"Warren is at {self.plan.address}", *self.plan.welcome, *late, "Ctrl-C ends it.", ""]:
+            late = ["Some processes are not ready yet. See their output above."] if waiting else []
+            for line in [
+                "",
+                f"Warren is at {self.plan.address}",
+                *self.plan.welcome,
+                *late,
+                "Press Ctrl-C to stop.",
+                "",
+            ]:
                 self.log.say(line)
 
     def _write_status(self) -> None:
@@ -183,7 +188,7 @@ class Supervisor:
         for running in self.running:
             self._drain(running)
             running.kill_group()
-        self.log.say(f"Ended after {time.monotonic() - begun:.1f} s.")
+        self.log.say(f"Stopped in {time.monotonic() - begun:.1f} s.")
 
 
 def _answers(url: str) -> bool:

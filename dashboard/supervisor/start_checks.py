@@ -16,8 +16,8 @@ from django.conf import settings
 from django.db import DatabaseError
 
 _REMEDY = (
-    "Look whether the disk is full and who may write there; WARREN_DATA_DIR names another folder, and "
-    "WARREN_DATABASE_URL another database."
+    "Check free disk space and write permissions. To use another folder or database, set WARREN_DATA_DIR or "
+    "WARREN_DATABASE_URL."
 )
 
 
@@ -37,8 +37,8 @@ def lock_folder(data_dir: Path) -> int:
     except BlockingIOError:
         os.close(descriptor)
         raise CannotStartError(
-            f"Warren already runs on {data_dir}{_where(data_dir)}. Stop it there with Ctrl-C, or set WARREN_DATA_DIR "
-            "to another folder (and WARREN_PORT to another port)."
+            f"Warren is already running on {data_dir}{_where(data_dir)}. Stop it with Ctrl-C, or set WARREN_DATA_DIR "
+            "to another folder and WARREN_PORT to another port."
         ) from None
     os.set_inheritable(descriptor, True)
     return descriptor
@@ -54,8 +54,8 @@ def check_port(host: str, port: int) -> None:
     except (OSError, OverflowError) as error:
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise CannotStartError(
-            f"Warren cannot listen on {host}:{port}: {why}. Set WARREN_PORT (and WARREN_HOST) to an address that is "
-            f"free, for example WARREN_PORT={_next(port)}."
+            f"Warren cannot listen on {host}:{port}: {why}. Choose another port or host with WARREN_PORT or "
+            f"WARREN_HOST, for example WARREN_PORT={_next(port)}."
         ) from error
 
 
@@ -63,8 +63,8 @@ def check_redis() -> None:
     """Raise CannotStartError where Redis is to be used, and the package that speaks to it is not installed."""
     if settings.WARREN_REDIS_URL and find_spec("redis") is None:
         raise CannotStartError(
-            "WARREN_REDIS_URL names a Redis, and the Python package redis is not installed. Install it beside Warren, "
-            "or Warren with its extra `machines`."
+            "WARREN_REDIS_URL is set, but the Python package redis is not installed. Install redis in Warren's "
+            "environment, or install Warren as warren[machines]."
         )
 
 

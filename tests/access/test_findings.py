@@ -159,9 +159,9 @@ def test_the_command_answers_by_its_exit_status(tmp_path: Path) -> None:
         (("billing", "/", "queue.purge", "orders"), "queue=orders"),
         (("billing", "/", "queue.purge", "qeue=orders"), "no field 'qeue'"),
         (("billing", "/"), "required: operation"),
-        (("billing", "/", "queue.purge", "queue=a", "--rabbitmq=four"), "'four' is no version"),
+        (("billing", "/", "queue.purge", "queue=a", "--rabbitmq=four"), "'four' is not a valid version"),
         (("billing", "/", "queue.purge", "queue=a", "--rabitmq=4"), "unrecognized"),
-        (("billing", "/", "queue.purge", "queue=a", "--definitions=nowhere"), "nowhere can't be read"),
+        (("billing", "/", "queue.purge", "queue=a", "--definitions=nowhere"), "Can't read nowhere"),
         (("billing", "/", "queue.purge", "queue=a", "--broker=nowhere"), "not allowed with"),
     ],
 )

@@ -126,7 +126,7 @@ def test_a_dry_run_reads_files_as_they_were_saved(any_place: Place, tmp_path: Pa
 
 @pytest.mark.django_db
 @pytest.mark.parametrize(
-    ("data", "says"), [(b"{", "Invalid JSON"), (b'{"\xff": 1}', "not UTF-8"), (None, "can't be read")]
+    ("data", "says"), [(b"{", "Invalid JSON"), (b'{"\xff": 1}', "not UTF-8"), (None, "Can't read")]
 )
 def test_a_bad_file_gets_a_sentence(tmp_path: Path, data: bytes | None, says: str) -> None:
     file = tmp_path / "plan.json"

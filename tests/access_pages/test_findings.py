@@ -118,7 +118,7 @@ def test_the_command_leaves_accepted_risks_out(
     administrator.post(address, {**RISK, "days": "30", "reason": "Until the queues are renamed."})
     call_command("access", "findings", "--broker", shop.name)
     said = capsys.readouterr()
-    assert "1 accepted risk left out." in said.err
+    assert "1 accepted risk not shown." in said.err
     assert "shipping in mail" in said.out
     assert "shipping in shop" not in said.out
 

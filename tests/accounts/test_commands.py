@@ -63,15 +63,15 @@ def test_it_revokes_a_token_by_what_it_begins_with_or_whole() -> None:
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        (["token", "create", "--user", "nobody"], "There is no person named nobody"),
+        (["token", "create", "--user", "nobody"], "There is no user named nobody"),
         (["token", "create", "--user", "mara", "--days", "-1"], "--days is -1"),
         (["user", "add", "mara"], "already an account named mara"),
         (["user", "add", "MARA"], "already an account named MARA"),
         (["user", "add", "a b"], "valid username"),
-        (["user", "add", "x", "--vhosts", "a*"], "--vhosts needs --broker"),
-        (["user", "grant", "mara", "--may", "look"], "--may needs --role operator"),
-        (["user", "grant", "mara", "--role", "operator", "--may", "look,read"], "--may has no read"),
-        (["user", "add", "x", "--broker", "mill"], "There is no broker named mill. There are: shop."),
+        (["user", "add", "x", "--vhosts", "a*"], "--vhosts requires --broker"),
+        (["user", "grant", "mara", "--may", "look"], "--may requires --role operator"),
+        (["user", "grant", "mara", "--role", "operator", "--may", "look,read"], "Unknown permission for --may: read"),
+        (["user", "add", "x", "--broker", "mill"], "There is no broker named mill. Available brokers: shop."),
         (["user", "deactivate", "mara"], "last active administrator"),
         (["user", "grant", "mara", "--role", "viewer"], "last administrator"),
     ],
@@ -227,15 +227,15 @@ def test_it_says_in_which_folder_it_looked_for_a_database_and_leaves_nothing_the
     folder = tmp_path / "mistyped"
     ended = manage(folder, *arguments)
     assert (ended.returncode, ended.stdout) == (1, "")
-    assert ended.stderr.startswith(f"There is no database of Warren's in {folder}, the folder that WARREN_DATA_DIR")
-    assert "Set WARREN_DATA_DIR to the folder that Warren runs on" in ended.stderr
+    assert ended.stderr.startswith(f"There is no Warren database in {folder} (set by WARREN_DATA_DIR")
+    assert "Set WARREN_DATA_DIR to Warren's data folder" in ended.stderr
     assert not folder.exists()
 
 
 def test_it_names_the_folder_that_it_takes_where_none_is_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(data_folder, "BASE_DIR", tmp_path)
     said = data_folder.nothing_stored(["token", "list"], {})
-    assert f"in {tmp_path / 'var'}, the folder that is taken since WARREN_DATA_DIR is not set." in said
+    assert f"in {tmp_path / 'var'} (the default, because WARREN_DATA_DIR is not set)." in said
     demo = tmp_path / "var" / "demo"
     demo.mkdir(parents=True)
     (demo / "warren.sqlite3").touch()
@@ -244,7 +244,7 @@ def test_it_names_the_folder_that_it_takes_where_none_is_named(monkeypatch: pyte
     assert f"WARREN_DATA_DIR={demo} manage.py token" in said
     for needs_none in (["token", "--help"], ["up"], ["demo"], ["migrate"], ["make_key"], []):
         assert data_folder.nothing_stored(needs_none, {}) == ""
-    assert "There is no database" in data_folder.nothing_stored(["access", "may", "--broker=shop"], {})
+    assert "There is no Warren database" in data_folder.nothing_stored(["access", "may", "--broker=shop"], {})
     assert data_folder.nothing_stored(["access", "may", "--definitions", "file.json"], {}) == ""
     assert data_folder.nothing_stored(["token", "list"], {"WARREN_DATABASE_URL": "postgres://db/warren"}) == ""
 
@@ -256,8 +256,8 @@ def test_it_says_in_a_sentence_that_there_are_no_tables_yet(tmp_path: Path, argu
     assert ended.returncode == 1
     assert "Traceback" not in ended.stderr
     assert ended.stdout == ""
-    assert "tables are not there yet" in ended.stderr
-    assert "`manage.py up` makes them" in ended.stderr
+    assert "tables are missing" in ended.stderr
+    assert "start Warren with `manage.py up`" in ended.stderr
     assert str(tmp_path) in ended.stderr
 
 
@@ -271,7 +271,7 @@ def test_it_says_where_a_token_and_a_password_are_good(settings: Any, tmp_path: 
     if connection.vendor != "sqlite":
         assert "It works only in the Warren installation that uses the database" in said.getvalue()
         return
-    assert "No `manage.py up` is running on it now. For another installation, set WARREN_DATA_DIR." in said.getvalue()
+    assert "`manage.py up` is not running there. For another installation, set WARREN_DATA_DIR." in said.getvalue()
     up = {"pid": os.getpid(), "address": "http://127.0.0.1:8000"}
     (tmp_path / "up.json").write_text(json.dumps(up))
     said = io.StringIO()
@@ -279,5 +279,5 @@ def test_it_says_where_a_token_and_a_password_are_good(settings: Any, tmp_path: 
     assert f"file {connection.settings_dict['NAME']}. That installation is running at http://127.0.0.1:8000." in (
         said.getvalue()
     )
-    with pytest.raises(CommandError, match=r"no person named ines in the database file .*set WARREN_DATA_DIR"):
+    with pytest.raises(CommandError, match=r"no user named ines in the database file .*set WARREN_DATA_DIR"):
         run("token", "list", "--user", "ines")

@@ -51,7 +51,7 @@ def test_bytes_that_changed(backup: Path) -> None:
                 one for one in wanted if one[0] not in _NOT_RESTORED
             ], at
     assert len(refused) > 30
-    assert all(re.search("is damaged or was cut short|not a backup|newer version", one) for one in refused)
+    assert all(re.search("is damaged or truncated|not a complete Warren backup|newer version", one) for one in refused)
 
 
 # SQLite's own numbers, and when the backup was taken.
@@ -64,6 +64,6 @@ def test_files_cut_short(backup: Path, empty: str) -> None:
         before = stored(here)
         for length in (0, 50, 100, 5000, len(whole) // 2, len(whole) - 4096, len(whole) - 1):
             backup.write_bytes(whole[:length])
-            with pytest.raises(BackupError, match=r"is damaged or was cut short|not a backup"):
+            with pytest.raises(BackupError, match=r"is damaged or truncated|not a complete Warren backup"):
                 restore_file(backup, replace=True)
         assert stored(here) == before

@@ -65,7 +65,7 @@ def test_a_backup_that_is_killed_is_not_there(installation: Path, tmp_path: Path
 
 def test_one_that_is_ended_leaves_nothing(installation: Path, tmp_path: Path) -> None:
     done = end(signal.SIGTERM, installation, "backup", str(tmp_path / "backup"))
-    assert (done.returncode, done.stderr) == (1, "The backup was not written: it was ended before it was done.\n")
+    assert (done.returncode, done.stderr) == (1, "The backup was not written: the command was interrupted.\n")
     assert list(tmp_path.iterdir()) == [installation]
 
 

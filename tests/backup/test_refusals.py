@@ -45,7 +45,7 @@ def test_a_place_with_data_in_it_is_replaced_only_when_asked(filled: str, backup
     with on(filled) as here:
         Broker.objects.filter(pk=1).update(name="of today")
         before = stored(here)
-        with pytest.raises(BackupError, match="`--replace` deletes all of that"):
+        with pytest.raises(BackupError, match="`--replace` to delete and replace all of it"):
             restore_file(backup, replace=False)
         assert stored(here) == before
         restore_file(backup, replace=True)
@@ -57,11 +57,13 @@ def test_a_place_where_warren_runs(empty: str, backup: Path) -> None:
     with on(empty) as here:
         with closing(sqlite3.connect(empty)) as other:
             other.execute("SELECT * FROM registry_broker").fetchall()
-            with pytest.raises(BackupError, match=r"Another process has the database file .* open. Stop Warren first"):
+            with pytest.raises(
+                BackupError, match=r"Stop Warren first.*the database file .* is in use by another process"
+            ):
                 restore_file(backup, replace=True)
         lock = lock_folder(settings.WARREN_DATA_DIR)
         try:
-            with pytest.raises(CannotStartError, match="Warren already runs on"):
+            with pytest.raises(CannotStartError, match="Warren is already running on"):
                 restore_file(backup, replace=True)
         finally:
             os.close(lock)
@@ -71,10 +73,10 @@ def test_a_place_where_warren_runs(empty: str, backup: Path) -> None:
 def test_a_postgresql_that_others_use_or_have_used(filled: str, postgres: Postgres) -> None:
     url = postgres.create_database()
     with on(filled):
-        with psycopg.connect(url), pytest.raises(BackupError, match=r"1 other connection .*Stop Warren first"):
+        with psycopg.connect(url), pytest.raises(BackupError, match=r"Stop Warren first.*1 other connection "):
             move_to(url, replace=False)
         move_to(url, replace=False)
-        with pytest.raises(BackupError, match="`--replace` deletes"):
+        with pytest.raises(BackupError, match="`--replace` to delete"):
             move_to(url, replace=False)
 
 
@@ -84,7 +86,7 @@ def test_moving_a_database_to_itself(filled: str, postgres: Postgres) -> None:
         move_to(url, replace=False)
     with on(url) as here:
         before = stored(here)
-        with pytest.raises(BackupError, match="Warren runs on that database already"):
+        with pytest.raises(BackupError, match="Warren already uses that database"):
             move_to(url, replace=True)
         assert stored(here) == before
 
@@ -93,19 +95,19 @@ def test_texts_that_are_too_long_for_postgresql(filled: str, postgres: Postgres)
     """SQLite stores any length."""
     with on(filled):
         Broker.objects.filter(pk=2).update(name="x" * 81)
-        with pytest.raises(BackupError, match=r"registry_broker, rows 1 to 3, does not fit there: value too long"):
+        with pytest.raises(BackupError, match=r"registry_broker, rows 1 to 3: value too long"):
             move_to(postgres.create_database(), replace=False)
 
 
 @pytest.mark.parametrize("url", ["mysql://u:p@h/d", "warren.sqlite3", "postgres://u:p@h:port/d", "postgres://u:p@[/d"])
 def test_addresses_that_are_none(filled: str, url: str) -> None:
-    with on(filled), pytest.raises(BackupError, match=r"Name a PostgreSQL database|can't be read"):
+    with on(filled), pytest.raises(BackupError, match=r"Enter a PostgreSQL URL|Invalid database URL"):
         move_to(url, replace=False)
 
 
 def test_backups_of_newer_versions(empty: str, backup: Path) -> None:
     change(backup, "PRAGMA user_version = 2")
-    with on(empty), pytest.raises(BackupError, match=r"newer version of Warren. Update Warren here first"):
+    with on(empty), pytest.raises(BackupError, match=r"newer version of Warren. Upgrade Warren first"):
         restore_file(backup, replace=False)
 
 
@@ -114,7 +116,7 @@ def test_databases_of_newer_versions(filled: str, tmp_path: Path) -> None:
     change(
         Path(filled), "INSERT INTO django_migrations (app, name, applied) VALUES ('registry', '9999_new', '2030-01-01')"
     )
-    with on(filled), pytest.raises(BackupError, match="newer version of Warren made the tables"):
+    with on(filled), pytest.raises(BackupError, match=r"tables in .* were created by a newer version"):
         write_file(tmp_path / "backup")
     assert sorted(one.name for one in tmp_path.iterdir()) == ["filled.sqlite3"]
 
@@ -124,22 +126,22 @@ def test_files_that_are_no_backups(filled: str, empty: str, tmp_path: Path) -> N
     (tmp_path / "nothing").touch()
     with on(empty):
         for name in ("text", "nothing", "filled.sqlite3"):
-            with pytest.raises(BackupError, match="not a backup"):
+            with pytest.raises(BackupError, match="not a complete Warren backup"):
                 restore_file(tmp_path / name, replace=False)
         for name in (str(tmp_path), str(tmp_path / "missing")):
-            with pytest.raises(CommandError, match=r"nothing was changed: (Is a directory|No such file)"):
+            with pytest.raises(CommandError, match=r"restored or changed: (Is a directory|No such file)"):
                 call_command("restore", name)
 
 
 def test_what_is_no_backup_is_not_written_over(filled: str, backup: Path) -> None:
     with on(filled):
-        with pytest.raises(BackupError, match=r"is not a backup. Name another file"):
+        with pytest.raises(BackupError, match=r"is not a backup. Choose another file"):
             write_file(Path(filled))
         write_file(backup)
 
 
 def test_a_place_with_nothing_in_it(empty: str, tmp_path: Path) -> None:
-    with on(empty), pytest.raises(BackupError, match="Nothing is stored in"):
+    with on(empty), pytest.raises(BackupError, match="There is no data in"):
         write_file(tmp_path / "backup")
 
 

@@ -74,7 +74,7 @@ def test_it_has_the_same_samples(released: Path, database_url: str, postgres: Po
     # Into the other kind of database.
     new = Installation(tmp_path / "new", "" if database_url else postgres.create_database())
     shutil.copy(old.data_dir / "secret-keys", new.data_dir)
-    assert "No key" not in new.run(_ROOT, "manage.py", "restore", str(tmp_path / "backup"))
+    assert "No configured key" not in new.run(_ROOT, "manage.py", "restore", str(tmp_path / "backup"))
     assert new.told() == before
 
     there = postgres.create_database()

@@ -96,7 +96,7 @@ def test_jobs_that_were_under_way_wait_for_a_person(filled: str, empty: str, tmp
         found = list(Job.objects.order_by("id").values_list("state", "claim", "claimed_until_ms"))
         assert found[:2] == [(JobState.PAUSED, "", 0)] * 2
         assert Job.objects.get(pk=3).sentence == "All sent."
-        assert "look what is left" in Job.objects.get(pk=1).sentence
+        assert "check what is left" in Job.objects.get(pk=1).sentence
 
 
 def test_old_news_is_told_anew_where_it_is_still_true_and_else_not_at_all(

@@ -131,4 +131,4 @@ def test_exit_status_tells_drift_from_an_error(shop, any_broker, vhost, tmp_path
 def test_a_wrong_data_folder_is_an_error_and_not_drift(tmp_path):
     ended = manage(tmp_path / "mistyped", "definitions", "diff", "shop", "definitions.json")
     assert ended.returncode == 2
-    assert "There is no database" in ended.stderr
+    assert "There is no Warren database" in ended.stderr

@@ -154,7 +154,7 @@ def test_a_full_disk_of_postgresql_is_seen_too(
 
         def polls_well() -> bool:
             checks = {one["name"]: one for one in requests.get(f"{server.url}/readyz", timeout=10).json()["checks"]}
-            return checks["collector"]["sentence"] == "Collecting: running."
+            return checks["collector"]["sentence"] == "Collector: running."
 
         def fleet() -> str:
             return session.get(f"{server.url}/", timeout=20).text

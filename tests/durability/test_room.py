@@ -94,7 +94,7 @@ def test_a_person_sees_what_is_the_matter_and_what_to_do(client: Client) -> None
     checks = {check["name"]: check for check in client.get("/readyz").json()["checks"]}
     assert not checks["storage"]["ok"]
     assert "/" not in checks["storage"]["sentence"]  # anybody may ask
-    assert checks["collector"]["sentence"] == "Collecting: disk full."
+    assert checks["collector"]["sentence"] == "Collector: disk full."
 
 
 def test_it_is_late_for_want_of_room_only_once_a_poll_is_missing() -> None:

@@ -17,7 +17,7 @@ from dashboard.data_folder import BASE_DIR
     ("arguments", "says"),
     [
         (["--version"], "Warren 0."),
-        (["--help"], "send dead letters back to work"),
+        (["--help"], "replay dead-lettered messages"),
         (["replay", "--help"], "--to-queue"),
     ],
 )

@@ -40,7 +40,7 @@ def test_it_finds_a_running_installation_well_and_a_stopped_process_by_its_name(
     said = wait_until(
         lambda: ended.stdout if (ended := doctor(dashboard_server)).returncode == 0 else "", 90, "nothing is wrong"
     )
-    assert "All is well." in said
+    assert "All checks passed." in said
     for kind in ("web", "worker", "jobs", "beat"):
         assert f"ok     {kind}: It " in said
     worker = dashboard_server.child_pids()["worker"]
@@ -50,11 +50,11 @@ def test_it_finds_a_running_installation_well_and_a_stopped_process_by_its_name(
     finally:
         os.kill(worker, signal.SIGCONT)
     assert ended.returncode == 1
-    assert "wrong  worker: None has answered" in ended.stdout
-    assert "WARREN_PROXY is not a setting of Warren and has no effect.\n       → Did you mean WARREN_PROXIES?" in (
+    assert "wrong  worker: Not responding" in ended.stdout
+    assert "WARREN_PROXY is not a Warren setting and has no effect.\n       → Did you mean WARREN_PROXIES?" in (
         ended.stdout
     )
-    assert "2 things are wrong." in ended.stdout
+    assert "2 checks failed." in ended.stdout
 
 
 def test_it_makes_no_database_where_there_is_none(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ def test_it_makes_no_database_where_there_is_none(tmp_path: Path) -> None:
         check=False,
     )
     assert ended.returncode == 1
-    assert f"There is no database of Warren's in {folder}" in ended.stderr
+    assert f"There is no Warren database in {folder}" in ended.stderr
     assert not folder.exists()
 
 
@@ -86,7 +86,7 @@ def test_it_names_what_no_key_opens(settings: Any, tmp_path: Path) -> None:
     (tmp_path / "secret-keys").touch(mode=0o644)
     assert "Other users of this machine can read" in local_checks.keys().sentence
     Broker.objects.create(name="depot", management_url="http://127.0.0.1:1", sealed=b"under another key")
-    assert local_checks.keys().sentence == "No key opens the credentials of depot."
+    assert local_checks.keys().sentence == "No key decrypts the credentials of depot."
 
 
 def test_it_names_hosts_and_origins_that_match_no_address(settings: Any) -> None:
@@ -94,10 +94,10 @@ def test_it_names_hosts_and_origins_that_match_no_address(settings: Any) -> None
     settings.CSRF_TRUSTED_ORIGINS = ["e.example", "https://f.example"]
     said = [one.sentence.split(",")[0] for one in local_checks.settings_findings({"WARREN_ALLOWED_HOSTS": "…"})]
     assert said == [
-        "WARREN_ALLOWED_HOSTS has https://a.example",
-        "WARREN_ALLOWED_HOSTS has b.example:8443",
-        "WARREN_ALLOWED_HOSTS has fd00::5",
-        "WARREN_TRUSTED_ORIGINS has e.example",
+        "WARREN_ALLOWED_HOSTS contains https://a.example",
+        "WARREN_ALLOWED_HOSTS contains b.example:8443",
+        "WARREN_ALLOWED_HOSTS contains fd00::5",
+        "WARREN_TRUSTED_ORIGINS contains e.example",
     ]
 
 
@@ -124,13 +124,13 @@ def test_it_says_that_browsers_on_other_machines_are_refused(
     others = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
     given = {**others, "DJANGO_SETTINGS_MODULE": "dashboard.settings", "WARREN_DATA_DIR": str(tmp_path), **environment}
     said = subprocess.run([sys.executable, "-c", code], cwd=ROOT, env=given, capture_output=True, text=True, check=True)
-    assert ("browsers on other machines get an error 400. Set WARREN_ALLOWED_HOSTS to" in said.stdout) is is_wrong
+    assert ("Browsers on other machines get HTTP 400. Set WARREN_ALLOWED_HOSTS to" in said.stdout) is is_wrong
 
 
 def test_it_says_that_redis_does_not_answer(settings: Any) -> None:
     settings.WARREN_REDIS_URL = "redis://:secret@127.0.0.1:1/0"
     found = service_checks.redis()
-    assert found.sentence.startswith("127.0.0.1:1 does not answer")
+    assert found.sentence.startswith("Can't connect to 127.0.0.1:1")
     assert "secret" not in found.sentence
     assert found.remedy
 
@@ -148,4 +148,4 @@ def test_it_leaves_no_job_behind_where_no_process_runs(monkeypatch: pytest.Monke
 def test_it_says_that_there_is_no_data_folder_yet(settings: Any, tmp_path: Path) -> None:
     settings.WARREN_DATA_DIR = str(tmp_path / "none")
     found = local_checks.data_folder()
-    assert found.sentence == f"There is no folder {tmp_path / 'none'}."
+    assert found.sentence == f"{tmp_path / 'none'} does not exist."

@@ -55,7 +55,7 @@ def test_it_has_a_line_for_each_part_where_all_is_well(any_broker: TestBroker) -
     *lines, _, verdict = out.getvalue().splitlines()
     parts = ["Settings", "Data folder", "Database", "Redis", "Keys", "Clock", "web", "worker", "jobs", "beat", "shop"]
     assert [line.partition(":")[0] for line in lines] == [f"ok     {part}" for part in parts]
-    assert verdict == "All is well."
+    assert verdict == "All checks passed."
     assert not Job.objects.exists()
 
 
@@ -66,7 +66,7 @@ def test_it_names_a_broker_that_refuses_the_password_and_leaves_paused_ones_alon
         report = complaints()
     assert "wrong  shop: Sign-in: " in report
     assert "resting" not in report
-    assert report.endswith("\n1 thing is wrong.\n")
+    assert report.endswith("\n1 check failed.\n")
 
 
 def test_it_counts_what_is_wrong_and_gives_a_remedy_for_each(settings: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -76,10 +76,10 @@ def test_it_counts_what_is_wrong_and_gives_a_remedy_for_each(settings: Any, monk
         make_broker("resting", management_url=server.url, paused=True)
         PollState.objects.update(last_ok_ms=(time.time() + 3600) * 1000)
         report = complaints()
-    assert "WARREN_PROT is not a setting of Warren and has no effect.\n       → Did you mean WARREN_PORT?" in report
-    assert "wrong  Settings: WARREN_DEBUG is on" in report
-    assert "wrong  Data folder: The disk of" in report
-    assert "wrong  Clock: The last poll is stored with a time that is" in report
-    assert "ok     Brokers: None is polled." in report
+    assert "WARREN_PROT is not a Warren setting and has no effect.\n       → Did you mean WARREN_PORT?" in report
+    assert "wrong  Settings: WARREN_DEBUG is enabled" in report
+    assert f"wrong  Data folder: {settings.WARREN_DATA_DIR} has only" in report
+    assert "wrong  Clock: The last poll's timestamp is" in report
+    assert "ok     Brokers: No brokers are being polled." in report
     assert report.count("→") == 4
-    assert report.endswith("\n4 things are wrong.\n")
+    assert report.endswith("\n4 checks failed.\n")

@@ -59,8 +59,8 @@ def test_it_refuses_passwords_that_are_not_encoded_and_repeats_none_of_them() ->
     assert not Broker.objects.exists()
     assert not AuditEntry.objects.exists()
     assert register_brokers(["http://watch:half%@10.0.0.7:15672#depot", "http://a:18098%23b@10.0.0.8:15672"]) == [
-        "Broker depot of WARREN_BROKERS was added.",
-        "Broker 10.0.0.8:15672 of WARREN_BROKERS was added.",
+        "Broker depot was added from WARREN_BROKERS.",
+        "Broker 10.0.0.8:15672 was added from WARREN_BROKERS.",
     ]
 
 
@@ -86,7 +86,7 @@ def test_it_waits_while_another_process_prepares(settings: Any, tmp_path: Path) 
     threads[1].start()
     for thread in threads:
         thread.join(30)
-    assert said == [f"Another process prepares {tmp_path}. Waiting until it is done.", "second"]
+    assert said == [f"Another process is preparing {tmp_path}. Waiting for it to finish.", "second"]
 
 
 def test_it_makes_no_password_that_nobody_would_see(

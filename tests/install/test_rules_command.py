@@ -64,7 +64,7 @@ def test_an_export_applied_again_changes_nothing(file: Path, tmp_path: Path) -> 
     exported = tmp_path / "exported.yaml"
     rules("export", exported)
     assert exported.read_text() == rules("export")
-    assert rules("apply", exported, "--prune") == "Nothing changes.\n"
+    assert rules("apply", exported, "--prune") == "No changes.\n"
 
 
 def test_a_missing_channel_stops_the_whole_file(file: Path) -> None:
@@ -78,9 +78,9 @@ def test_a_missing_channel_stops_the_whole_file(file: Path) -> None:
 
 def test_it_says_what_is_wrong_with_a_file_or_a_span(file: Path, tmp_path: Path) -> None:
     missing = tmp_path / "nowhere" / "rules.yaml"
-    with pytest.raises(CommandError, match="can't be read: No such file"):
+    with pytest.raises(CommandError, match=r"Can't read .*: No such file"):
         rules("apply", missing)
-    with pytest.raises(CommandError, match="can't be written: No such file"):
+    with pytest.raises(CommandError, match=r"Can't write .*: No such file"):
         rules("export", missing)
     with pytest.raises(CommandError, match="--span: "):
         rules("backtest", file, "--span", "lately")

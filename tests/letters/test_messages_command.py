@@ -96,11 +96,11 @@ def test_letters_are_taken_only_where_that_is_allowed(broker: TestBroker, vhost:
     watched(broker, "shop")
     died_by_limit(address_of(broker, vhost), "quorum")
     for verb in ("look", "export"):
-        with pytest.raises(CommandError, match="With --take they go to the inbox"):
+        with pytest.raises(CommandError, match="Use --take to archive the messages"):
             run(verb, "shop", vhost, "dlq")
     status, lines, said = run("export", "shop", vhost, "dlq", "--take")
     assert (status, [json.loads(line)["body"] for line in lines.splitlines()]) == (0, ["0", "1", "2"])
-    assert said == "3 of 3 letters are in Warren's inbox now.\n"
+    assert said == "Archived 3 of 3 messages in Warren.\n"
     assert InboxLetter.objects.count() == 3
 
 

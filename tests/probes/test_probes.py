@@ -80,7 +80,7 @@ def test_it_tells_anybody_that_collecting_stands_still_and_no_more() -> None:
         "name": "collector",
         "ok": False,
         "required": False,
-        "sentence": "Collecting: stopped.",
+        "sentence": "Collector: stopped.",
     }
     assert "secret-name" not in answer.content.decode()
 
@@ -90,7 +90,7 @@ def test_it_is_not_ready_while_the_database_does_not_answer(monkeypatch: pytest.
     answer = Client().get("/readyz")
     assert answer.status_code == 503
     assert answer.headers["Retry-After"] == "5"
-    assert checks(answer)["database"]["sentence"].startswith("The database does not answer")
+    assert checks(answer)["database"]["sentence"].startswith("The database is not responding")
     assert "10.0.0.7" not in answer.content.decode()
 
 

@@ -70,7 +70,7 @@ def test_it_fails_where_letters_were_not_delivered(watched_broker, vhost, shop, 
     shop.die([b"a"])
     status, counts, said = run("shop", vhost, "dead", "--to-exchange", "orders", "--key", "nobody")
     assert (status, counts) == (1, COUNTS | {"unroutable": 1, "left": 1})
-    assert "1 message not delivered: no queue took them" in said
+    assert "1 message not delivered: unroutable" in said
 
 
 def test_a_dry_run_sends_nothing(watched_broker, vhost, shop, run):
@@ -103,7 +103,7 @@ def test_a_dry_run_warns_where_letters_that_are_rejected_again_would_be_lost(wat
         "Bind a queue to the exchange with this key first."
     )
     assert (status, found["go"][0]["queues"], found["lost_if_rejected"]) == (0, ["retry"], why)
-    assert f"Letters that are rejected again will be lost: {why}" in said
+    assert f"Messages that are rejected again will be lost: {why}" in said
     reject()
     channel.queue_bind("dead", "dlx", "retry")
     reject()
@@ -125,7 +125,7 @@ def test_a_dry_run_warns_where_a_queue_would_drop_messages_to_take_the_letters(w
 
 
 WRONG = [
-    (("shap", "V", "dead"), "There is no broker named shap. There are: shop."),
+    (("shap", "V", "dead"), "There is no broker named shap. Available brokers: shop."),
     (("shop", "nowhere", "dead"), "shop has no vhost nowhere."),
     (("shop", "V", "dad"), "shop has no queue dad in vhost V."),
     (("shop", "V", "dead", "--to-queue", "wirk"), "shop has no queue wirk in vhost V."),
@@ -162,7 +162,7 @@ def test_it_says_that_another_replay_has_the_queue(watched_broker, vhost, shop):
 def test_it_says_where_no_worker_runs(watched_broker, vhost, shop):
     shop.die([b"a"])
     began = time.monotonic()
-    with pytest.raises(CommandError, match="No worker takes up jobs"):
+    with pytest.raises(CommandError, match="No worker is running jobs"):
         call_command("replay", "shop", vhost, "dead")
     assert time.monotonic() - began < 40
     assert Job.objects.get().state == "cancelled"
@@ -180,4 +180,4 @@ def test_an_interrupted_command_leaves_the_replay_running(watched_broker, vhost,
     assert ended.value.code == 130
     job = Job.objects.get()
     assert job.state == "queued"
-    assert f"Replay {job.pk} goes on. To cancel it, use /replays/{job.pk}" in capsys.readouterr().err
+    assert f"Replay {job.pk} is still running. To cancel it, use /replays/{job.pk}" in capsys.readouterr().err

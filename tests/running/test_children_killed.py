@@ -48,7 +48,7 @@ def test_it_polls_again_after_a_gap_of_three_ticks_at_most(name: str, server: Da
     held = facts(server.data_dir, "watched")
     assert held is not None
     assert max(gaps) <= 3 * held.cadence_ms, gaps
-    assert f"{name} was ended by SIGKILL; it starts again in 0.2 s." in server.log
+    assert f"{name} was killed by SIGKILL; restarting in 0.2 s." in server.log
     assert server.child_pids()[name] != first
 
 

@@ -42,7 +42,7 @@ def demo(make_dashboard: Callable[..., DashboardServer], folder: Path) -> Iterat
 def start(make_dashboard: Callable[..., DashboardServer], folder: Path) -> DashboardServer:
     """Start it and wait until it says that it is ready."""
     server = make_dashboard(data_dir=folder, command="demo", environment={"WARREN_ADMIN_PASSWORD": ""})
-    wait_until(lambda: "Ctrl-C ends it." in server.log, 120, "the demo is open", lambda: server.log)
+    wait_until(lambda: "Press Ctrl-C to stop." in server.log, 120, "the demo is open", lambda: server.log)
     return server
 
 
@@ -151,7 +151,7 @@ def test_it_has_letters_worth_replaying(demo: DashboardServer, folder: Path) -> 
 
 def test_its_letters_can_be_replayed(demo: DashboardServer, folder: Path) -> None:
     """Warren signs in as a user that may; a payout without an exchange rate fails again, the others are paid."""
-    assert "replay the payouts that failed" in demo.log
+    assert "replay the failed payouts" in demo.log
     wait_until(
         lambda: asked(folder, "queues/shop/payments.payout.dlq").get("messages", 0) > 10, 120, "payouts have failed"
     )
@@ -171,7 +171,7 @@ def test_it_leaves_nothing_behind_and_knows_the_sign_in_again(
     assert first.stop(signal.SIGINT) == 0
     # Erlang's helpers see the end of their node, and end by themselves.
     wait_until(lambda: not any(map(alive, everybody)), 10, "every process is gone", lambda: first.log[-4000:])
-    found = re.search(r"Ended after ([0-9.]+) s\.", first.log)
+    found = re.search(r"Stopped in ([0-9.]+) s\.", first.log)
     assert found
     assert float(found.group(1)) <= 5.0
 

@@ -47,7 +47,7 @@ def test_it_leaves_nothing_running_when_the_supervisor_is_killed(
 
 
 def _said_seconds(server: DashboardServer) -> float:
-    wait_until(lambda: "Ended after" in server.log, 10, "the supervisor says how long it took", lambda: server.log)
-    found = re.search(r"Ended after ([0-9.]+) s\.", server.log)
+    wait_until(lambda: "Stopped in" in server.log, 10, "the supervisor says how long it took", lambda: server.log)
+    found = re.search(r"Stopped in ([0-9.]+) s\.", server.log)
     assert found
     return float(found.group(1))

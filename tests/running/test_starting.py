@@ -44,7 +44,7 @@ def refused(data_dir: Path, **environment: str) -> str:
 
 def test_it_says_once_how_to_sign_in_for_the_first_time(make_dashboard: Callable[..., DashboardServer]) -> None:
     server = make_dashboard(environment={"WARREN_ADMIN_PASSWORD": ""})
-    wait_until(lambda: "Ctrl-C ends it." in server.log, 30, "it says that it is ready", lambda: server.log)
+    wait_until(lambda: "Press Ctrl-C to stop." in server.log, 30, "it says that it is ready", lambda: server.log)
     found = re.search(r"Sign in as admin with the password (\S+)", server.log)
     assert found, server.log
     assert f"Warren is at {server.url}" in server.log
@@ -52,7 +52,7 @@ def test_it_says_once_how_to_sign_in_for_the_first_time(make_dashboard: Callable
     server.stop()
 
     again = make_dashboard(data_dir=server.data_dir, environment={"WARREN_ADMIN_PASSWORD": ""})
-    wait_until(lambda: "Ctrl-C ends it." in again.log, 30, "it says that it is ready", lambda: again.log)
+    wait_until(lambda: "Press Ctrl-C to stop." in again.log, 30, "it says that it is ready", lambda: again.log)
     assert "password" not in again.log
     sign_in(again, password=found.group(1))
     again.stop()
@@ -66,7 +66,7 @@ def test_it_registers_the_brokers_that_the_environment_names(
     try:
         wrong = f"{scheme}://{user}:wrong@{rest}#watched"
         first = make_dashboard(brokers=(wrong, "ftp://somewhere#odd"))
-        assert "Broker watched of WARREN_BROKERS was added." in first.log
+        assert "Broker watched was added from WARREN_BROKERS." in first.log
         assert "URL 2 in WARREN_BROKERS is invalid." in first.log
         wait_until(
             lambda: (found := facts(first.data_dir, "watched")) is not None and found.failures > 0,
@@ -77,7 +77,7 @@ def test_it_registers_the_brokers_that_the_environment_names(
         first.stop()
 
         second = make_dashboard(data_dir=first.data_dir, brokers=(f"{scheme}://{user}:{password}@{rest}#watched",))
-        assert "Broker watched of WARREN_BROKERS was changed." in second.log
+        assert "Broker watched was changed from WARREN_BROKERS." in second.log
         wait_for_condition(second.data_dir, "watched", Condition.LIVE, 120, lambda: second.log)
         assert password not in second.log
         assert "wrong" not in first.log
@@ -106,12 +106,12 @@ def test_it_names_a_free_port_where_its_own_is_taken(tmp_path: Path) -> None:
         port = holder.getsockname()[1]
         said = refused(tmp_path / "var", WARREN_PORT=str(port))
     assert f"Warren cannot listen on 127.0.0.1:{port}: Address already in use." in said
-    assert "Set WARREN_PORT" in said
+    assert "Choose another port or host with WARREN_PORT" in said
 
 
 def test_it_names_who_has_the_data_folder(server: DashboardServer) -> None:
     said = refused(server.data_dir)
-    assert f"Warren already runs on {server.data_dir} (process {server.process.pid}, {server.url})." in said
+    assert f"Warren is already running on {server.data_dir} (process {server.process.pid}, {server.url})." in said
     server.wait_for()
 
 
@@ -132,7 +132,11 @@ def test_it_says_why_it_cannot_use_its_data_folder(tmp_path: Path) -> None:
     ("name", "value", "sentence"),
     [
         ("WARREN_LOG_LEVEL", "loud", "it must be DEBUG, INFO, WARNING or ERROR."),
-        ("WARREN_DATABASE_URL", "postgresql+psycopg://warren:hush@db/warren", "WARREN_DATABASE_URL can't be read."),
+        (
+            "WARREN_DATABASE_URL",
+            "postgresql+psycopg://warren:hush@db/warren",
+            "WARREN_DATABASE_URL is not a valid URL.",
+        ),
     ],
 )
 def test_it_names_a_setting_that_cannot_be_used(tmp_path: Path, name: str, value: str, sentence: str) -> None:

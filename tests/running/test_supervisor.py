@@ -114,9 +114,9 @@ def test_it_restarts_a_child_that_keeps_ending_with_growing_waits(supervise: Cal
     run.wait_for("brief  │ hello", times=3)
     run.wait_for("brief exited with 3", times=3)
     run.wait_for("steady │ here")
-    assert "brief exited with 3; it starts again in 0.2 s." in run.log
-    assert "brief exited with 3; it starts again in 1 s." in run.log
-    assert "brief exited with 3; it starts again in 2 s." in run.log
+    assert "brief exited with 3; restarting in 0.2 s." in run.log
+    assert "brief exited with 3; restarting in 1 s." in run.log
+    assert "brief exited with 3; restarting in 2 s." in run.log
     assert run.log.count("steady │ here") == 1
 
 
@@ -126,7 +126,7 @@ def test_it_brings_a_child_back_that_was_killed(supervise: Callable[..., Run]) -
     first = run.pid_of("worker")
     os.kill(first, signal.SIGKILL)
     run.wait_for("here", times=2)
-    assert "worker was ended by SIGKILL" in run.log
+    assert "worker was killed by SIGKILL" in run.log
     assert run.pid_of("worker") != first
 
 
@@ -134,7 +134,7 @@ def test_it_tries_again_where_a_child_cannot_be_started(supervise: Callable[...,
     # As while a new version is being installed.
     program = tmp_path / "python"
     run = supervise(("late", SLEEPS, {"argv": [str(program), "-c", SLEEPS]}), ("steady", SLEEPS))
-    run.wait_for("late can't be started: No such file or directory; it is tried again in 1 s.")
+    run.wait_for("late can't be started: No such file or directory; retrying in 1 s.")
     program.symlink_to(sys.executable)
     run.wait_for("late   │ here")
     assert run.log.count("steady │ here") == 1
@@ -194,7 +194,7 @@ def test_it_ends_last_what_others_still_need(supervise: Callable[..., Run]) -> N
     run.wait_for("there", times=2)
     run.process.send_signal(signal.SIGINT)
     run.process.wait(15)
-    run.wait_for("Ended after")
+    run.wait_for("Stopped in")
     assert run.log.index("shop   │ ending") < run.log.index("broker │ ending")
 
 

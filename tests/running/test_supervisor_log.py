@@ -60,11 +60,15 @@ def test_the_address_is_printed_once_the_web_process_answers(tmp_path: Path) -> 
     with misbehaving(starting) as web:
         children = [shell("web", "exec sleep 600")]
         plan = ProcessPlan(children, web.url, f"{web.url}/healthz", str(status), welcome=["Sign in as admin"])
-        lines = supervise(plan, lambda log: "Ctrl-C ends it." in log)
+        lines = supervise(plan, lambda log: "Press Ctrl-C to stop." in log)
     assert len(statuses) > 2
     assert (statuses[0]["address"], list(statuses[0]["children"])) == (web.url, ["web"])
-    assert lines[1:4] == [f"warren │ Warren is at {web.url}", "warren │ Sign in as admin", "warren │ Ctrl-C ends it."]
-    assert lines[-1].startswith("warren │ Ended after ")
+    assert lines[1:4] == [
+        f"warren │ Warren is at {web.url}",
+        "warren │ Sign in as admin",
+        "warren │ Press Ctrl-C to stop.",
+    ]
+    assert lines[-1].startswith("warren │ Stopped in ")
     assert not status.exists()
 
 
@@ -76,10 +80,10 @@ def test_it_says_how_a_child_ended_after_the_childs_last_words(tmp_path: Path) -
     ]
     plan = ProcessPlan(children, "", "", str(tmp_path / "up.json"))
     lines = supervise(plan, lambda log: "fails exited" in log and "killed was" in log)
-    exited = lines.index("warren │ fails exited with 3; it starts again in 0.2 s.")
+    exited = lines.index("warren │ fails exited with 3; restarting in 0.2 s.")
     assert "fails  │ no line end" in lines[:exited]
-    assert "warren │ killed was ended by SIGKILL; it starts again in 0.2 s." in lines
-    assert "warren │ absent can't be started: No such file or directory; it is tried again in 0.2 s." in lines
+    assert "warren │ killed was killed by SIGKILL; restarting in 0.2 s." in lines
+    assert "warren │ absent can't be started: No such file or directory; retrying in 0.2 s." in lines
 
 
 def test_it_runs_without_its_status_file_and_prints_what_children_say_at_the_end(tmp_path: Path) -> None:

@@ -50,9 +50,7 @@ _VERSION = re.compile(r"[0-9]+(\.[0-9]+)*([-+~].*)?", re.ASCII)
 class Command(WarrenCommand):
     """Answers go to stdout as JSON, sentences to stderr."""
 
-    help = (
-        "Say who may do what on a broker, exactly as the broker would answer, and what is wrong with its permissions."
-    )
+    help = "Check, audit and edit a broker's permissions. Checks use the same rules as the broker."
 
     # The command line was right.
     understood = False
@@ -72,20 +70,20 @@ class Command(WarrenCommand):
         verbs = parser.add_subparsers(dest="verb", required=True)
         may = verbs.add_parser(
             "may",
-            help="answer one question; exit status 0: allowed, 1: denied, 2: undecidable, 3: no answer",
+            help="check one operation; exit status 0: allowed, 1: denied, 2: undecidable, 3: error",
         )
         may.add_argument("user")
         may.add_argument("vhost")
         may.add_argument("operation", help=", ".join(OPERATIONS))
         may.add_argument("arguments", nargs="*", metavar="NAME=VALUE", help="such as queue=orders routing_key=eu")
-        ask = verbs.add_parser("ask", help="answer questions from stdin, one JSON object a line")
-        findings = verbs.add_parser("findings", help="list what is wrong with the permissions")
+        ask = verbs.add_parser("ask", help="check operations from stdin, one JSON object per line")
+        findings = verbs.add_parser("findings", help="list permission findings")
         findings.add_argument(
             "--fail-on",
             choices=[severity.value for severity in FindingSeverity],
-            help="exit with 1 where a finding is this severe or worse",
+            help="exit with 1 if a finding has this severity or higher",
         )
-        findings.add_argument("--json", action="store_true", help="one JSON object a line")
+        findings.add_argument("--json", action="store_true", help="print one JSON object per line")
         for verb in (may, ask, findings):
             where = verb.add_mutually_exclusive_group(required=True)
             where.add_argument("--broker", help="a broker's name in Warren")
@@ -104,10 +102,10 @@ class Command(WarrenCommand):
                 metavar="VERSION",
                 help="with a file: the Erlang version of that broker, e.g. 29 (default: the newest)",
             )
-        edit = verbs.add_parser("apply", help="edit users, vhosts, permissions and limits on a broker, as a file says")
+        edit = verbs.add_parser("apply", help="edit a broker's users, vhosts, permissions and limits from a file")
         edit.add_argument("broker", help="the broker's name in Warren")
-        edit.add_argument("plan", metavar="PLAN.json", help="a file with edits; docs/access.md describes it")
-        edit.add_argument("--dry-run", action="store_true", help="change nothing; print what would change")
+        edit.add_argument("plan", metavar="PLAN.json", help="a file of edits (see docs/access.md)")
+        edit.add_argument("--dry-run", action="store_true", help="only show what would change")
         edit.add_argument(
             "--expected-messages",
             type=int,
@@ -202,7 +200,7 @@ class Command(WarrenCommand):
             return findings
         still, accepted = open_findings(broker_named(broker), findings, timezone.now())
         if accepted:
-            self.say(f"{counted(len(accepted), 'accepted risk')} left out.")
+            self.say(f"{counted(len(accepted), 'accepted risk')} not shown.")
         return still
 
     def _print_findings(self, findings: list[AccessFinding], fail_on: str | None, *, as_json: bool) -> None:
@@ -211,7 +209,7 @@ class Command(WarrenCommand):
                 msgspec.json.encode(finding).decode() if as_json else f"{finding.severity.capitalize()}: {finding.says}"
             )
         if not findings:
-            self.say("Nothing is wrong with these permissions.")
+            self.say("No findings.")
         rank = list(FindingSeverity).index
         if fail_on and any(rank(finding.severity) >= rank(FindingSeverity(fail_on)) for finding in findings):
             raise SystemExit(1)
@@ -227,14 +225,14 @@ def _access(options: dict[str, Any]) -> Access:
         data = Path(options["definitions"]).read_bytes()
         return definitions.of_file(data, options["rabbitmq"], options["erlang"])
     except OSError as error:
-        raise CommandError(f"{options['definitions']} can't be read: {error.strerror}.") from error
+        raise CommandError(f"Can't read {options['definitions']}: {error.strerror}.") from error
     except definitions.DefinitionsError as error:
         raise CommandError(f"{options['definitions']}: {error}") from error
 
 
 def _version(text: str) -> str:
     if text and not _VERSION.fullmatch(text):
-        raise argparse.ArgumentTypeError(f"{text!r} is no version. Write it as 4.3.6 or 29.")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid version. Use a format such as 4.3.6 or 29.")
     return text
 
 
@@ -252,6 +250,6 @@ def _edits(path: str) -> tuple[Edit, ...]:
     try:
         return edits_of(read_json(Path(path).read_bytes()))
     except OSError as error:
-        raise CommandError(f"{path} can't be read: {error.strerror}.") from error
+        raise CommandError(f"Can't read {path}: {error.strerror}.") from error
     except (FileError, EditError) as error:
         raise CommandError(f"{path}: {error}") from error

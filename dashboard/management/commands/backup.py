@@ -17,19 +17,19 @@ class Command(WarrenCommand):
     """FILE is `-` for stdout."""
 
     help = (
-        "Write everything that is stored to a file: people, brokers, history, rules, letters, the audit trail. Warren "
-        "may run meanwhile. The keys are not in it: store them separately (docs/backup.md)."
+        "Back up users, brokers, history, rules, archived messages and the audit log to a file. Warren can keep "
+        "running. Encryption keys are not included: store them separately (see docs/backup.md)."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("file", help="the file to write, or - for standard output; an older backup is replaced")
+        parser.add_argument("file", help="the file to write, or - for standard output; overwrites an existing backup")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Write it, and say how many rows of each table it has."""
         with command_errors("The backup was not written"):
             if options["file"] == "-":
                 if sys.stdout.isatty():
-                    raise CommandError("A backup is binary. Name a file, or redirect standard output to one.")
+                    raise CommandError("Backups are binary. Specify a file, or redirect standard output to one.")
                 counts = write_stream(sys.stdout.buffer)
             else:
                 counts = write_file(Path(options["file"]))

@@ -44,20 +44,24 @@ class Command(WarrenCommand):
         verbs = parser.add_subparsers(dest="verb", required=True)
         export = verbs.add_parser("export", help="write a definitions file")
         diff = verbs.add_parser("diff", help="compare a file with the broker; exit with 1 if they differ")
-        load = verbs.add_parser("import", help="import a file; exit with 1 if a part of it was not applied")
+        load = verbs.add_parser("import", help="import a file; exit with 1 if any part was not applied")
         for verb in (export, diff, load):
             verb.add_argument("broker", help="the broker's name in Warren")
             verb.add_argument("--vhost", default="", help="only this vhost (default: the whole broker)")
         export.add_argument("file", nargs="?", default="-", help="default: standard output")
-        export.add_argument("--backup", action="store_true", help="the latest nightly backup instead of the broker")
+        export.add_argument(
+            "--backup", action="store_true", help="export the latest nightly backup instead of the current definitions"
+        )
         export.add_argument("--json", action="store_true", help="has no effect: an export is always JSON")
         for verb in (diff, load):
             verb.add_argument("file", help="a definitions file, or - for standard input")
             verb.add_argument("--from-vhost", default="", help="the vhost in the file whose objects go into --vhost")
-            verb.add_argument("--json", action="store_true", help="print the response of the REST API")
-        diff.add_argument("--ignore-extra", action="store_true", help="objects that only the broker has aren't drift")
+            verb.add_argument("--json", action="store_true", help="print the REST API response")
+        diff.add_argument("--ignore-extra", action="store_true", help="ignore objects that exist only on the broker")
         load.add_argument("--dry-run", action="store_true", help="only show what would change")
-        load.add_argument("--delete-extra", action="store_true", help="also delete what only the broker has")
+        load.add_argument(
+            "--delete-extra", action="store_true", help="also delete objects that exist only on the broker"
+        )
         load.add_argument(
             "--expected-messages",
             type=int,
@@ -86,7 +90,7 @@ class Command(WarrenCommand):
 
     def _export(self, broker: Broker, options: dict[str, Any]) -> bool:
         if options["backup"] and options["vhost"]:
-            raise CommandError("A backup has the whole broker. Use --vhost when you import it.")
+            raise CommandError("A backup always covers the whole broker. Use --vhost when you import it.")
         if options["backup"]:
             document = acting.open_backup(by_command(), broker, None)
         else:
@@ -130,7 +134,11 @@ class Command(WarrenCommand):
                 outcome = importing.start_import(actor, broker, vhost, selected, consent, on_progress=self._progress)
             except ConfirmationRequiredError as error:
                 count = error.preview.messages
-                hint = "Confirm it on the page." if count is None else f"To confirm, add --expected-messages {count}."
+                hint = (
+                    "Confirm the import in the web UI."
+                    if count is None
+                    else f"To confirm, add --expected-messages {count}."
+                )
                 lines = [*filter(None, [error.reason]), *_preview_lines(error.preview), f"Nothing was changed. {hint}"]
                 raise CommandError("\n".join(lines)) from error
             result = ImportStatus.of(outcome)

@@ -32,13 +32,13 @@ BROKER_NAME = "demo-shop"
 _SIGN_IN = "demo-sign-in"
 # What an installation of one's own keeps its data in.
 _SHARED = ("WARREN_DATABASE_URL", "WARREN_REDIS_URL")
-TO_TRY = "To try: open payments.payout.dlq on the page Dead letters, and replay the payouts that failed."
+TO_TRY = "Try it: go to Dead letters, open payments.payout.dlq and replay the failed payouts."
 
 
 class Command(Up):
     """As `up`, on a data folder of its own (`var/demo`), so that the demo never mixes with your own brokers."""
 
-    help = "Starts Warren with a RabbitMQ of its own, a little shop on it, and traffic."
+    help = "Start Warren with its own RabbitMQ broker and a demo shop that generates traffic."
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Go to the demo's data folder, then start as `up` does."""
@@ -98,7 +98,7 @@ class Command(Up):
         user = User.objects.filter(username=USERNAME).first()
         if user is not None and user.check_password(self.password):
             return [f"Sign in as {USERNAME} with the password {self.password}", TO_TRY]
-        return [f"Sign in as {USERNAME} with the password that you gave it.", TO_TRY]
+        return [f"Sign in as {USERNAME} with the password that you set.", TO_TRY]
 
 
 def _broker(folder: Path) -> tuple[LocalBroker, list[str]]:
@@ -109,7 +109,8 @@ def _broker(folder: Path) -> tuple[LocalBroker, list[str]]:
         broker = LocalRabbitMQ(folder).prepare()
     except LocalRabbitMQError as error:
         raise CannotStartError(
-            f"The demo needs a RabbitMQ. {error} `{'warren up' if INSTALLED else 'make run'}` needs none."
+            f"The demo requires RabbitMQ. {error} To start without a broker, run "
+            f"`{'warren up' if INSTALLED else 'make run'}`."
         ) from error
     return broker, [sys.executable, "-m", "dashboard.demo.local_rabbitmq", str(folder)]
 

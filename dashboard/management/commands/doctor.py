@@ -19,8 +19,8 @@ class Command(WarrenCommand):
     """Ends with 0 only if all is well."""
 
     help = (
-        "Check settings, data folder, keys, database, Redis, clock, each kind of process and the brokers, and say what "
-        "is wrong and what to do. The exit status is 0 only if all is well."
+        "Check the settings, data folder, keys, database, Redis, clock, processes and brokers, and suggest a fix for "
+        "each problem. The exit status is 0 only if all checks pass."
     )
 
     def handle(self, *_args: Any, **_options: Any) -> None:
@@ -34,9 +34,9 @@ class Command(WarrenCommand):
                 self.stdout.write(f"       → {finding.remedy}")
             self.stdout.flush()
         if wrong:
-            self.stdout.write(f"\n{'1 thing is' if wrong == 1 else f'{wrong} things are'} wrong.")
+            self.stdout.write(f"\n{wrong} {'check' if wrong == 1 else 'checks'} failed.")
             sys.exit(1)
-        self.stdout.write("\nAll is well.")
+        self.stdout.write("\nAll checks passed.")
 
 
 def _look() -> Iterator[Finding]:
@@ -55,4 +55,4 @@ def _look() -> Iterator[Finding]:
             yield from alive()
         yield from brokers()
     except DatabaseError as error:
-        yield Finding("Database", f"It stopped answering: {error}", "Look at the log of the database's server.")
+        yield Finding("Database", f"Stopped responding: {error}", "Check the database server's log.")

@@ -17,11 +17,13 @@ from dashboard.management.table_commands import on_prepared_tables
 class Command(WarrenCommand):
     """Deletes only when asked twice: if the clock is wrong now, all history lies in its future."""
 
-    help = "Delete the history that was stored while the clock was ahead, so that polling goes on."
+    help = "Delete history that was stored while the clock was ahead, so that polling can resume."
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Add `--yes`."""
-        parser.add_argument("--yes", action="store_true", help="delete it; without this, only say what would go")
+        parser.add_argument(
+            "--yes", action="store_true", help="delete the history; without this flag, only list the affected brokers"
+        )
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -33,7 +35,9 @@ class Command(WarrenCommand):
             self.stdout.write(f"No broker has {what}.")
         elif not options["yes"]:
             self.stdout.write(f"These brokers have {what}: {', '.join(broker.name for broker in brokers)}.")
-            self.stdout.write("Check that this is the correct time now. Then run this again with --yes to delete it.")
+            self.stdout.write(
+                "Check that this is the current time. Then run the command again with --yes to delete that history."
+            )
         else:
             for broker in brokers:
                 with act(by_command(), "broker.drop_future_history", needs=None, broker=broker) as running:

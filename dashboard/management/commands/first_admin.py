@@ -14,7 +14,7 @@ class Command(WarrenCommand):
     """Prints the name and, where it was made up, the password, this one time."""
 
     help = (
-        "Make the administrator of an empty installation and print the password once (WARREN_ADMIN_PASSWORD sets it)."
+        "Create the first administrator and print the password once. Set WARREN_ADMIN_PASSWORD to choose the password."
     )
 
     @on_prepared_tables()

@@ -25,23 +25,28 @@ class Command(WarrenCommand):
 
     help = (
         "Send messages through a temporary queue, and print throughput and latency. Other clients of the broker may "
-        "slow down. The flags are those of RabbitMQ's perf-test."
+        "slow down. The flags match RabbitMQ PerfTest."
     )
     _printed = 0
 
     def add_arguments(self, parser: CommandParser) -> None:
         add = parser.add_argument
         add("broker", help="the broker's name in Warren")
-        add("--vhost", default="/", help="where the queue is declared")
+        add("--vhost", default="/", help="the vhost for the temporary queue")
         for name, number in NUMBERS.items():
             says = f"{number.label}. {number.hint} Default: %(default)s."
             add(*number.flags, dest=name, type=int, default=getattr(Load(), name), help=says)
-        add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgements")
+        add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgments")
         add("-f", "--flag", choices=["persistent"], help="publish persistent messages")
         add("-d", "--id", dest="label", default="", help="a label for this run")
-        add("-u", "--queue", help="ignored: the test always declares a queue of its own")
+        add("-u", "--queue", help="ignored: the test always declares its own queue")
         add("-qq", "--quorum-queue", action="store_true", help="use a quorum queue instead of a classic one")
-        add("--production", default="", metavar="NAME", help="the broker's name again, if it is marked as production")
+        add(
+            "--production",
+            default="",
+            metavar="NAME",
+            help="the broker's name again, to confirm a test on a production broker",
+        )
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -59,7 +64,7 @@ class Command(WarrenCommand):
         try:
             self.stdout.write(f"Load test {LoadRun(job).number} (ID {job.pk}): {announcement(load)}")
             if options["queue"]:
-                self.stdout.write("--queue is ignored: the test never uses a queue of yours.")
+                self.stdout.write("--queue is ignored: the test always declares its own queue.")
             # Ctrl-C must hit the sleep: in Python 3.11 a thread whose join is interrupted counts as ended.
             while not worker.join(0):
                 time.sleep(0.25)

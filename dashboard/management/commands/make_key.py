@@ -13,8 +13,8 @@ class Command(WarrenCommand):
     """Prints one fresh key on standard output."""
 
     help = (
-        "Print a new key. Put it first in WARREN_SECRET_KEYS (or on the first line of the key file), keep the old ones "
-        "after it, restart, and run rotate_keys. Then you can remove the old ones."
+        "Print a new encryption key. Put it first in WARREN_SECRET_KEYS (or on the first line of the key file), keep "
+        "the old keys after it, restart, and run rotate_keys. Then you can remove the old keys."
     )
 
     def handle(self, *_args: Any, **_options: Any) -> None:

@@ -23,11 +23,11 @@ class Command(WarrenCommand):
     help = "Run an MCP server for an AI assistant on standard input and output."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("--user", required=True, help="whose rights the assistant gets")
+        parser.add_argument("--user", required=True, help="the user whose permissions the assistant gets")
         parser.add_argument(
             "--may-act",
             action="store_true",
-            help="also let it replay and purge messages, each time after it has said what it would do",
+            help="also allow replaying and purging messages, each after a dry run",
         )
 
     @on_prepared_tables()

@@ -28,8 +28,8 @@ _ALL = 1_000_000_000
 # Messages that did not arrive are named one by one, up to so many.
 _NAMED = 20
 _FATES = {
-    Fate.UNROUTABLE: "no queue takes them",
-    Fate.REFUSED: "they were refused",
+    Fate.UNROUTABLE: "they were unroutable",
+    Fate.REFUSED: "they were rejected",
     Fate.UNCONFIRMED: "the broker did not confirm them, so they may have arrived",
 }
 
@@ -38,29 +38,31 @@ class Command(WarrenCommand):
     """Messages go to stdout as JSON lines, sentences to stderr."""
 
     help = (
-        "Look at the letters of a queue, export them, or publish messages, as JSON lines on stdin and stdout. The exit "
-        "status is 0 only if all went well."
+        "Peek at, export or publish messages as JSON lines on stdin and stdout. The exit status is 0 only if there "
+        "were no errors."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
         verbs = parser.add_subparsers(dest="verb", required=True)
-        look = verbs.add_parser("look", help="print the first letters of a queue and leave them in it")
-        look.add_argument("--count", type=int, metavar="N", default=10, help="how many (default: 10)")
-        export = verbs.add_parser("export", help="print all letters of a queue, for `messages publish`")
-        export.add_argument("--count", type=int, metavar="N", default=_ALL, help="only the first N letters")
+        look = verbs.add_parser("look", help="print the first messages in a queue without removing them")
+        look.add_argument("--count", type=int, metavar="N", default=10, help="number of messages (default: 10)")
+        export = verbs.add_parser(
+            "export", help="print all messages in a queue, in the format that `messages publish` reads"
+        )
+        export.add_argument("--count", type=int, metavar="N", default=_ALL, help="only the first N messages")
         for reading in (look, export):
             _name(reading, "queue")
             reading.add_argument(
                 "--take",
                 action="store_true",
-                help="let letters go to Warren's inbox where returning them to the queue would destroy them",
+                help="archive messages in Warren if requeuing would destroy them",
             )
             reading.add_argument(
-                "--offset", default="", help="where to begin in a stream: first, last, a number, or a time"
+                "--offset", default="", help="stream offset to start at: first, last, a number or a time"
             )
-        publish = verbs.add_parser("publish", help="publish messages from stdin, one JSON object a line")
+        publish = verbs.add_parser("publish", help="publish messages from stdin, one JSON object per line")
         _name(publish, "exchange")
-        publish.add_argument("--key", help="the routing key of all of them; without it, each message's own")
+        publish.add_argument("--key", help="the routing key for all messages (default: each message's own key)")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -89,16 +91,14 @@ class Command(WarrenCommand):
             try:
                 report = acting.export(by_command(), broker, vhost, queue, max_count, spool, offset=start, take=take)
             except ActRefusedError as error:
-                hint = "" if take else " With --take they go to the inbox."
+                hint = "" if take else " Use --take to archive the messages."
                 raise CommandError(f"{error}{hint if 'inbox' in str(error) else ''}") from error
             for message in spool:
                 self._print(message, alone=options["verb"] == "export")
         if report.taken:
-            self.say(
-                f"{formats.count(report.taken)} of {formats.count(report.read)} letters are in Warren's inbox now."
-            )
+            self.say(f"Archived {formats.count(report.taken)} of {formats.count(report.read)} messages in Warren.")
         if report.fewer:
-            self.say(f"Not all letters were read.  {report.fewer}")
+            self.say(f"Not all messages were read. {report.fewer}")
         if report.fewer or (report.taken and not take):
             raise SystemExit(1)
 
@@ -106,7 +106,7 @@ class Command(WarrenCommand):
         try:
             letter = to_json(message.letter)
         except CodecError as error:
-            raise CommandError(f"Letter {message.position} can't be written as JSON: {error}") from error
+            raise CommandError(f"Message {message.position} can't be written as JSON: {error}") from error
         if not alone:
             beside = {
                 "position": message.position,
@@ -136,14 +136,14 @@ class Command(WarrenCommand):
         self.stdout.write(json.dumps({fate.value: counts[fate] for fate in Fate}))
         for fate, why in _FATES.items():
             if counts[fate]:
-                self.say(f"{formats.count(counts[fate])} of {formats.count(len(lines))} did not arrive: {why}.")
+                self.say(f"{formats.count(counts[fate])} of {formats.count(len(lines))} messages failed: {why}.")
         if failed:
             raise SystemExit(1)
 
     def _stdin(self, spool: Spool) -> list[int]:
         """Read all messages before the first is sent; return the numbers of their lines. Raises CommandError."""
         if sys.stdin.isatty():
-            self.say("Type messages, one JSON object a line, and end with Ctrl-D.")
+            self.say("Enter one JSON message per line. Press Ctrl-D to finish.")
         lines = []
         try:
             for number, letter in read_lines(cast("io.BufferedReader", sys.stdin.buffer)):
@@ -152,7 +152,7 @@ class Command(WarrenCommand):
         except LineError as error:
             raise CommandError(f"{error} Nothing was published.") from error
         if not lines:
-            self.say("There was no message on stdin, so nothing was published.")
+            self.say("No messages on stdin. Nothing was published.")
         return lines
 
 

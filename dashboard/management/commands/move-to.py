@@ -15,12 +15,14 @@ from dashboard.management.base import WarrenCommand
 class Command(WarrenCommand):
     """What is here stays as it is."""
 
-    help = "Copy everything that is stored to a PostgreSQL database, with the history. Stop Warren first."
+    help = "Copy all data, including history, to a PostgreSQL database. Stop Warren first."
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("url", help="as in postgres://user:password@host/name")
+        parser.add_argument("url", help="such as postgres://user:password@host/name")
         parser.add_argument(
-            "--replace", action="store_true", help="delete what Warren has stored there, except archived messages"
+            "--replace",
+            action="store_true",
+            help="delete Warren's existing data in the target database, except archived messages",
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -31,6 +33,6 @@ class Command(WarrenCommand):
         if moved.kept.count:
             self.stdout.write(describe_kept(moved.kept))
         self.stdout.write(
-            "Set WARREN_DATABASE_URL to that address and start Warren with the same keys: the same WARREN_DATA_DIR, or "
-            "WARREN_SECRET_KEYS. Don't start it on the old database again: it would poll and replay a second time."
+            "Set WARREN_DATABASE_URL to the new URL and start Warren with the same keys (the same WARREN_DATA_DIR or "
+            "WARREN_SECRET_KEYS). Don't start Warren on the old database again: polls and replays would run twice."
         )

@@ -19,8 +19,8 @@ class Command(WarrenCommand):
     """Safe to run again, and on several machines or in several containers at the same time."""
 
     help = (
-        "Bring the database, the static files, the first administrator and the brokers of WARREN_BROKERS up to date. "
-        "Run it before the processes of a new version start; it may run in several places at once."
+        "Migrate the database, collect static files, create the first administrator and register the brokers in "
+        "WARREN_BROKERS. Run this before starting a new version. It is safe to run on several machines at once."
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -30,7 +30,7 @@ class Command(WarrenCommand):
         parser.add_argument(
             "--files-only",
             action="store_true",
-            help="only collect the static files; needs no database",
+            help="only collect static files; no database required",
         )
 
     def handle(self, *_args: Any, wait: float, files_only: bool, **_options: Any) -> None:
@@ -45,7 +45,7 @@ class Command(WarrenCommand):
         except CannotStartError as error:
             self.stderr.write(str(error))
             sys.exit(1)
-        self.stdout.write("The database was brought up to date." if done.migrated else "The database is up to date.")
+        self.stdout.write("The database was migrated." if done.migrated else "The database is up to date.")
         for line in [*done.brokers, *done.sign_in]:
             self.stdout.write(line)
 

@@ -30,10 +30,10 @@ from dashboard.supervisor.start_checks import running_at
 COUNTS = ("sent", "in_doubt", "unroutable", "held", "left", "came_back", "to_inbox", "sent_before", "missing")
 # Counts that need a person: the exit status is 0 only where all of them are 0.
 _NEED_SOMEBODY = {
-    "in_doubt": "in doubt: sent, and not confirmed.",
-    "unroutable": "not delivered: no queue took them, or the broker refused them.",
-    "held": "held back: the ledger says why.",
-    "missing": "missing: in the queue at the start, and gone when the replay came to them.",
+    "in_doubt": "in doubt: sent but not confirmed.",
+    "unroutable": "not delivered: unroutable, or rejected by the broker.",
+    "held": "held back: see the replay's page for the reasons.",
+    "missing": "missing: removed from the queue after the replay started.",
 }
 # So long a replay may be queued before it counts as wanted by no worker; workers look twice a second.
 NO_WORKER_AFTER_S = 7.0
@@ -45,9 +45,9 @@ class Command(WarrenCommand):
     """Counts go to stdout, sentences to stderr."""
 
     help = (
-        "Replay the letters that are in a queue now: each to the exchange and key that it was first published with, to "
-        "the queue in which it died, or to one queue or exchange. Waits until it is done and prints the counts as one "
-        "JSON object. The exit status is 0 if every letter was delivered."
+        "Replay the messages currently in a queue to their original exchange and routing key, to the queue they were "
+        "dead-lettered from, or to a queue or exchange that you choose. Waits for the replay to finish and prints "
+        "the counts as one JSON object. The exit status is 0 if every message was delivered."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
@@ -56,22 +56,24 @@ class Command(WarrenCommand):
         parser.add_argument("queue")
         target = parser.add_mutually_exclusive_group()
         target.add_argument(
-            "--to-own-queue", action="store_true", help="send each letter only to the queue in which it died"
+            "--to-own-queue", action="store_true", help="send each message only to the queue it was dead-lettered from"
         )
-        target.add_argument("--to-queue", metavar="NAME", help="send all letters to this queue")
-        target.add_argument("--to-exchange", metavar="NAME", help="send all letters to this exchange")
-        parser.add_argument("--key", help="the routing key for --to-exchange; without it, each letter's own")
-        parser.add_argument("--to-vhost", metavar="VHOST", help="the target's vhost, if it is another one")
-        parser.add_argument("--to-broker", metavar="BROKER", help="the target's broker, if it is another one")
-        parser.add_argument("--first", type=int, metavar="N", help="only the first N letters")
-        parser.add_argument("--rate", type=float, metavar="R", help="at most R letters a second")
-        parser.add_argument("--often", action="store_true", help="also letters that were replayed 3 times or more")
-        parser.add_argument("--dry-run", action="store_true", help="send nothing; print what would go where, as JSON")
+        target.add_argument("--to-queue", metavar="NAME", help="send all messages to this queue")
+        target.add_argument("--to-exchange", metavar="NAME", help="send all messages to this exchange")
+        parser.add_argument("--key", help="the routing key for --to-exchange (default: each message's own key)")
+        parser.add_argument("--to-vhost", metavar="VHOST", help="the target vhost (default: the source vhost)")
+        parser.add_argument("--to-broker", metavar="BROKER", help="the target broker (default: the source broker)")
+        parser.add_argument("--first", type=int, metavar="N", help="only the first N messages")
+        parser.add_argument("--rate", type=float, metavar="R", help="at most R messages per second")
+        parser.add_argument(
+            "--often", action="store_true", help="include messages that were already replayed 3 or more times"
+        )
+        parser.add_argument("--dry-run", action="store_true", help="only print the planned destinations, as JSON")
         parser.add_argument(
             "--confirmation",
             default="",
             metavar="TOKEN",
-            help="the token from a dry run: move no more messages than it counted, even into a full queue",
+            help="the token from a dry run; replays at most the messages it counted, even if a target queue is full",
         )
 
     @on_prepared_tables()
@@ -99,10 +101,10 @@ class Command(WarrenCommand):
         except (ActRefusedError, jobs.BusyError) as error:
             raise CommandError(str(error)) from error
         try:
-            self.say(f"Replay {job.pk} of {broker.name}: {job.title}.")
+            self.say(f"Replay {job.pk} on {broker.name}: {job.title}.")
             self._wait(job)
         except KeyboardInterrupt:
-            self.say(f"\nReplay {job.pk} goes on. To cancel it, use {_page(job)}")
+            self.say(f"\nReplay {job.pk} is still running. To cancel it, use {_page(job)}")
             raise SystemExit(_INTERRUPTED) from None
         self._report(job)
 
@@ -125,7 +127,7 @@ class Command(WarrenCommand):
                 f"{twice.queue} would get {counted(twice.count)} a second time. To avoid that, use --to-own-queue."
             )
         if report.lost_if_rejected:
-            self.say(f"Letters that are rejected again will be lost: {report.lost_if_rejected}")
+            self.say(f"Messages that are rejected again will be lost: {report.lost_if_rejected}")
         for sentence in report.full:
             self.say(sentence)
         if report.why or report.stay or report.full:
@@ -149,15 +151,15 @@ class Command(WarrenCommand):
             # A worker has just taken it up, and will end it.
             return
         raise CommandError(
-            f"No worker takes up jobs, so replay {job.pk} was cancelled. No letter was touched. Workers run with "
-            f"`{COMMAND} up`: start it, then try again."
+            f"No worker is running jobs, so replay {job.pk} was canceled. No messages were affected. Start Warren "
+            f"with `{COMMAND} up`, then try again."
         )
 
     def _report(self, job: Job) -> None:
         counts = {name: job.counts.get(name, None if name == "left" else 0) for name in COUNTS}
         self.stdout.write(json.dumps(counts))
         if job.state != JobState.DONE:
-            self.say(f"Replay {job.pk} {'failed' if job.state == JobState.FAILED else 'was cancelled'}. {job.sentence}")
+            self.say(f"Replay {job.pk} {'failed' if job.state == JobState.FAILED else 'was canceled'}. {job.sentence}")
         needing = {name: words for name, words in _NEED_SOMEBODY.items() if counts[name]}
         for name, words in needing.items():
             self.say(f"{counted(counts[name])} {words}")
@@ -175,9 +177,9 @@ def _nobody_looked_since(job: Job) -> bool:
 def _waits_for(job: Job) -> str:
     """Say why a replay doesn't move, empty where it does."""
     if job.state == JobState.PAUSED:
-        return f"It is paused. To resume it, use {_page(job)}"
+        return f"The replay is paused. To resume it, use {_page(job)}"
     if job.state == JobState.RUNNING and job.claimed_until_ms < leases.now_ms():
-        return "Its worker has stopped. The replay continues when another worker takes it up."
+        return "The worker has stopped. The replay will continue when another worker picks it up."
     waits_for = job.progress.get("waits_for", "")
     return f"Waiting: {waits_for}" if waits_for else ""
 

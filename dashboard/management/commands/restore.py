@@ -17,19 +17,17 @@ class Command(WarrenCommand):
     """FILE is `-` for stdin."""
 
     help = (
-        "Read a backup, of this version or an older one, into the database that Warren runs on: SQLite or PostgreSQL, "
-        "whichever it was taken from. Stop Warren first."
+        "Restore a backup from this or an older version into Warren's database. Any backup can be restored into "
+        "SQLite or PostgreSQL. Stop Warren first."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("file", help="a backup; - is standard input")
-        parser.add_argument(
-            "--replace", action="store_true", help="delete what is stored now, except archived messages"
-        )
+        parser.add_argument("file", help="a backup file, or - for standard input")
+        parser.add_argument("--replace", action="store_true", help="delete the existing data, except archived messages")
 
     def handle(self, *_args: Any, **options: Any) -> None:
         """Restore it, and say how many rows came back and what is left to do."""
-        with command_errors("Nothing was restored, and nothing was changed"):
+        with command_errors("Nothing was restored or changed"):
             if options["file"] == "-":
                 done = restore_stream(sys.stdin.buffer, replace=options["replace"])
             else:
@@ -40,14 +38,16 @@ class Command(WarrenCommand):
         if done.possibly_sent:
             self.stdout.write(
                 f"Marked {done.possibly_sent:,} archived message{'s' * (done.possibly_sent != 1)} as possibly already "
-                "sent since the backup. A replay lists such messages as in doubt and sends them only if you decide so."
+                "sent since the backup. A replay lists these messages as in doubt and sends them only if you confirm."
             )
         if done.paused:
             jobs = "1 job was" if done.paused == 1 else f"{done.paused} jobs were"
-            self.stdout.write(f"{jobs} running when the backup was taken. Such jobs stay paused until you resume them.")
+            self.stdout.write(
+                f"{jobs} running when the backup was taken. Restored jobs stay paused until you resume them."
+            )
         if done.locked:
             self.stdout.write(
-                f"No key of this installation decrypts the credentials of {', '.join(done.locked)}. Before you start "
-                "Warren, add the old installation's keys (its file secret-keys, or WARREN_SECRET_KEYS) after the "
-                "current ones, or enter the credentials again."
+                f"No configured key decrypts the credentials of {', '.join(done.locked)}. Before you start Warren, "
+                "add the old installation's keys (from its secret-keys file or WARREN_SECRET_KEYS) after the current "
+                "keys, or enter the credentials again."
             )

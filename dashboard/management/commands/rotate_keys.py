@@ -20,7 +20,7 @@ from dashboard.management.table_commands import on_prepared_tables
 class Command(WarrenCommand):
     """Re-encrypts what is stored, and says of which brokers it could not be opened."""
 
-    help = "Re-encrypt all stored credentials with the first key. Afterwards you can remove the other keys."
+    help = "Re-encrypt all stored credentials with the first key. You can then remove the other keys."
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **_options: Any) -> None:
@@ -36,11 +36,11 @@ class Command(WarrenCommand):
                 # Stored meanwhile: by the first key already, since a running Warren encrypts under it alone.
                 done += Broker.objects.filter(pk=broker.pk, sealed=bytes(broker.sealed)).update(sealed=fresh)
             lost += [f"the channel {name}" for name in reseal_all()]
-            lost += [f"some copies of the definitions of {name}" for name in definition_copies.reseal_all()]
-            lost += ["some steps that could still be undone"] if undo_log.reseal_all() else []
-            running.sentence = f"Credentials of {_brokers(done)} stand under the first key."
+            lost += [f"some definitions backups of {name}" for name in definition_copies.reseal_all()]
+            lost += ["some undo records"] if undo_log.reseal_all() else []
+            running.sentence = f"Re-encrypted the credentials of {_brokers(done)} with the first key."
             if lost:
-                running.sentence += f" Those of {', '.join(lost)} open under no key of the list."
+                running.sentence += f" No key decrypts the credentials of {', '.join(lost)}."
         self.stdout.write(f"The credentials of {_brokers(done)} are now encrypted with the first key.")
         if lost:
             raise CommandError(

@@ -22,8 +22,8 @@ class Command(WarrenCommand):
     """The answer goes to stdout."""
 
     help = (
-        "Say which queues a message would reach, by which bindings, and what becomes of it if it dies there. "
-        "Nothing is published. The exit status is 1 if it reaches no queue."
+        "Show which queues a message would reach, through which bindings, and where it would be dead-lettered. "
+        "Nothing is published. The exit status is 1 if the message is unroutable."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
@@ -32,7 +32,7 @@ class Command(WarrenCommand):
         parser.add_argument("exchange", help="amq.default or empty for the default exchange")
         parser.add_argument("key", help="the routing key")
         parser.add_argument("--headers", default="", metavar="JSON", help='such as {"region": "eu"}')
-        parser.add_argument("--json", action="store_true", help="print what GET /brokers/{id}/route answers")
+        parser.add_argument("--json", action="store_true", help="print the response of GET /brokers/{id}/route")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -59,19 +59,19 @@ class Command(WarrenCommand):
 
     def _tell(self, answer: Route) -> None:
         if not answer.count:
-            self.stdout.write("It reaches no queue.")
+            self.stdout.write("The message would not reach any queue.")
         for arrival in answer.reached:
             self.stdout.write(f"{arrival.queue}  {', then '.join(map(_step, arrival.steps))}")
             for _, sentence in arrival.after:
                 self.stdout.write(f"    {sentence}")
         if answer.more:
-            self.stdout.write(f"{answer.more} more queues. --json lists all.")
+            self.stdout.write(f"{answer.more} more queues. Use --json to list all.")
         for miss in answer.missed:
-            condition = f" by {miss.binding}" if miss.binding else ""
-            self.stdout.write(f"not {miss.target}{condition} of {exchange_name(miss.exchange)}: {miss.why}")
+            condition = f" ({miss.binding})" if miss.binding else ""
+            self.stdout.write(f"not routed to {miss.target} from {exchange_name(miss.exchange)}{condition}: {miss.why}")
 
 
 def _step(step: Step) -> str:
     if step.alternate:
-        return f"as the alternate of {step.exchange}"
-    return f"by {step.binding or 'any key'} of {exchange_name(step.exchange)}"
+        return f"via the alternate exchange of {step.exchange}"
+    return f"via {exchange_name(step.exchange)} ({step.binding or 'any key'})"

@@ -30,19 +30,19 @@ from dashboard.management.table_commands import on_prepared_tables
 class Command(WarrenCommand):
     """FILE is `-` for stdin or stdout."""
 
-    help = "Write alert rules to a YAML file, apply one, or test one on the stored history."
+    help = "Export alert rules to a YAML file, apply a rules file, or test one against stored history."
 
     def add_arguments(self, parser: CommandParser) -> None:
         verbs = parser.add_subparsers(dest="verb", required=True)
         export = verbs.add_parser("export", help="write all rules to a file")
         export.add_argument("file", nargs="?", default="-")
-        apply = verbs.add_parser("apply", help="add and change rules as a file says")
+        apply = verbs.add_parser("apply", help="add and update rules from a file")
         apply.add_argument("file")
         apply.add_argument("--dry-run", action="store_true", help="only print what would change")
-        apply.add_argument("--prune", action="store_true", help="delete the rules that the file does not have")
-        test = verbs.add_parser("backtest", help="print when the rules of a file would have fired, as JSON lines")
+        apply.add_argument("--prune", action="store_true", help="delete rules that are not in the file")
+        test = verbs.add_parser("backtest", help="print when the rules in a file would have fired, as JSON lines")
         test.add_argument("file")
-        test.add_argument("--span", default="7d", help="how far back, such as 24h (default: 7d)")
+        test.add_argument("--span", default="7d", help="how far back to test, such as 24h (default: 7d)")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -76,7 +76,7 @@ class Command(WarrenCommand):
         try:
             Path(name).write_text(text, encoding="utf-8")
         except OSError as error:
-            raise CommandError(f"{name} can't be written: {error.strerror}.") from error
+            raise CommandError(f"Can't write {name}: {error.strerror}.") from error
 
     def _difference(self, diff: Difference, *, prune: bool) -> None:
         for rule in diff.added:
@@ -88,7 +88,7 @@ class Command(WarrenCommand):
         for name in diff.others:
             self.stdout.write(f"- {name}" if prune else f"  {name} (not in the file, kept)")
         if not diff.changes and not (prune and diff.others):
-            self.stdout.write("Nothing changes.")
+            self.stdout.write("No changes.")
 
     def _backtest(self, documents: list[RuleDocument], span: str) -> None:
         try:
@@ -114,7 +114,7 @@ def _read(name: str) -> list[RuleDocument]:
     try:
         data = sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
     except OSError as error:
-        raise CommandError(f"{name} can't be read: {error.strerror}.") from error
+        raise CommandError(f"Can't read {name}: {error.strerror}.") from error
     try:
         return read_rules(data)
     except RulesFileError as error:

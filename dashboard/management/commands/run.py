@@ -25,7 +25,7 @@ _SAY_EVERY_S = 60.0
 class Command(WarrenCommand):
     """Becomes the process that it names, so that signals reach it. Whoever started it restarts it."""
 
-    help = "Run one kind of process, as often and on as many machines as you like. `up` runs one of each."
+    help = "Run one process. You can run any number of each type, on any number of machines. `up` runs one of each."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("process", choices=[child.name for child in processes()])
@@ -75,5 +75,5 @@ def _not_prepared() -> str:
         # Django keeps a connection that broke; the next look needs a new one.
         connections.close_all()
         lines = str(error).strip().splitlines() or [type(error).__name__]
-        return f"the database does not answer: {lines[0]}."
+        return f"the database is not responding: {lines[0]}."
     return f"the database is not up to date for this version. Run `{COMMAND} prepare`." if missing else ""

@@ -24,21 +24,21 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         verbs = parser.add_subparsers(dest="verb", required=True)
-        create = verbs.add_parser("create", help="print a new token, alone on its line")
+        create = verbs.add_parser("create", help="create a token and print it on its own line")
         create.add_argument("--user", required=True)
-        create.add_argument("--name", default="command line", help="what it is for")
-        create.add_argument("--days", type=int, default=0, help="days until it expires; 0: valid until revoked")
+        create.add_argument("--name", default="command line", help="what the token is for")
+        create.add_argument("--days", type=int, default=0, help="days until the token expires; 0 for no expiration")
         create.add_argument(
             "--role",
             choices=Role.values,
             default=Role.ADMINISTRATOR.value,
-            help="its highest role (viewer: read only); it never has more rights than its owner",
+            help="the token's highest role (viewer is read-only); a token never has more permissions than its owner",
         )
-        create.add_argument("--broker", help="limit it to the broker with this name")
-        listing = verbs.add_parser("list", help="list tokens by their first characters")
+        create.add_argument("--broker", help="limit the token to this broker")
+        listing = verbs.add_parser("list", help="list tokens by prefix")
         listing.add_argument("--user")
         revoke = verbs.add_parser("revoke", help="revoke a token")
-        revoke.add_argument("token", help="the token, or the first characters that `list` shows")
+        revoke.add_argument("token", help="the token, or the prefix that `list` shows")
 
     @on_prepared_tables()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -58,7 +58,7 @@ class Command(WarrenCommand):
         try:
             expires = timezone.now() + timedelta(days=days) if days else None
         except OverflowError as error:
-            raise CommandError(f"--days is {days}; that is beyond the year 9999.") from error
+            raise CommandError(f"--days is {days}; the token would expire after the year 9999.") from error
         intent = tokens.intent(name, expires, role, broker)
         with act(by_command(), "user.api_token.create", needs=None, subject=user.username, intent=intent) as done:
             text, row = tokens.create(user, name, expires, role, broker)
@@ -82,4 +82,4 @@ class Command(WarrenCommand):
             raise CommandError(f"{len(matches)} tokens start with these characters. Enter the whole token.")
         row = matches[0]
         people.revoke_token(by_command(), row)
-        self.stdout.write(f"Token {row.prefix}… of {row.user.username} is revoked.")
+        self.stdout.write(f"Revoked {row.user.username}'s token {row.prefix}…")

@@ -21,7 +21,10 @@ from dashboard.supervisor.start_checks import CannotStartError, check_port, chec
 class Command(WarrenCommand):
     """Everything in one terminal. `demo` is this with a RabbitMQ of its own, by the methods that it overrides."""
 
-    help = "Starts Warren: makes the tables and the first administrator if need be, then runs web, worker and beat."
+    help = (
+        "Start Warren: migrate the database and create the first administrator if needed, then run the web, worker, "
+        "jobs and beat processes."
+    )
 
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Prepare, then become the supervisor. Ends with 1 and a sentence where Warren cannot start."""
@@ -43,7 +46,7 @@ class Command(WarrenCommand):
         """Bring tables, files and accounts up to date; return what to say about signing in."""
         drop_old_messages()
         done = preparation.prepare(self.addresses(), self.stdout.write)
-        for line in ["The tables are up to date."] * done.migrated + done.brokers:
+        for line in ["The database was migrated."] * done.migrated + done.brokers:
             self.stdout.write(line)
         return self.sign_in(done.sign_in)
 

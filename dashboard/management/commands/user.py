@@ -18,30 +18,32 @@ from dashboard.management.table_commands import broker_named, on_prepared_tables
 class Command(WarrenCommand):
     """`add` and `password` print a temporary password alone on its line."""
 
-    help = "List, add, grant, deactivate and activate people, and give temporary passwords."
+    help = "List, add, deactivate and activate users, grant roles, and reset passwords."
 
     def add_arguments(self, parser: CommandParser) -> None:
         verbs = parser.add_subparsers(dest="verb", required=True)
-        verbs.add_parser("list", help="list people with their grants")
+        verbs.add_parser("list", help="list users and their grants")
         for verb, text in (
-            ("add", "add a person; prints a temporary password"),
-            ("grant", "give a role on a scope; it replaces an earlier role on that scope"),
+            ("add", "add a user and print a temporary password"),
+            ("grant", "grant a role on a scope, replacing any existing role on that scope"),
         ):
             granting = verbs.add_parser(verb, help=text)
             granting.add_argument("username")
             granting.add_argument("--role", choices=Role.values, default=Role.VIEWER.value)
-            granting.add_argument("--broker", help="name of one broker; without it, all brokers")
-            granting.add_argument("--vhosts", default="", help="a pattern for whole vhost names, such as tenant-*")
+            granting.add_argument("--broker", help="a broker's name (default: all brokers)")
+            granting.add_argument(
+                "--vhosts", default="", help="a pattern that matches the whole vhost name, such as tenant-*"
+            )
             granting.add_argument(
                 "--may",
                 default="",
                 metavar="POWERS",
-                help="what an operator may do: look, replay, purge (messages) and close (connections), with commas",
+                help="comma-separated operator permissions: look (peek), replay, purge (messages), close (connections)",
             )
         for verb, text in (
-            ("password", "print a new temporary password, and unlock the account after wrong passwords"),
-            ("deactivate", "block a person until they are activated"),
-            ("activate", "let a deactivated person in again"),
+            ("password", "print a new temporary password and unlock the account"),
+            ("deactivate", "block a user from signing in"),
+            ("activate", "reactivate a user"),
         ):
             verbs.add_parser(verb, help=text).add_argument("username")
 
@@ -69,7 +71,7 @@ class Command(WarrenCommand):
         username, role, pattern = options["username"], Role(options["role"]), options["vhosts"]
         broker = broker_named(options["broker"]) if options["broker"] else None
         if pattern and broker is None:
-            raise CommandError("--vhosts needs --broker: a vhost pattern belongs to one broker.")
+            raise CommandError("--vhosts requires --broker: a vhost pattern applies to one broker.")
         powers = _powers(options["may"], role)
         if new:
             _check_new(username)
@@ -104,7 +106,9 @@ def _check_new(username: str) -> None:
 def _powers(text: str, role: Role) -> frozenset[Power]:
     names = {name.strip() for name in text.split(",")} - {""}
     if unknown := sorted(names - set(Power.values)):
-        raise CommandError(f"--may has no {unknown[0]}. It takes look, replay, purge and close, with commas between.")
+        raise CommandError(
+            f"Unknown permission for --may: {unknown[0]}. Use a comma-separated list of look, replay, purge and close."
+        )
     if names and role == Role.VIEWER:
-        raise CommandError("--may needs --role operator: viewers can't work with messages.")
+        raise CommandError("--may requires --role operator: viewers can't work with messages.")
     return frozenset(map(Power, names))
