@@ -45,7 +45,7 @@ def test_page_api_and_command_say_where_a_message_goes(shop: Broker, vhost: str)
     assert [one["routing_key"] for one in sources["sources"]] == ["order.#"]
     out = StringIO()
     call_command("route", "shop", vhost, "orders", "order.paid", stdout=out)
-    assert out.getvalue().startswith("work  by order.# of orders\n")
+    assert out.getvalue().startswith("work  via orders (order.#)\n")
 
 
 def test_nowhere_is_named_with_the_nearest_binding(shop: Broker, vhost: str) -> None:

@@ -11,7 +11,8 @@ from typing import Any, cast
 from django.core.management.base import CommandError, CommandParser
 
 from brokers.messages.json_lines import LineError, read_lines
-from brokers.messages.look import FoundLetter
+from brokers.messages.look import FoundLetter, LookRefusedError
+from brokers.messages.look_plan import Method
 from brokers.messages.publish import Fate, PublishOutcome
 from brokers.messages.spool import Spool
 from brokers.messages.streams import BadStartError, start_of
@@ -91,8 +92,10 @@ class Command(WarrenCommand):
             try:
                 report = acting.export(by_command(), broker, vhost, queue, max_count, spool, offset=start, take=take)
             except ActRefusedError as error:
-                hint = "" if take else " Use --take to archive the messages."
-                raise CommandError(f"{error}{hint if 'inbox' in str(error) else ''}") from error
+                cause = error.__cause__
+                can_archive = isinstance(cause, LookRefusedError) and cause.plan.method is Method.TAKE
+                hint = " Use --take to archive the messages." if can_archive else ""
+                raise CommandError(f"{error}{hint}") from error
             for message in spool:
                 self._print(message, alone=options["verb"] == "export")
         if report.taken:
