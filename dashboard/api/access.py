@@ -23,11 +23,11 @@ from dashboard.api.shapes import plain, refuse_unknown
 router = Router(tags=["access"])
 
 
-@router.post("/brokers/{id:broker_id}/access/plans", response={201: PlanItem}, summary="Plan edits of access")
+@router.post("/brokers/{id:broker_id}/access/plans", response={201: PlanItem}, summary="Create an access plan")
 def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, body: PlanGiven) -> Status[PlanItem]:
-    """Say what edits of users, vhosts, permissions and limits would do. Nothing is changed on the broker yet.
+    """Preview edits to users, vhosts, permissions and limits. The broker is not changed until the plan is applied.
 
-    Takes an administrator of the broker.
+    Requires the administrator role on the broker.
     """
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
@@ -42,9 +42,9 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, bo
     return Status(HTTPStatus.CREATED, plan_item(plan))
 
 
-@router.get("/brokers/{id:broker_id}/access/plans/{id:plan_id}", response=PlanItem, summary="Get a plan of access")
+@router.get("/brokers/{id:broker_id}/access/plans/{id:plan_id}", response=PlanItem, summary="Get an access plan")
 def get_access_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanItem:
-    """One plan, what it means, and what became of it. Takes an operator of the broker."""
+    """Return a plan with its effects and its outcome. Requires the operator role on the broker."""
     refuse_unknown(request)
     return plan_item(_plan(request, broker_id, plan_id, Role.OPERATOR))
 
@@ -52,16 +52,16 @@ def get_access_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanI
 @router.post(
     "/brokers/{id:broker_id}/access/plans/{id:plan_id}/apply",
     response=PlanItem | Previewed,
-    summary="Apply a plan of access",
+    summary="Apply an access plan",
 )
 def apply_access_plan(
     request: HttpRequest, broker_id: int, plan_id: int, body: Confirmation | None = None
 ) -> HttpResponse:
-    """Make the plan's changes, or go on with those that are not made yet. Takes an administrator of the broker.
+    """Apply the plan's remaining changes. Requires the administrator role on the broker.
 
-    A long plan goes on in the background: ask for it until its state is no longer `applying`. New passwords are in this
-    answer alone. 409 where the broker changed since the plan was made, or where `confirm` is missing. A dry run counts
-    the messages in the vhosts that the plan deletes.
+    A long plan continues in the background: poll the plan until its state is no longer `applying`. New passwords appear
+    only in this response. Returns 409 if the broker changed after the plan was created, or if `confirm` is missing. A
+    dry run counts the messages in the vhosts that the plan deletes.
     """
     refuse_unknown(request)
     plan = _plan(request, broker_id, plan_id, Role.ADMINISTRATOR)
@@ -70,17 +70,20 @@ def apply_access_plan(
         return plain(Previewed(preview=PreviewOut.of(user, acting.preview(user, plan))).model_dump(mode="json"))
     name = name_to_confirm(plan)
     if name and body.confirm.strip() != name.strip():
-        raise ProblemError(409, f"This change needs a confirmation. Send {name} as `confirm`. Nothing changed.")
+        raise ProblemError(409, f"This change requires confirmation. Send {name} as `confirm`. Nothing changed.")
     applied = acting.apply(user, plan, body.consent())
     # Not left to Ninja: trying the other response schema would put the passwords into a debug log.
     return plain(plan_item(applied.plan, applied.passwords).model_dump(mode="json"))
 
 
 @router.post(
-    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/undo", response={201: PlanItem}, summary="Plan the way back"
+    "/brokers/{id:broker_id}/access/plans/{id:plan_id}/undo", response={201: PlanItem}, summary="Create an undo plan"
 )
 def undo_access_plan(request: HttpRequest, response: HttpResponse, broker_id: int, plan_id: int) -> Status[PlanItem]:
-    """Make a plan that takes back what this one did; apply it like any other. Takes an administrator of the broker."""
+    """Create a plan that reverts this one. Apply the new plan like any other.
+
+    Requires the administrator role on the broker.
+    """
     refuse_unknown(request)
     plan = acting.undo(actor(request), _plan(request, broker_id, plan_id, Role.ADMINISTRATOR))
     response.headers["Location"] = f"/api/v1/brokers/{plan.broker_id}/access/plans/{plan.pk}"

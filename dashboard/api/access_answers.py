@@ -28,46 +28,49 @@ _LONGEST_S = 60
 
 
 class QuestionGiven(StrictSchema):
-    """May this user do this? docs/access.md has a table of the arguments that each operation needs."""
+    """A permission check. docs/access.md lists the arguments that each operation requires."""
 
     user: Text
     vhost: Text
     operation: Text = Field(description=f"One of {', '.join(OPERATIONS)}.")
     queue: Text | None = None
-    exchange: Text | None = Field(None, description="Empty: the default exchange.")
+    exchange: Text | None = Field(None, description="Empty for the default exchange.")
     destination: Text | None = None
     source: Text | None = None
     routing_key: Text | None = None
     passive: bool | None = None
-    type: Text | None = Field(None, description="Of an exchange that does not exist yet.")
-    arguments: dict[str, Any] | None = Field(None, description="Of a declaration: the next two may stand here, too.")
-    dead_letter_exchange: Text | None = Field(None, alias="x-dead-letter-exchange", description="Of queue.declare.")
-    alternate_exchange: Text | None = Field(None, alias="alternate-exchange", description="Of exchange.declare.")
-    headers: dict[str, Any] | None = Field(None, description="`CC` and `BCC` of a message.")
+    type: Text | None = Field(None, description="The exchange type, if the exchange does not exist yet.")
+    arguments: dict[str, Any] | None = Field(
+        None,
+        description="The declaration's arguments. They can include the dead-letter exchange or the alternate exchange.",
+    )
+    dead_letter_exchange: Text | None = Field(None, alias="x-dead-letter-exchange", description="For queue.declare.")
+    alternate_exchange: Text | None = Field(None, alias="alternate-exchange", description="For exchange.declare.")
+    headers: dict[str, Any] | None = Field(None, description="The message's `CC` and `BCC` headers.")
 
 
 class QuestionsGiven(StrictSchema):
-    """Questions to be answered together."""
+    """A batch of permission checks."""
 
     questions: list[QuestionGiven] = Field(max_length=MOST_QUESTIONS, description=f"At most {MOST_QUESTIONS:,}.")
 
 
 class AnswerItem(Schema):
-    """A question's answer."""
+    """The result of a permission check."""
 
-    allowed: bool | None = Field(description="Null: only the broker could tell, or another authority decides.")
+    allowed: bool | None = Field(description="Null if only the broker or another authorization backend can decide.")
     why: str
 
 
 class Answers(Schema):
-    """The answers, in the order of the questions."""
+    """The results, in request order."""
 
     at: Moment = Field(description="When the permissions were read.")
     answers: list[AnswerItem]
 
 
 class FindingsQuery(PageQuery):
-    """Which findings."""
+    """Filters for findings."""
 
     kind: Text = Field("", description="A finding's `code`.")
     user: Text = ""
@@ -75,7 +78,7 @@ class FindingsQuery(PageQuery):
 
 
 class FindingItem(Schema):
-    """One thing that is wrong."""
+    """A permission problem."""
 
     code: str
     severity: Literal["notice", "warning", "critical"]
@@ -83,15 +86,18 @@ class FindingItem(Schema):
     user: str | None
     vhost: str | None
     permission: str | None = Field(description="configure, write or read.")
-    expression: str | None = Field(description="As the broker has it now.")
-    fix: str | None = Field(description="What to have in its place.")
+    expression: str | None = Field(description="The current pattern on the broker.")
+    fix: str | None = Field(description="The suggested replacement.")
 
 
 @router.post(
-    "/brokers/{id:broker_id}/access/ask", response=Answers, summary="Ask who may do what", openapi_extra=MAY_FAIL
+    "/brokers/{id:broker_id}/access/ask", response=Answers, summary="Check permissions", openapi_extra=MAY_FAIL
 )
 def ask_access(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> Answers:
-    """Answer questions as the broker would. Nothing is tried there. Takes an operator of the broker or of a vhost."""
+    """Evaluate permissions as the broker would, without running the operations.
+
+    Requires the operator role on the broker or on a vhost.
+    """
     refuse_unknown(request)
     access = _visible_access(request, broker_id)
     index = access.index
@@ -111,19 +117,19 @@ def ask_access(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> An
 @router.get(
     "/brokers/{id:broker_id}/access/findings",
     response=Page[FindingItem],
-    summary="List what is wrong with permissions",
+    summary="List permission findings",
     openapi_extra=MAY_FAIL,
 )
 def list_access_findings(request: HttpRequest, broker_id: int, query: Query[FindingsQuery]) -> dict[str, Any]:
-    """What is wrong with a broker's permissions, worst first, without accepted risks.
+    """List a broker's permission problems, most severe first. Accepted risks are omitted.
 
-    Takes an operator of the broker or of a vhost.
+    Requires the operator role on the broker or on a vhost.
     """
     refuse_unknown(request, FindingsQuery)
     access = _visible_access(request, broker_id)
     every = findings_within(access.index, _LONGEST_S)
     if every is None:
-        raise ProblemError(503, "The findings of this broker are still being worked out. Ask again in a minute.")
+        raise ProblemError(503, "The findings for this broker are still being computed. Try again in a minute.")
     unaccepted, _ = open_findings(access.broker, every, timezone.now())
     findings = matching(unaccepted, query.model_dump(include={"kind", "user", "vhost"}))
     return paged(request, query, [_finding_item(finding) for finding in findings[query.span]], len(findings))

@@ -22,68 +22,74 @@ MOST_CHANGES = 5_000
 
 
 class EditGiven(StrictSchema):
-    """One edit. Which fields it needs hangs on the operation; docs/access.md has a table."""
+    """An edit. The required fields depend on the operation; docs/access.md lists them."""
 
     operation: Text = Field(description=f"One of {', '.join(OPERATIONS)}.")
     user: Text | None = None
-    vhost: Text | list[Text] | None = Field(None, description="A name, or several.")
+    vhost: Text | list[Text] | None = Field(None, description="One or more vhost names.")
     vhost_pattern: Text | None = Field(
-        None, description="In place of `vhost`: every vhost whose whole name matches, as `tenant-*`."
+        None, description="Alternative to `vhost`: a pattern that must match the whole name, such as `tenant-*`."
     )
     exchange: Text | None = None
     configure: Text | None = None
     write: Text | None = None
     read: Text | None = None
     tags: list[Text] | None = None
-    limits: dict[str, int | None] | None = Field(None, description="By name, as `max-connections`; null removes one.")
+    limits: dict[str, int | None] | None = Field(
+        None, description="Limits by name, such as `max-connections`. Null removes a limit."
+    )
     description: Text | None = None
     default_queue_type: Text | None = None
-    without_password: bool | None = Field(None, description="For `add_user`: the user gets no password.")
+    without_password: bool | None = Field(None, description="For `add_user`: create the user without a password.")
 
 
 class PlanGiven(StrictSchema):
-    """Edits to be planned together."""
+    """The edits to plan."""
 
     edits: list[EditGiven]
 
 
 class Confirmation(Confirmable):
-    """What `confirm` of the plan asks for."""
+    """Confirmation for applying a plan."""
 
-    confirm: Text = Field("", description="The name that the plan's `confirm` tells; needed where that is not null.")
+    confirm: Text = Field(
+        "", description="The value of the plan's `confirm` field. Required unless that field is null."
+    )
 
 
 class ChangeItem(Schema):
-    """One change. `before` and `after` are null where there is nothing."""
+    """A change. `before` or `after` is null if the object does not exist at that point."""
 
     kind: RecordKind
     user: str | None
     vhost: str | None
-    exchange: str | None = Field(description="Of topic permissions; empty: the default exchange.")
+    exchange: str | None = Field(description="For topic permissions. Empty for the default exchange.")
     before: dict[str, Any] | None
     after: dict[str, Any] | None
     new_password: bool
-    outcome: StepOutcome = Field(description="Null: not tried yet.")
-    sentence: str = Field(description="Why it failed.")
+    outcome: StepOutcome = Field(description="Null if the change has not been attempted.")
+    sentence: str = Field(description="The error message, if the change failed.")
 
 
 class TouchedItem(Schema):
-    """Objects that one permission opens or closes."""
+    """Objects to which a permission grants or revokes access."""
 
     permission: Literal["configure", "write", "read"]
     count: int
-    names: list[str] = Field(description="The first of them, as `queue orders`.")
+    names: list[str] = Field(description="The first few objects, such as `queue orders`.")
 
 
 class EffectItem(Schema):
-    """What the plan means for a user in a vhost, by the objects that exist today."""
+    """The plan's effect on a user in a vhost, based on the objects that exist now."""
 
     user: str
     vhost: str
-    connects: bool | None = Field(description="True: can connect from now on. False: no longer. Null: as before.")
+    connects: bool | None = Field(
+        description="True: the user gains access to the vhost. False: the user loses access. Null: unchanged."
+    )
     gains: list[TouchedItem]
     losses: list[TouchedItem]
-    undecided: int = Field(description="Objects of which only the broker could tell.")
+    undecided: int = Field(description="Objects for which only the broker can decide.")
 
 
 class ConnectionsItem(Schema):
@@ -97,7 +103,7 @@ class ConnectionsItem(Schema):
 
 
 class WarningItem(Schema):
-    """What to know before."""
+    """A warning to review before applying the plan."""
 
     code: str
     severity: Literal["notice", "warning", "critical"]
@@ -105,31 +111,33 @@ class WarningItem(Schema):
 
 
 class PlanItem(Schema):
-    """A plan, and what became of it."""
+    """A plan and its outcome."""
 
     id: int
     broker_id: int
     state: PlanState = Field(
-        description="`stopped`: some changes are made and others are not. Apply it again to go on, or undo it."
+        description="`stopped`: the plan was partly applied. Apply it again to continue, or undo it."
     )
     sentence: str
-    confirm: str | None = Field(description="The name to send along where the plan deletes something or locks out.")
+    confirm: str | None = Field(
+        description="The name to send as `confirm` if the plan deletes something or locks a user out."
+    )
     undo_of: int | None
     made_by: str
     made_at: Moment
     applied_by: str | None
     applied_at: Moment | None
     ended_at: Moment | None
-    total: int = Field(description="All changes.")
-    done: int = Field(description="Those that are made.")
+    total: int = Field(description="The total number of changes.")
+    done: int = Field(description="The number of applied changes.")
     changes: list[ChangeItem] = Field(description=f"In order; at most {MOST_CHANGES:,}.")
     effects: list[EffectItem] = Field(description=f"By user and vhost; at most {MOST_EFFECTS:,}.")
     connections: list[ConnectionsItem]
-    connections_unknown: str | None = Field(description="Why connections are not known.")
+    connections_unknown: str | None = Field(description="Why the connections are unknown.")
     warnings: list[WarningItem]
-    solved: list[str] = Field(description="Findings that go away.")
+    solved: list[str] = Field(description="Findings that the plan resolves.")
     passwords: dict[str, str] | None = Field(
-        None, description="By user. Only in the answer that made them: Warren does not keep them."
+        None, description="New passwords by user. Returned only once; Warren does not store them."
     )
 
 

@@ -23,18 +23,18 @@ from dashboard.api.shapes import Page, PageQuery, paged, refuse_unknown
 router = Router(tags=["alerts"])
 
 
-@router.get("/alerts/channels", response=Page[ChannelItem], summary="List channels")
+@router.get("/alerts/channels", response=Page[ChannelItem], summary="List notification channels")
 def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
-    """All channels by name, with how the last delivery went."""
+    """List notification channels by name, with the result of the last delivery."""
     refuse_unknown(request, PageQuery)
     require(rights(request), Role.ADMINISTRATOR)
     channels = list(Channel.objects.order_by("name"))
     return paged(request, query, [_item(channel) for channel in channels[query.span]], len(channels))
 
 
-@router.post("/alerts/channels", response={201: ChannelItem}, summary="Add a channel")
+@router.post("/alerts/channels", response={201: ChannelItem}, summary="Add a notification channel")
 def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[ChannelItem]:
-    """Add a channel. Nothing is sent: `/test` does that."""
+    """Add a notification channel. Use `/test` to send a test notification."""
     refuse_unknown(request)
     columns = {"enabled": body.enabled, "fallback": body.fallback, "least": str(body.least)}
     try:
@@ -45,16 +45,16 @@ def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) 
     return Status(HTTPStatus.CREATED, _item(channel))
 
 
-@router.get("/alerts/channels/{id:channel_id}", response=ChannelItem, summary="Get a channel")
+@router.get("/alerts/channels/{id:channel_id}", response=ChannelItem, summary="Get a notification channel")
 def get_channel(request: HttpRequest, channel_id: int) -> ChannelItem:
-    """One channel."""
+    """Return a notification channel."""
     refuse_unknown(request)
     return _item(_channel(request, channel_id))
 
 
-@router.patch("/alerts/channels/{id:channel_id}", response=ChannelItem, summary="Change a channel")
+@router.patch("/alerts/channels/{id:channel_id}", response=ChannelItem, summary="Update a notification channel")
 def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -> ChannelItem:
-    """Change what is given. When the receiver changes, secrets must be entered again."""
+    """Update the fields that you send. If the receiver changes, send the secrets again."""
     refuse_unknown(request)
     channel = _channel(request, channel_id)
     columns = body.model_dump(exclude_none=True, exclude={"name", "settings"}, mode="json")
@@ -65,17 +65,17 @@ def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -
         raise ProblemError(422, errors=error.problems) from error
 
 
-@router.delete("/alerts/channels/{id:channel_id}", response={204: None}, summary="Delete a channel")
+@router.delete("/alerts/channels/{id:channel_id}", response={204: None}, summary="Delete a notification channel")
 def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
-    """Delete a channel that no rule names."""
+    """Delete a notification channel that no rule uses."""
     refuse_unknown(request)
     acting.delete_channel(actor(request), _channel(request, channel_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
-@router.post("/alerts/channels/{id:channel_id}/test", response=ChannelTest, summary="Send a test")
+@router.post("/alerts/channels/{id:channel_id}/test", response=ChannelTest, summary="Send a test notification")
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
-    """Send a test notification, and say what came back. It takes up to ten seconds."""
+    """Send a test notification and return the result. This can take up to 10 seconds."""
     refuse_unknown(request)
     attempt = acting.test_channel(actor(request), _channel(request, channel_id))
     return ChannelTest(delivered=attempt.is_delivered, says=attempt.sentence)
@@ -85,7 +85,7 @@ def _channel(request: HttpRequest, channel_id: int) -> Channel:
     require(rights(request), Role.ADMINISTRATOR)
     channel = Channel.objects.filter(pk=channel_id).first()
     if channel is None:
-        raise Http404("There is no such channel.")
+        raise Http404("Channel not found.")
     return channel
 
 

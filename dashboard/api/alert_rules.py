@@ -32,7 +32,7 @@ _EPISODES = 1000
 
 @router.get("/alerts/rules", response=Page[RuleItem], by_alias=True, summary="List alert rules")
 def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
-    """All rules by name. Takes a viewer of all brokers."""
+    """List alert rules by name. Requires the viewer role on all brokers."""
     refuse_unknown(request, PageQuery)
     require(rights(request), Role.VIEWER)
     rules = list(Rule.objects.order_by("name"))
@@ -41,22 +41,22 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
 
 @router.post("/alerts/rules", response={201: RuleItem}, by_alias=True, summary="Add an alert rule")
 def add_rule(request: HttpRequest, response: HttpResponse, body: RuleDocument) -> Status[dict[str, Any]]:
-    """Add a rule. Takes an administrator of all brokers."""
+    """Add an alert rule. Requires the administrator role on all brokers."""
     refuse_unknown(request)
     rule = acting.save_rule(actor(request), body)
     response.headers["Location"] = f"/api/v1/alerts/rules/{rule.pk}"
     return Status(HTTPStatus.CREATED, rule_item(rule))
 
 
-@router.post("/alerts/rules/backtest", response=Backtest, summary="Test a rule on the stored history")
+@router.post("/alerts/rules/backtest", response=Backtest, summary="Backtest an alert rule")
 def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[BacktestQuery]) -> dict[str, Any]:
-    """Say when a rule would have fired, without storing it. Takes a viewer of all brokers."""
+    """Show when a rule would have fired, without saving the rule. Requires the viewer role on all brokers."""
     refuse_unknown(request, BacktestQuery)
     require(rights(request), Role.VIEWER)
     end_ms = moments.of_field("to", query.to) or now_ms()
     start_ms = moments.of_field("from", query.from_) or end_ms - _SPAN_MS
     if start_ms >= end_ms:
-        raise ProblemError(422, errors={"from": "`from` must lie before `to`."})
+        raise ProblemError(422, errors={"from": "`from` must be earlier than `to`."})
     rule = compile_rule(rule_of(body))
     episodes: list[Episode] = []
     for broker in Broker.objects.order_by("name"):
@@ -69,14 +69,14 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
 
 @router.get("/alerts/rules/{id:rule_id}", response=RuleItem, by_alias=True, summary="Get an alert rule")
 def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
-    """One rule."""
+    """Return an alert rule."""
     refuse_unknown(request)
     return rule_item(_rule(request, rule_id))
 
 
-@router.put("/alerts/rules/{id:rule_id}", response=RuleItem, by_alias=True, summary="Change an alert rule")
+@router.put("/alerts/rules/{id:rule_id}", response=RuleItem, by_alias=True, summary="Update an alert rule")
 def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[str, Any]:
-    """Replace a rule. Where it then watches or compares something else, its open alerts end."""
+    """Replace an alert rule. If the rule then watches or compares something else, its open alerts are resolved."""
     refuse_unknown(request)
     return rule_item(acting.save_rule(actor(request), body, _rule(request, rule_id)))
 

@@ -21,25 +21,25 @@ AlertState = Literal["pending", "firing", "recovering", "ended"]
 
 
 class RuleItem(RuleDocument):
-    """A stored rule."""
+    """An alert rule."""
 
     id: int
-    error: str = Field(description="Why it could not be evaluated the last time; empty: it could.")
+    error: str = Field(description="The error from the last evaluation. Empty if the evaluation succeeded.")
     changed_at: Moment
     changed_by: str
 
 
 class AlertsQuery(PageQuery):
-    """Which alerts."""
+    """Filters for alerts."""
 
-    state: AlertState | None = Field(None, description="Without it: those that are not ended.")
+    state: AlertState | None = Field(None, description="By default, resolved (`ended`) alerts are omitted.")
     severity: AlertSeverity | None = None
     broker_id: Id | None = None
     rule_id: Id | None = None
 
 
 class AlertItem(Schema):
-    """One object that met a rule's condition."""
+    """An alert for one object that met a rule's condition."""
 
     id: int
     rule_id: int
@@ -50,11 +50,13 @@ class AlertItem(Schema):
     name: str
     state: AlertState
     severity: AlertSeverity
-    says: str = Field(description="What is wrong, in a line.")
+    says: str = Field(description="A one-line summary of the problem.")
     value: Number | Literal["never"] | None = Field(
-        description="Now, if it is known and beyond the threshold; else at the last change."
+        description=(
+            "The current value if it is known and past the threshold, otherwise the value at the last state change."
+        )
     )
-    peak: Number | Literal["never"] | None = Field(description="The value furthest beyond the threshold.")
+    peak: Number | Literal["never"] | None = Field(description="The value furthest past the threshold.")
     began_at: Moment
     fired_at: Moment | None
     ended_at: Moment | None
@@ -64,13 +66,13 @@ class AlertItem(Schema):
 
 
 class Acknowledgement(StrictSchema):
-    """Somebody looks after it."""
+    """An alert acknowledgment."""
 
     comment: Text = Field("", max_length=4000)
 
 
 class SilenceItem(Schema):
-    """Alerts that nobody is told of."""
+    """A silence, which suppresses notifications for matching alerts."""
 
     id: int
     reason: str
@@ -80,33 +82,35 @@ class SilenceItem(Schema):
     rule_id: int | None
     broker_id: int | None
     vhost: str | None
-    object: str = Field(description="A pattern as in grants; empty: all.")
+    object: str = Field(description="A name pattern, as in grants. Empty matches all objects.")
 
 
 class NewSilence(StrictSchema):
-    """Silence alerts for a time."""
+    """A silence to create."""
 
     reason: Text = Field(min_length=1, max_length=2000)
     ends: str = Field(max_length=40, description=f"{FORMATS}.")
-    starts: str = Field("", max_length=40, description=f"{FORMATS}; now where it is not given.")
+    starts: str = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
     rule_id: Id | None = None
-    broker_id: Id | None = Field(None, description="Null: all brokers.")
-    vhost: Text = Field("", max_length=1020, description="One vhost of the broker; empty: all.")
-    object: Text = Field("", max_length=1020, description="A pattern as in grants; empty: all.")
+    broker_id: Id | None = Field(None, description="Null for all brokers.")
+    vhost: Text = Field("", max_length=1020, description="A vhost on the broker. Empty for all vhosts.")
+    object: Text = Field("", max_length=1020, description="A name pattern, as in grants. Empty matches all objects.")
 
 
 class ChannelItem(Schema):
-    """Where notifications go."""
+    """A notification channel."""
 
     id: int
     name: str
     kind: str
-    settings: dict[str, Any] = Field(description="A secret is null where there is one.")
+    settings: dict[str, Any] = Field(description="Stored secrets are returned as null.")
     enabled: bool
-    fallback: bool = Field(description="Told of rules that name no channel, and of other channels that fail.")
-    least: AlertSeverity = Field(description="The least severity that it is told of.")
-    last_at: Moment | None = Field(description="The last try.")
-    last_error: str = Field(description="Why that failed; empty: it was delivered.")
+    fallback: bool = Field(
+        description="The channel is notified for rules that have no channel, and when other channels fail."
+    )
+    least: AlertSeverity = Field(description="The minimum severity to notify.")
+    last_at: Moment | None = Field(description="The time of the last delivery attempt.")
+    last_error: str = Field(description="The error from the last attempt. Empty if the notification was delivered.")
     failing_since: Moment | None
 
 
@@ -122,7 +126,7 @@ class NewChannel(StrictSchema):
 
 
 class ChannelChange(StrictSchema):
-    """What changes of a channel; what is left out stays. So does a secret that is left out or empty."""
+    """The channel fields to update. Omitted fields and empty secrets keep their values."""
 
     name: Text | None = Field(None, min_length=1, max_length=200)
     settings: dict[str, Any] | None = None
@@ -132,28 +136,28 @@ class ChannelChange(StrictSchema):
 
 
 class ChannelTest(Schema):
-    """How a test went."""
+    """The result of a test notification."""
 
     delivered: bool
     says: str
 
 
 class BacktestQuery(Schema):
-    """Over which time a rule is tested."""
+    """The time range of a backtest."""
 
-    from_: str = Field("", alias="from", description=f"{FORMATS}; 7 days before `to` where it is not given.")
-    to: str = Field("", description=f"{FORMATS}; now where it is not given.")
+    from_: str = Field("", alias="from", description=f"{FORMATS}. Defaults to 7 days before `to`.")
+    to: str = Field("", description=f"{FORMATS}. Defaults to now.")
 
 
 class EpisodeItem(Schema):
-    """One alert as it would have been."""
+    """An alert that the rule would have fired."""
 
     broker_id: int
     vhost: str | None
     name: str
     began_at: Moment
     fired_at: Moment
-    ended_at: Moment | None = Field(description="Null: it still fired at the end.")
+    ended_at: Moment | None = Field(description="Null if the alert was still firing at the end of the range.")
     peak: Number | Literal["never"] | None
 
 
@@ -161,7 +165,7 @@ class Backtest(Schema):
     """When a rule would have fired."""
 
     total: int
-    items: list[EpisodeItem] = Field(description="The first 1,000.")
+    items: list[EpisodeItem] = Field(description="The first 1,000 alerts.")
 
 
 def rule_item(rule: Rule) -> dict[str, Any]:

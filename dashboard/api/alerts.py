@@ -35,7 +35,7 @@ router = Router(tags=["alerts"])
 
 @router.get("/alerts", response=Page[AlertItem], summary="List alerts")
 def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, Any]:
-    """The alerts on what you see, newest first. An alert that ended before it fired is listed with the ended ones."""
+    """List the alerts that you can see, newest first. An alert that resolved before firing is listed as `ended`."""
     refuse_unknown(request, AlertsQuery)
     chosen = {"severity": query.severity, "broker_id": query.broker_id, "rule_id": query.rule_id}
     filters = {name: value for name, value in chosen.items() if value is not None}
@@ -50,23 +50,23 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
 
 @router.get("/alerts/{id:alert_id}", response=AlertItem, summary="Get an alert")
 def get_alert(request: HttpRequest, alert_id: int) -> AlertItem:
-    """One alert, also after its end."""
+    """Return an open or resolved alert."""
     refuse_unknown(request)
     return _item(_alert_or_404(request, alert_id))
 
 
 @router.post("/alerts/{id:alert_id}/acknowledge", response=AlertItem, summary="Acknowledge an alert")
 def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement) -> AlertItem:
-    """Say that you look after it: nobody is told of it again. Takes an operator of its vhost or broker."""
+    """Acknowledge an alert to stop repeat notifications. Requires the operator role on its vhost or broker."""
     refuse_unknown(request)
     if not acting.acknowledge(actor(request), [_alert_or_404(request, alert_id)], body.comment):
-        raise ProblemError(409, "This alert is over.")
+        raise ProblemError(409, "This alert is already resolved.")
     return _item(_alert_or_404(request, alert_id))
 
 
 @router.get("/alerts/silences", response=Page[SilenceItem], summary="List silences")
 def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
-    """The silences that are on or still to come, the first to end first."""
+    """List active and scheduled silences, sorted by end time."""
     refuse_unknown(request, PageQuery)
     person = rights(request)
     silences = [
@@ -80,9 +80,9 @@ def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
 
 @router.post("/alerts/silences", response={201: SilenceItem}, summary="Silence alerts")
 def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) -> Status[SilenceItem]:
-    """Tell nobody of some alerts for a time. What still fires at the end is told then.
+    """Suppress notifications for matching alerts. Alerts that are still firing notify when the silence ends.
 
-    Takes an operator of the vhost, of the broker, or of all brokers.
+    Requires the operator role on the vhost, the broker or all brokers.
     """
     refuse_unknown(request)
     document = acting.SilenceDocument(
@@ -108,7 +108,7 @@ def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
     refuse_unknown(request)
     silence = Silence.objects.filter(pk=silence_id, ends_ms__gt=now_ms()).first()
     if silence is None or not sees_silence(rights(request), silence):
-        raise Http404("There is no such silence, or none that you may see.")
+        raise Http404("Silence not found, or you don't have access to it.")
     acting.end_silence(actor(request), silence)
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -122,5 +122,5 @@ def _item(alert: Alert) -> AlertItem:
 def _alert_or_404(request: HttpRequest, alert_id: int) -> Alert:
     alert = Alert.objects.select_related("rule", "broker").filter(pk=alert_id).first()
     if alert is None or not sees(rights(request), alert):
-        raise Http404("There is no such alert, or none that you may see.")
+        raise Http404("Alert not found, or you don't have access to it.")
     return alert

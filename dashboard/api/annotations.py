@@ -26,46 +26,46 @@ Kind = Literal["deploy", "incident", "note"]
 
 
 class Note(Schema):
-    """A note in time. Without `end` it is about a moment."""
+    """An annotation. Without `end`, it marks a point in time."""
 
     id: int
     kind: str = Field(json_schema_extra={"enum": list(Annotation.Kind.values)})
     text: str
     at: Moment
     end: Moment | None
-    broker_id: int | None = Field(description="Null: on all brokers.")
-    vhost: str | None = Field(description="Null: on the whole broker.")
-    who: str = Field(description="Who wrote it.")
+    broker_id: int | None = Field(description="Null for all brokers.")
+    vhost: str | None = Field(description="Null for the whole broker.")
+    who: str = Field(description="The author.")
 
 
 class NewNote(StrictSchema):
-    """A note to write."""
+    """An annotation to create."""
 
     text: Text = Field(max_length=4 * LONGEST, description=f"One line, at most {LONGEST} characters.")
     kind: Kind = "note"
-    at: str = Field("", max_length=40, description=f"{FORMATS}; now where it is not given.")
-    end: str | None = Field(None, max_length=40, description=f"{FORMATS}, where it is about a span of time.")
-    broker_id: SentId | None = Field(None, description="Null: on all brokers.")
-    vhost: Text | None = Field(None, max_length=255, description="Null: on the whole broker.")
+    at: str = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
+    end: str | None = Field(None, max_length=40, description=f"{FORMATS}. Set it to annotate a time range.")
+    broker_id: SentId | None = Field(None, description="Null for all brokers.")
+    vhost: Text | None = Field(None, max_length=255, description="Null for the whole broker.")
 
 
 class NotesQuery(PageQuery):
-    """Which notes."""
+    """Filters for annotations."""
 
-    from_: str = Field("", alias="from", description=f"Only what ended no earlier. {FORMATS}.")
-    to: str = Field("", description=f"Only what began no later. {FORMATS}.")
+    from_: str = Field("", alias="from", description=f"Only annotations that end at or after this time. {FORMATS}.")
+    to: str = Field("", description=f"Only annotations that start at or before this time. {FORMATS}.")
     kind: Kind | None = None
-    broker_id: Id | None = Field(None, description="Those of one broker, and of all brokers.")
+    broker_id: Id | None = Field(None, description="Only annotations for this broker or for all brokers.")
 
 
-@router.get("/annotations", response=Page[Note], summary="List notes")
+@router.get("/annotations", response=Page[Note], summary="List annotations")
 def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str, Any]:
-    """The notes that you may see, newest first: those on all brokers, on brokers and on vhosts that you see."""
+    """List global annotations and annotations for the brokers and vhosts that you can see, newest first."""
     refuse_unknown(request, NotesQuery)
     matching = Annotation.objects.all()
     start_ms, end_ms = moments.of_field("from", query.from_), moments.of_field("to", query.to)
     if start_ms is not None and end_ms is not None and start_ms > end_ms:
-        raise ProblemError(422, errors={"from": "The span is empty: `from` must not lie after `to`."})
+        raise ProblemError(422, errors={"from": "`from` must not be later than `to`."})
     if start_ms is not None:
         matching = matching.filter(Q(at_ms__gte=start_ms) | Q(end_ms__gte=start_ms))
     if end_ms is not None:
@@ -80,11 +80,11 @@ def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str
     return paged(request, query, [_note(notes[pk]) for pk in page_ids if pk in notes], len(ids))
 
 
-@router.post("/annotations", response={201: Note}, summary="Write a note")
+@router.post("/annotations", response={201: Note}, summary="Add an annotation")
 def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) -> Status[Note]:
-    """Write a note on all brokers, on one broker or on one vhost of it. Takes an operator of that scope.
+    """Add an annotation for all brokers, one broker or one vhost. Requires the operator role in that scope.
 
-    Everybody who sees the broker (or the vhost) sees it, and reads its text.
+    Everyone who can see the broker or vhost can read the annotation.
     """
     refuse_unknown(request)
     now_ms = leases.now_ms()
@@ -105,16 +105,16 @@ def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) 
     return Status(HTTPStatus.CREATED, _note(note))
 
 
-@router.get("/annotations/{id:annotation_id}", response=Note, summary="Get a note")
+@router.get("/annotations/{id:annotation_id}", response=Note, summary="Get an annotation")
 def get_annotation(request: HttpRequest, annotation_id: int) -> Note:
-    """One note."""
+    """Return an annotation."""
     refuse_unknown(request)
     return _note(note_or_404(rights(request), annotation_id))
 
 
-@router.delete("/annotations/{id:annotation_id}", response={204: None}, summary="Remove a note")
+@router.delete("/annotations/{id:annotation_id}", response={204: None}, summary="Delete an annotation")
 def remove_annotation(request: HttpRequest, annotation_id: int) -> Status[None]:
-    """Remove a note. Takes an operator of its scope."""
+    """Delete an annotation. Requires the operator role in its scope."""
     refuse_unknown(request)
     acting.remove(actor(request), note_or_404(rights(request), annotation_id))
     return Status(HTTPStatus.NO_CONTENT, None)

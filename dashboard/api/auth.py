@@ -24,8 +24,10 @@ class Person:
     openapi_security_schema = {  # ninja reads it from the class
         "type": "http",
         "scheme": "bearer",
-        "description": "An API token: `wrn_…`. A signed-in browser's session serves as well; what changes something "
-        "then needs the CSRF token in the header X-CSRFToken.",
+        "description": (
+            "An API token: `wrn_…`. A browser session also works, but changes then require the CSRF token in the "
+            "X-CSRFToken header."
+        ),
     }
 
     def __call__(self, request: HttpRequest) -> User | None:
@@ -41,11 +43,9 @@ class Person:
         if not isinstance(person, User) or not person.is_authenticated:
             return None
         if person.must_change_password:
-            raise ProblemError(403, "Your password is a temporary one: sign in and choose another first.")
+            raise ProblemError(403, "Your password is temporary. Sign in and change it first.")
         if request.method not in _SAFE and check_csrf(request) is not None:
-            raise ProblemError(
-                403, "A browser's session may change something only with its CSRF token in the header X-CSRFToken."
-            )
+            raise ProblemError(403, "Changes from a browser session require the CSRF token in the X-CSRFToken header.")
         return person
 
 
@@ -62,8 +62,8 @@ def actor(request: HttpRequest) -> Actor:
 def _of_token(header: str) -> User:
     scheme, _, text = header.strip().partition(" ")
     if scheme.lower() != "bearer":
-        raise ProblemError(401, "Warren takes bearer tokens: `Authorization: Bearer wrn_…`.")
+        raise ProblemError(401, "Use a bearer token: `Authorization: Bearer wrn_…`.")
     user = tokens.user_of(text.strip())
     if user is None:
-        raise ProblemError(401, "This token is not known: it is wrong, revoked or expired, or its person deactivated.")
+        raise ProblemError(401, "This token is invalid, revoked or expired, or its user was deactivated.")
     return user

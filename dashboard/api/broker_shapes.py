@@ -35,7 +35,7 @@ S = TypeVar("S", bound=Schema)
 _HINTS = get_type_hints(BrokerInput, include_extras=True)
 # What JSON has for the types of settings.
 _JSON: dict[object, object] = {str: Text, tuple[str, ...]: list[Text]}
-_LIMITED = "This belongs to the broker as a whole; you see some of its vhosts."
+_LIMITED = "This is a broker-wide value, and your access is limited to some vhosts."
 
 
 def takes_settings(*needed: str) -> Callable[[type[S]], type[S]]:
@@ -81,12 +81,14 @@ _RELEASED_STEP_NAMES = {"Management user": "Acting user", "Features": "Acting ri
 
 
 class Collecting(Schema):
-    """How collecting from a broker stands."""
+    """The broker's polling status."""
 
     condition: Condition
-    since: Moment | None = Field(description="Since when it is not live; null while it is, or was never asked.")
-    reason: str = Field(description="Why it is not well, empty where it is.")
-    remedy: str = Field(description="What to do about it.")
+    since: Moment | None = Field(
+        description="When the broker stopped being live. Null if it is live or has never been polled."
+    )
+    reason: str = Field(description="Why polling is unhealthy. Empty if polling is healthy.")
+    remedy: str = Field(description="The suggested fix.")
 
 
 class BrokerItem(Schema):
@@ -95,16 +97,18 @@ class BrokerItem(Schema):
     id: int
     name: str
     state: Collecting
-    whole: bool = Field(description="You see all of the broker; otherwise figures are sums over the vhosts you see.")
-    version: str = Field(description="RabbitMQ's version, empty where it is not known yet.")
-    polled_at: Moment | None = Field(description="The moment of the figures.")
-    cadence_s: float = Field(description="Seconds between two polls now, stretched where the broker is slow.")
+    whole: bool = Field(
+        description="True if you can see the whole broker. Otherwise, metrics are sums over your vhosts."
+    )
+    version: str = Field(description="The RabbitMQ version. Empty if not known yet.")
+    polled_at: Moment | None = Field(description="When the metrics were collected.")
+    cadence_s: float = Field(description="The current poll interval in seconds. It increases when the broker is slow.")
     figures: Figures
     unknown: Unknown
 
 
 class Node(Schema):
-    """A node of the cluster. Sizes in bytes, `uptime` in seconds, alarms and `running` are 0 or 1."""
+    """A cluster node. Sizes are in bytes and `uptime` is in seconds. Alarms and `running` are 0 or 1."""
 
     name: str
     version: str
@@ -115,35 +119,35 @@ class Node(Schema):
 
 
 class Vhost(Schema):
-    """A vhost; rates a second."""
+    """A vhost. Rates are per second."""
 
     name: str
-    readable: bool | None = Field(description="Whether Warren's user may look into it; null is unknown.")
+    readable: bool | None = Field(description="Whether the monitoring user can read the vhost. Null if unknown.")
     figures: Figures
     unknown: Unknown
 
 
 @shows_settings
 class Settings(Schema):
-    """How Warren reaches a broker. Of secrets it says only whether there is one."""
+    """A broker's connection settings. Secrets are only reported as set or not set."""
 
     paused: bool
     created_at: Moment
-    problem: str = Field(description="Why the stored secrets can't be opened; empty where they can.")
+    problem: str = Field(description="Why the stored secrets can't be decrypted. Empty if there is no problem.")
 
 
 class BrokerFull(BrokerItem):
     """A broker with its nodes, vhosts and settings."""
 
     erlang_version: str
-    nodes: list[Node] = Field(description="Empty for a person who does not see the whole broker.")
+    nodes: list[Node] = Field(description="Empty unless you can see the whole broker.")
     vhosts: list[Vhost]
-    settings: Settings | None = Field(description="Null for a person who does not administer the broker.")
+    settings: Settings | None = Field(description="Null unless you are an administrator of the broker.")
 
 
 @takes_settings()
 class BrokerChange(StrictSchema):
-    """What is to change of a broker's settings; what is not sent stays."""
+    """The broker settings to update. Omitted fields keep their values."""
 
 
 @takes_settings("name", "management_url")
@@ -166,7 +170,7 @@ class Step(Schema):
     verdict: str = Field(description="ok, warning, critical or idle (not tried).")
     sentence: str
     remedy: str
-    commands: list[str] = Field(description="For a shell on a node of the broker, to put it right.")
+    commands: list[str] = Field(description="Commands that fix the problem. Run them on a broker node.")
 
 
 class Tested(Schema):

@@ -31,9 +31,9 @@ router = Router(tags=["brokers"])
 
 @router.get("/brokers", response=Page[BrokerItem], summary="List brokers")
 def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
-    """The brokers that you may see, by name, with their state and figures.
+    """List the brokers that you can see by name, with their state and metrics.
 
-    A person limited to vhosts gets sums over those vhosts where others get the broker's totals (`whole` is false).
+    Users who are limited to vhosts get sums over those vhosts instead of broker totals (`whole` is false).
     """
     refuse_unknown(request, PageQuery)
     brokers = facts_of(rights(request), leases.now_ms())
@@ -42,9 +42,9 @@ def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
 
 @router.post("/brokers", response={201: BrokerFull}, summary="Add a broker")
 def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) -> Status[BrokerFull]:
-    """Add a broker; polling it begins within a second. Takes an administrator of all brokers.
+    """Add a broker. Polling starts within a second. Requires the administrator role on all brokers.
 
-    Secrets (`password`, `token`, `client_key_pem`) are encrypted and never come back.
+    Secrets (`password`, `token`, `client_key_pem`) are encrypted and never returned.
     """
     refuse_unknown(request)
     require(rights(request), Role.ADMINISTRATOR)
@@ -60,17 +60,18 @@ def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) ->
 
 @router.get("/brokers/{id:broker_id}", response=BrokerFull, summary="Get a broker")
 def get_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
-    """One broker with its nodes, its vhosts and, for its administrators, its settings (without secrets)."""
+    """Return a broker with its nodes and vhosts. Administrators also get its settings, without secrets."""
     refuse_unknown(request)
     return _full(request, broker_or_404(rights(request), broker_id))
 
 
 @router.patch("/brokers/{id:broker_id}", response=BrokerFull, summary="Edit a broker")
 def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> BrokerFull:
-    """Change what is sent and leave the rest. Takes an administrator of the broker, for a new address of all brokers.
+    """Update the fields that you send. Requires the administrator role on the broker.
 
-    A stored secret is never sent anywhere new: whoever changes the address, adds a Prometheus address on another host
-    or turns off the check of certificates has to send the secret along.
+    Changing a URL requires the administrator role on all brokers. Warren never sends a stored secret to a new
+    destination: send the secret again if you change the URL, add a Prometheus URL on another host or disable
+    certificate verification.
     """
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
@@ -80,7 +81,7 @@ def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> Bro
     except IntegrityError as error:
         raise _name_taken(entered.broker.name) from error
     except Broker.DoesNotExist as error:
-        raise ProblemError(404, "The broker was removed meanwhile.") from error
+        raise ProblemError(404, "The broker has been removed.") from error
     return _full(request, broker)
 
 
@@ -92,10 +93,10 @@ class RemovalQuery(Confirmable):
 
 @router.delete("/brokers/{id:broker_id}", response={204: None, 200: Previewed}, summary="Remove a broker")
 def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuery]) -> Status[None] | Status[Previewed]:
-    """Remove a broker with its history, its credentials and the grants on it; on the broker itself nothing changes.
+    """Remove a broker from Warren with its history, credentials and grants. RabbitMQ itself is not changed.
 
-    Takes an administrator of all brokers, and the broker's name as `name`, so that no wrong number removes one.
-    Its archived messages are deleted too. If it has any, the response is 409 unless `expected_messages` or
+    Requires the administrator role on all brokers. Send the broker's name as `name`, which guards against a wrong ID.
+    Archived messages are deleted too: if the broker has any, the response is 409 unless `expected_messages` or
     `confirmation` covers them.
     """
     refuse_unknown(request, RemovalQuery)
@@ -105,7 +106,11 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
     if query.dry_run:
         return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.of(user, acting.preview_removal(user, broker))))
     if query.name.strip() != broker.name.strip():
-        sentence = "This is not its name." if query.name else f"Send the broker's name: ?name={broker.name}"
+        sentence = (
+            "The name does not match the broker's name."
+            if query.name
+            else f"Send the broker's name: ?name={broker.name}"
+        )
         raise ProblemError(422, f"{sentence} Nothing was removed.", {"name": sentence})
     try:
         acting.remove(user, broker, query.consent(required=True))
@@ -120,7 +125,7 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
 
 @router.post("/brokers/{id:broker_id}/pause", response=BrokerFull, summary="Pause polling")
 def pause_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
-    """Ask nothing of the broker until it is resumed. Takes an administrator of the broker."""
+    """Stop polling the broker until you resume it. Requires the administrator role on the broker."""
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     acting.pause(actor(request), broker)
@@ -129,7 +134,7 @@ def pause_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
 
 @router.post("/brokers/{id:broker_id}/resume", response=BrokerFull, summary="Resume polling")
 def resume_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
-    """Poll a paused broker again. Takes an administrator of the broker."""
+    """Resume polling a paused broker. Requires the administrator role on the broker."""
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
     acting.resume(actor(request), broker)
@@ -138,10 +143,10 @@ def resume_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
 
 @router.post("/brokers/{id:broker_id}/test", response=Tested, operation_id="test_broker", summary="Test the connection")
 def check_broker(request: HttpRequest, broker_id: int, body: BrokerChange | None = None) -> Tested:
-    """Test the connection step by step, as stored or with what is sent instead, and change nothing.
+    """Test the connection with the stored settings, or with the settings that you send. Nothing is saved.
 
-    Takes an administrator of the broker, for a new address of all brokers. The answer is 200 also where a step fails:
-    `ok` tells.
+    Requires the administrator role on the broker. Testing a new URL requires that role on all brokers. The response is
+    200 even if a step fails, so check `ok`.
     """
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.ADMINISTRATOR)
@@ -153,7 +158,7 @@ def _full(request: HttpRequest, broker: Broker) -> BrokerFull:
     person = rights(request)
     facts = facts_of(person, leases.now_ms(), [broker.pk])
     if not facts:
-        raise ProblemError(404, "The broker was removed meanwhile.")
+        raise ProblemError(404, "The broker has been removed.")
     settings = Broker.objects.filter(pk=broker.pk).first() if person.may(Role.ADMINISTRATOR, broker.pk) else None
     return full(facts[0], settings)
 
@@ -175,5 +180,5 @@ def _check(errors: dict[str, str], entered: form.EnteredBroker) -> None:
 
 
 def _name_taken(name: str) -> ProblemError:
-    sentence = f"There is a broker named {name} already."
+    sentence = f"A broker named {name} already exists."
     return ProblemError(409, sentence, {"name": sentence})

@@ -20,8 +20,10 @@ class Confirmable(StrictSchema):
     expected_messages: int | None = Field(
         default=None,
         ge=0,
-        description="The most messages that this call may delete. If it would delete more, or an unknown number, "
-        "it changes nothing and returns 409.",
+        description=(
+            "The maximum number of messages to delete. If the call would delete more, or an unknown number, it "
+            "changes nothing and returns 409."
+        ),
     )
     confirmation: str = Field(
         default_factory=str,
@@ -44,9 +46,9 @@ class LossOut(Schema):
 
     vhost: str = Field(description="The vhost.")
     kind: str = Field(description="What holds the messages, such as `queue`.")
-    name: str = Field(description="Its name.")
-    messages: int | None = Field(description="The most messages that would be deleted. Null: unknown.")
-    consumers: int | None = Field(description="The consumers that would be canceled. Null: unknown.")
+    name: str = Field(description="The object's name.")
+    messages: int | None = Field(description="The maximum number of messages that would be deleted. Null if unknown.")
+    consumers: int | None = Field(description="The number of consumers that would be canceled. Null if unknown.")
     detail: str = Field(description="An explanation of the numbers.")
 
 
@@ -54,9 +56,9 @@ class PreviewOut(Schema):
     """What a call would delete, counted live."""
 
     broker: str = Field(description="The broker's name.")
-    summary: str = Field(description="The total as a sentence.")
-    messages: int | None = Field(description="The most messages that would be deleted. Null: unknown.")
-    losses: list[LossOut] = Field(description="The same for each queue.")
+    summary: str = Field(description="A summary of the total.")
+    messages: int | None = Field(description="The maximum number of messages that would be deleted. Null if unknown.")
+    losses: list[LossOut] = Field(description="The counts for each queue.")
     notes: list[str] = Field(description="Other effects.")
     undo: str = Field(description="What can be undone afterward.")
     confirmation: str = Field(description="Send this token as `confirmation` to delete no more than is listed here.")

@@ -49,7 +49,7 @@ _FILE_BODY: Final = {
     openapi_extra=MAY_FAIL,
 )
 def export_definitions(request: HttpRequest, broker_id: int, query: Query[DefinitionsScope]) -> HttpResponse:
-    """A definitions file that RabbitMQ can import. Requires the administrator role."""
+    """Return a definitions file that RabbitMQ can import. Requires the administrator role."""
     refuse_unknown(request, DefinitionsScope)
     try:
         return plain(acting.export(actor(request), broker_or_404(rights(request), broker_id), query.vhost))
@@ -64,7 +64,7 @@ def export_definitions(request: HttpRequest, broker_id: int, query: Query[Defini
     openapi_extra=_FILE_BODY,
 )
 def diff_definitions(request: HttpRequest, broker_id: int, query: Query[DefinitionsDiffQuery]) -> DefinitionsDiff:
-    """Changes nothing. Requires the administrator role."""
+    """List the differences without changing anything. Requires the administrator role."""
     refuse_unknown(request, DefinitionsDiffQuery)
     return DefinitionsDiff.of(_compare(request, broker_or_404(rights(request), broker_id), query))
 
@@ -78,10 +78,10 @@ def diff_definitions(request: HttpRequest, broker_id: int, query: Query[Definiti
 def import_definitions(
     request: HttpRequest, broker_id: int, query: Query[DefinitionsImportQuery]
 ) -> Status[DefinitionsImport]:
-    """Create and change what differs. Requires the administrator role.
+    """Create missing objects and update changed ones. Requires the administrator role.
 
-    An import that can delete messages requires `expected_messages` or `confirmation`. A large import returns 202 with
-    a job.
+    An import that can delete messages requires `expected_messages` or `confirmation`. A large import returns 202 with a
+    job.
     """
     refuse_unknown(request, DefinitionsImportQuery)
     broker, caller = broker_or_404(rights(request), broker_id), actor(request)
@@ -102,7 +102,7 @@ def import_definitions(
     summary="Get the progress of an import",
 )
 def get_definitions_import(request: HttpRequest, broker_id: int, job_id: int) -> ImportStatus:
-    """The job of a large import. Requires the administrator role."""
+    """Return the status of a large import's job. Requires the administrator role."""
     refuse_unknown(request)
     return ImportStatus.of(importing.job_or_404(actor(request), broker_or_404(rights(request), broker_id), job_id))
 

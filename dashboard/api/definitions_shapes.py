@@ -18,21 +18,21 @@ from dashboard.queries.definitions.report import has_drift, summarize
 class DefinitionsScope(Schema):
     """A vhost or the whole broker."""
 
-    vhost: Text = Field("", description="The vhost. Empty: the whole broker with its users.")
+    vhost: Text = Field("", description="The vhost. Empty for the whole broker, including its users.")
 
 
 class DefinitionsDiffQuery(DefinitionsScope):
-    """What a file is compared with."""
+    """The scope of a comparison."""
 
-    from_vhost: Text = Field("", description="The vhost in the file whose objects go into `vhost`, if it differs.")
+    from_vhost: Text = Field("", description="The source vhost in the file, if it differs from `vhost`.")
 
 
 class DefinitionsImportQuery(DefinitionsDiffQuery, Confirmable):
-    """How a file is imported."""
+    """Import options."""
 
     delete_extra: bool = Field(
         default=False,
-        description="Also delete what only the broker has. Requires `expected_messages` or `confirmation`.",
+        description="Also delete objects that are not in the file. Requires `expected_messages` or `confirmation`.",
     )
 
 
@@ -48,7 +48,7 @@ class DefinitionDifference(Schema):
     """One object that differs."""
 
     status: Status = Field(description="`extra`: only on the broker. `conflict`: RabbitMQ can't change the object.")
-    section: str = Field(description="Its section in a definitions file, such as `queues`.")
+    section: str = Field(description="The object's section in a definitions file, such as `queues`.")
     vhost: str | None
     name: str
     changes: list[SettingChange]
@@ -59,15 +59,15 @@ class LeftOutPart(Schema):
 
     what: str
     reason: str
-    problem: bool = Field(description="The broker can't get what the file asks for. This counts as drift.")
+    problem: bool = Field(description="The broker can't be made to match this part of the file. This counts as drift.")
 
 
 class DefinitionsDiff(Schema):
     """How a file differs from the broker."""
 
-    drift: bool = Field(description="There is a difference, or a part of the file that can't be imported.")
+    drift: bool = Field(description="True if there is a difference, or if part of the file can't be imported.")
     summary: str
-    identical: int = Field(description="The number of objects that are equal.")
+    identical: int = Field(description="The number of identical objects.")
     differences: list[DefinitionDifference]
     left_out: list[LeftOutPart]
 
@@ -98,10 +98,12 @@ class ImportStatus(Schema):
 
     state: Literal["running", "done", "incomplete"] = Field(description="`incomplete`: not every change was applied.")
     job: int | None = Field(description="The job of a large import. Poll `…/definitions/imports/{job}`.")
-    entry: int | None = Field(description="The audit log entry, for `…/operations/undo`. Null: nothing to change.")
+    entry: int | None = Field(
+        description="The audit log entry, for `…/operations/undo`. Null if there was nothing to change."
+    )
     total: int = Field(description="The number of objects to create, change or delete.")
-    sent: int | None = Field(description="How many of them a job has sent so far.")
-    applied: int | None = Field(description="How many of them the broker has afterward. Null: not checked.")
+    sent: int | None = Field(description="The number of changes that the job has sent so far.")
+    applied: int | None = Field(description="The number of changes verified on the broker. Null if not checked.")
     failures: list[str]
     message: str
 

@@ -38,11 +38,11 @@ AnyListing = Listing[Any, Any, Any]
 router = Router()
 
 
-_AT = "The moment of the figures, the last there were where the broker is silent."
+_AT = "When the metrics were collected. If the broker is unreachable, they are the last known values."
 
 
 class Order(StrEnum):
-    """Which way a list is ordered; what is unknown stands last both ways."""
+    """The sort order. Unknown values always come last."""
 
     ASCENDING = "asc"
     DESCENDING = "desc"
@@ -136,7 +136,7 @@ def _query_schema(listing: AnyListing, sorts: Mapping[str, str]) -> type[PageQue
     usual_sort = listing.api_sort.removeprefix("-")
     order = Order.DESCENDING if listing.api_sort.startswith("-") else Order.ASCENDING
     sort = StrEnum(listing.api_names[1], {name.upper(): name for name in sorts})  # type: ignore[misc]
-    sort.__doc__ = "What the list is ordered by; equal ones follow by name."
+    sort.__doc__ = "The sort field. Ties are sorted by name."
     return create_model(
         listing.query.__name__,
         __base__=PageQuery,

@@ -30,7 +30,7 @@ def _number(name: str) -> Any:
 
 
 class LoadSettings(Schema):
-    """What a load test does."""
+    """Load test settings."""
 
     vhost: Text = Field("/", min_length=1, max_length=255)
     queue_type: Literal["classic", "quorum"] = "classic"
@@ -55,7 +55,7 @@ class NewLoadTest(LoadSettings):
 
 
 class LoadTest(Schema):
-    """A load test. `total` covers `elapsed_s` seconds; it is null before the first."""
+    """A load test. `total` covers `elapsed_s` seconds, and is null during the first second."""
 
     id: int
     created_at: Moment
@@ -69,7 +69,7 @@ class LoadTest(Schema):
 
 
 class LoadTestFull(LoadTest):
-    """A load test with each second, and the broker's own figures of that time."""
+    """A load test with per-second results and the broker's metrics for the same period."""
 
     seconds: list[LoadFigures]
     broker_samples: list[BrokerSample]
@@ -77,7 +77,10 @@ class LoadTestFull(LoadTest):
 
 @router.post(_PATH, response={201: LoadTest}, summary="Start a load test")
 def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> Status[dict[str, Any]]:
-    """Send messages through a temporary queue. Other clients may slow down. Takes an administrator of the broker."""
+    """Send messages through a temporary queue. This can slow down other clients.
+
+    Requires the administrator role on the broker.
+    """
     refuse_unknown(request)
     broker = broker_or_404(rights(request), broker_id)
     job = acting.start(actor(request), broker, Load(**body.model_dump(exclude={"confirm"})), body.confirm)
@@ -86,7 +89,7 @@ def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> S
 
 @router.get(_PATH, response=Page[LoadTest], summary="List load tests")
 def list_load_tests(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
-    """The runs of a broker, newest first. Takes a viewer of the whole broker."""
+    """List a broker's load tests, newest first. Requires the viewer role on the whole broker."""
     refuse_unknown(request, PageQuery)
     jobs = list(jobs_of(broker_for(rights(request), broker_id, Role.VIEWER)).defer("progress"))
     return paged(request, query, [_summary(LoadRun(job)) for job in jobs[query.span]], len(jobs))
@@ -94,7 +97,7 @@ def list_load_tests(request: HttpRequest, broker_id: Id, query: Query[PageQuery]
 
 @router.get(_PATH + "/{run_id}", response=LoadTestFull, summary="Get a load test")
 def get_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, Any]:
-    """A run with each of its seconds so far. Takes a viewer of the whole broker."""
+    """Return a load test with its per-second results so far. Requires the viewer role on the whole broker."""
     refuse_unknown(request)
     run = run_or_404(broker_for(rights(request), broker_id, Role.VIEWER), run_id)
     return {**_summary(run), "seconds": run.seconds, "broker_samples": run.broker_samples}
@@ -102,7 +105,7 @@ def get_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, 
 
 @router.post(_PATH + "/{run_id}/stop", response=LoadTest, summary="Stop a load test")
 def stop_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, Any]:
-    """End a run after its present second. Its figures stay. Takes an administrator of the broker."""
+    """Stop a load test after the current second and keep its results. Requires the administrator role on the broker."""
     refuse_unknown(request)
     broker = broker_for(rights(request), broker_id, Role.VIEWER)
     acting.stop(actor(request), run_or_404(broker, run_id).job)

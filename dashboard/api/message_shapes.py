@@ -23,7 +23,7 @@ MOST_PUBLISHED = 1000
 # Longer bodies are not in lists of the inbox; bytes.
 MOST_IN_A_LIST = 256 << 10
 TextOrBytes = str | dict[str, str]
-_TEXT = 'Text that is not UTF-8 is `{"base64": "…"}`.'
+_TEXT = 'Text that is not valid UTF-8 is returned as `{"base64": "…"}`.'
 
 
 class Envelope(Schema):
@@ -31,15 +31,20 @@ class Envelope(Schema):
 
     exchange: TextOrBytes = Field(description=_TEXT)
     routing_key: TextOrBytes
-    properties: dict[str, Any] = Field(description="AMQP's properties that are set: content_type, delivery_mode, …")
+    properties: dict[str, Any] = Field(
+        description="The AMQP properties that are set, such as content_type and delivery_mode."
+    )
     headers: dict[str, Any] | list[dict[str, Any]] = Field(
-        description="By name, each with `type` and `value`; a list with `name` where a name is there twice or no UTF-8."
+        description=(
+            "Headers by name, each with `type` and `value`. If a name is repeated or is not valid UTF-8, this "
+            "is a list whose items also have `name`."
+        )
     )
     body_encoding: Literal["utf-8", "base64"]
 
 
 class Message(Envelope):
-    """A message, as `manage.py messages` writes it and `publish` takes it."""
+    """A message, in the format that `warren messages` writes and `publish` accepts."""
 
     body: str
 
@@ -47,58 +52,62 @@ class Message(Envelope):
 class SeenMessage(Message):
     """A message in its queue."""
 
-    position: int = Field(description="Counts from 1 at the head of the queue.")
-    offset: int | None = Field(description="In a stream.")
-    digest: str = Field(description="Names this message in a replay's filters.")
+    position: int = Field(description="The position in the queue, starting at 1.")
+    offset: int | None = Field(description="The offset, for streams.")
+    digest: str = Field(description="Identifies the message in replay filters.")
     redelivered: bool
-    delivery_count: int | None = Field(description="How often it was returned, as a quorum queue counts it.")
-    inbox_id: int | None = Field(description="It could not go back, and is in the inbox under this number.")
+    delivery_count: int | None = Field(description="The delivery count, for quorum queues.")
+    inbox_id: int | None = Field(
+        description="The message's archive ID, if it was archived because it could not be requeued."
+    )
 
 
 class LookPlan(Schema):
-    """How the queue can be read, and what that changes."""
+    """How a peek would read the queue, and its side effects."""
 
     method: Literal["return", "offset", "take", "refuse"] = Field(
-        description="`take`: letters can only be taken into the inbox, since returning them could destroy them."
+        description="`take`: the messages can only be archived, because requeuing could destroy them."
     )
-    title: str = Field(description="What will happen, in one sentence.")
+    title: str = Field(description="A one-sentence summary.")
     detail: str
-    letters: int = Field(description="How many would be read.")
-    redelivered: bool = Field(description="The letters are marked as redelivered.")
-    delivery_count: int = Field(description="By how much their delivery count rises.")
-    returns_left: int | None = Field(description="How often they can still go back; null: any number of times.")
+    letters: int = Field(description="The number of messages that would be read.")
+    redelivered: bool = Field(description="Whether the messages are marked as redelivered.")
+    delivery_count: int = Field(description="How much each message's delivery count increases.")
+    returns_left: int | None = Field(description="How many more times the messages can be requeued. Null if unlimited.")
     left_on_broker: str = Field(
-        description="A policy or queue of Warren's own that could not be removed yet, in a sentence; empty: none."
+        description=("Describes a temporary policy or queue that Warren could not remove yet. Empty if there is none.")
     )
 
 
 class Looked(Schema):
-    """The first messages of a queue, which are in it as before unless `inbox_id` says otherwise."""
+    """The first messages in a queue. They stay in the queue unless `inbox_id` is set."""
 
     messages: list[SeenMessage]
     plan: LookPlan
-    fewer: str = Field(description="Why there are fewer than were asked for; empty where there are not.")
+    fewer: str = Field(description="Why fewer messages were returned than requested. Empty if all were returned.")
 
 
 class LookQuery(Schema):
-    """How many messages, and where to begin."""
+    """Peek parameters."""
 
     count: int = Field(10, ge=1, le=MOST_LOOKED_AT, description=f"At most {MOST_LOOKED_AT:,}.")
-    offset: Text = Field("", max_length=40, description="Of a stream: first, last, a number, or a time (RFC 3339).")
+    offset: Text = Field("", max_length=40, description="For streams: first, last, an offset or a time (RFC 3339).")
 
 
 class Take(StrictSchema):
-    """How many letters to take."""
+    """The number of messages to archive."""
 
     count: int = Field(strict=True, ge=1, le=MOST_TAKEN)
 
 
 class Taken(Schema):
-    """What went into the inbox."""
+    """The archived messages."""
 
-    ids: list[int] = Field(description="The letters' numbers there, in the order of the queue.")
-    again: int = Field(description="Letters that had been stored before a crash and are now gone from the queue too.")
-    doubtful: int = Field(description="Those of `ids` that may be doubles, after a crash.")
+    ids: list[int] = Field(description="The archive IDs, in queue order.")
+    again: int = Field(
+        description="Messages that were archived before a crash and have now been removed from the queue."
+    )
+    doubtful: int = Field(description="The `ids` that may be duplicates because of a crash.")
     fewer: str
 
 
@@ -108,61 +117,69 @@ class Publish(StrictSchema):
     messages: list[dict[str, Any]] = Field(
         min_length=1,
         max_length=MOST_PUBLISHED,
-        description="Each as looks show them. Whatever is missing is empty, and a header can be a plain JSON value.",
+        description=(
+            "Messages in the format that a peek returns. Omitted fields are empty. A header can be a plain JSON value."
+        ),
     )
-    key: Text | None = Field(None, max_length=255, description="The routing key of all; null: each message's own.")
+    key: Text | None = Field(
+        None, max_length=255, description="The routing key for all messages. Null uses each message's own key."
+    )
 
 
 class MessageFate(Schema):
-    """What became of a message."""
+    """The outcome of publishing a message."""
 
     fate: Literal["routed", "unroutable", "refused", "unconfirmed"]
     reason: str
 
 
 class Published(Schema):
-    """What became of the messages, in their order."""
+    """The outcome for each message, in request order."""
 
-    routed: int = Field(description="Confirmed, and in at least one queue.")
-    unroutable: int = Field(description="No queue takes them.")
+    routed: int = Field(description="Confirmed and routed to at least one queue.")
+    unroutable: int = Field(description="Not routed to any queue.")
     refused: int
-    unconfirmed: int = Field(description="The broker said nothing before the connection ended: they may have arrived.")
+    unconfirmed: int = Field(
+        description="The connection closed before the broker confirmed these messages. They may have been delivered."
+    )
     messages: list[MessageFate]
 
 
 class Deleted(Schema):
-    """How many letters were deleted."""
+    """The number of deleted messages."""
 
     deleted: int
 
 
 class InboxQuery(PageQuery):
-    """Which letters of the inbox."""
+    """Filters for archived messages."""
 
-    vhost: Text = Field(description="The vhost that they were taken from.")
-    queue: Text = Field(description="The queue that they were taken from.")
-    text: Text = Field("", max_length=1000, description="Text in the body or in the headers.")
-    group: Text = Field("", max_length=64, description="A failure group by its key.")
+    vhost: Text = Field(description="The source vhost.")
+    queue: Text = Field(description="The source queue.")
+    text: Text = Field("", max_length=1000, description="Text to find in the body or headers.")
+    group: Text = Field("", max_length=64, description="A failure group's key.")
 
 
 class InboxMessage(Envelope):
-    """A letter in the inbox."""
+    """An archived message."""
 
-    body: str | None = Field(description=f"Null in lists where it has more than {MOST_IN_A_LIST >> 10} KiB.")
-    size: int = Field(description="Of the body, in bytes.")
+    body: str | None = Field(description=f"Null in lists if the body is larger than {MOST_IN_A_LIST >> 10} KiB.")
+    size: int = Field(description="The body size in bytes.")
     id: int
     taken_at: Moment
     taken_by: str
-    group: str = Field(description="The key of its failure group.")
-    note: str = Field(description="Why it is here or could not leave.")
+    group: str = Field(description="The failure group's key.")
+    note: str = Field(description="Why the message was archived or could not be sent.")
 
 
 class Chosen(StrictSchema):
-    """Letters of the inbox."""
+    """A selection of archived messages."""
 
     vhost: Text
     queue: Text
-    ids: list[SentId] | None = Field(description="Null: all that were taken from this queue.", max_length=10_000)
+    ids: list[SentId] | None = Field(
+        description="Null selects all messages archived from this queue.", max_length=10_000
+    )
 
 
 class Discard(Chosen, Confirmable):
@@ -182,7 +199,7 @@ class Previewed(Schema):
 
 
 class PutBack(Schema):
-    """How many letters are in their queue again. Others are still in the inbox, with a note that says why."""
+    """The number of requeued messages. The others stay in the archive with a note that explains why."""
 
     put_back: int
 

@@ -44,14 +44,14 @@ _TAKEN_WITHIN_S = 50.0
 _BESIDE = frozenset(shapes.SeenMessage.model_fields) - frozenset(shapes.Message.model_fields)
 
 
-@router.get(f"{_QUEUE}/messages", response=shapes.Looked, summary="Look at messages", openapi_extra=MAY_FAIL)
+@router.get(f"{_QUEUE}/messages", response=shapes.Looked, summary="Peek at messages", openapi_extra=MAY_FAIL)
 def look_at_messages(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]
 ) -> HttpResponse:
-    """Read the first messages of a queue, and return them to it. Takes the power to look.
+    """Read the first messages in a queue and requeue them. Requires the permission to peek.
 
-    Reading leaves traces, which `plan` tells. Where returning messages could destroy them none is read, and the answer
-    is 422: then they can be taken into the inbox.
+    `plan` describes the side effects. If requeuing could destroy messages, nothing is read and the response is 422. You
+    can archive the messages instead.
     """
     refuse_unknown(request, shapes.LookQuery)
     _refuse_other_sites(request)
@@ -71,13 +71,11 @@ def look_at_messages(
     )
 
 
-@router.get(
-    f"{_QUEUE}/messages/plan", response=shapes.LookPlan, summary="Get the plan of a look", openapi_extra=MAY_FAIL
-)
+@router.get(f"{_QUEUE}/messages/plan", response=shapes.LookPlan, summary="Preview a peek", openapi_extra=MAY_FAIL)
 def plan_look(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]
 ) -> dict[str, Any]:
-    """What a look would do to the messages of a queue. Reads none of them. Takes the power to look."""
+    """Describe the side effects of a peek without reading any messages. Requires the permission to peek."""
     refuse_unknown(request, shapes.LookQuery)
     broker, place, queue = _place(request, broker_id, vhost, name)
     with _refusal_as_problem():
@@ -85,9 +83,9 @@ def plan_look(
     return shapes.look_plan(way, facts, queue, left_on_broker(broker, place, queue))
 
 
-@router.post(f"{_QUEUE}/messages/take", response=shapes.Taken, summary="Take letters into the inbox")
+@router.post(f"{_QUEUE}/messages/take", response=shapes.Taken, summary="Archive messages")
 def take_messages(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Take) -> shapes.Taken:
-    """Store the first letters of a queue in Warren's inbox, then acknowledge them. Takes the power to look."""
+    """Store a queue's first messages in Warren's archive, then acknowledge them. Requires the permission to peek."""
     refuse_unknown(request)
     broker, place, queue = _place(request, broker_id, vhost, name)
     with _missing_as_404():
@@ -108,7 +106,7 @@ def purge_queue(
             return shapes.Previewed(preview=PreviewOut.of(user, operations.preview(user, broker, purge, values)))
         if query.confirm != queue:
             require_power(user.rights, Power.PURGE, broker, place)
-            raise ProblemError(409, f"The name that was typed is not {queue}, so nothing was deleted.")
+            raise ProblemError(409, f"The confirmation does not match {queue}. Nothing was deleted.")
         deleted = operations.run(user, broker, purge, values, query.consent()).deleted
     if deleted is None:
         raise ProblemError(503, "The queue was purged, but RabbitMQ did not report how many messages it deleted.")
@@ -119,14 +117,17 @@ def purge_queue(
 def publish_to_queue(
     request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Publish
 ) -> shapes.Published:
-    """Publish messages to one queue, by the default exchange. Takes the power to replay.
+    """Publish messages to a queue through the default exchange. Requires the permission to replay.
 
-    The answer is 200 also where messages did not arrive: `messages` says what became of each.
+    The response is 200 even if some messages were not delivered. `messages` has the outcome for each one.
     """
     refuse_unknown(request)
     broker, place, queue = _place(request, broker_id, vhost, name)
     if body.key is not None:
-        raise ProblemError(422, errors={"key": "A queue needs no key. Publish to an exchange to choose one."})
+        raise ProblemError(
+            422,
+            errors={"key": ("You can't set a routing key when publishing to a queue. Publish to an exchange instead.")},
+        )
     return _publish(request, broker, place, "", body, queue)
 
 
@@ -136,18 +137,18 @@ def publish_to_queue(
     summary="Publish to an exchange",
 )
 def publish(request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Publish) -> shapes.Published:
-    """Publish messages to an exchange; `amq.default` is the default one. Takes the power to replay.
+    """Publish messages to an exchange. Use `amq.default` for the default exchange. Requires the permission to replay.
 
-    The answer is 200 also where messages did not arrive: `messages` says what became of each.
+    The response is 200 even if some messages were not delivered. `messages` has the outcome for each one.
     """
     refuse_unknown(request)
     broker, place, exchange = _place(request, broker_id, vhost, name)
     return _publish(request, broker, place, "" if exchange == _DEFAULT_EXCHANGE else exchange, body, body.key)
 
 
-@router.get(_INBOX, response=Page[shapes.InboxMessage], summary="List letters of the inbox")
+@router.get(_INBOX, response=Page[shapes.InboxMessage], summary="List archived messages")
 def list_inbox(request: HttpRequest, broker_id: int, query: Query[shapes.InboxQuery]) -> HttpResponse:
-    """The letters that were taken out of a queue and are still in the inbox, oldest first. Takes the power to look."""
+    """List the messages archived from a queue, oldest first. Requires the permission to peek."""
     refuse_unknown(request, shapes.InboxQuery)
     person = rights(request)
     broker = broker_or_404(person, broker_id)
@@ -158,29 +159,29 @@ def list_inbox(request: HttpRequest, broker_id: int, query: Query[shapes.InboxQu
     return plain(paged(request, query, [shapes.inbox_message(row) for row in rows], total))
 
 
-@router.get(f"{_INBOX}/{{id:letter_id}}", response=shapes.InboxMessage, summary="Get a letter of the inbox")
+@router.get(f"{_INBOX}/{{id:letter_id}}", response=shapes.InboxMessage, summary="Get an archived message")
 def get_inbox_letter(request: HttpRequest, broker_id: int, letter_id: int) -> HttpResponse:
-    """One letter with all of its body. Takes the power to look."""
+    """Return an archived message with its full body. Requires the permission to peek."""
     refuse_unknown(request)
     person = rights(request)
     broker = broker_or_404(person, broker_id)
     row = InboxLetter.objects.filter(broker=broker, pk=letter_id, place=Place.HERE).first()
     if row is None or not person.sees_vhost(broker.pk, row.vhost):
-        raise Http404("There is no such letter in the inbox, or none that you may see.")
+        raise Http404("Archived message not found, or you don't have access to it.")
     require_power(person, Power.LOOK, broker, row.vhost)
     return plain(shapes.inbox_message(row, full_body=True))
 
 
-@router.post(f"{_INBOX}/put-back", response=shapes.PutBack, summary="Put letters back")
+@router.post(f"{_INBOX}/put-back", response=shapes.PutBack, summary="Requeue archived messages")
 def put_back(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
-    """Publish letters of the inbox to their queue again, behind those that are in it. Takes the power to replay."""
+    """Publish archived messages to the end of their source queue. Requires the permission to replay."""
     refuse_unknown(request)
     broker, selection = _selection(request, broker_id, body)
     back = acting.put_back(actor(request), broker, body.vhost, body.queue, selection.rows(broker))
     return shapes.PutBack(put_back=back)
 
 
-@router.post(f"{_INBOX}/discard", response=shapes.Deleted | shapes.Previewed, summary="Delete letters")
+@router.post(f"{_INBOX}/discard", response=shapes.Deleted | shapes.Previewed, summary="Delete archived messages")
 def discard_letters(request: HttpRequest, broker_id: int, body: shapes.Discard) -> shapes.Deleted | shapes.Previewed:
     """Delete archived messages permanently. Requires the permission to purge."""
     refuse_unknown(request)
@@ -235,7 +236,7 @@ def _refuse_other_sites(request: HttpRequest) -> None:
     """Raise ProblemError where a page elsewhere makes the person's browser ask: reading leaves traces in the queue."""
     by_session = "Authorization" not in request.headers
     if by_session and request.headers.get("Sec-Fetch-Site", "none") not in {"none", "same-origin"}:
-        raise ProblemError(403, "Another site asked for this with your browser's session, so nothing was read.")
+        raise ProblemError(403, "Cross-site requests can't use your browser session. Nothing was read.")
 
 
 @contextmanager

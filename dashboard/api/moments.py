@@ -12,7 +12,7 @@ FORMATS = "RFC 3339 or Unix seconds"
 
 _SECONDS = re.compile(r"[+-]?\d{1,15}(\.\d{1,9})?", re.ASCII)
 _RFC3339 = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d:\d\d(\.\d{1,9})?([Zz]|[+ -]\d\d:\d\d)", re.ASCII)
-_WRONG = "Enter a moment by RFC 3339 (2026-11-24T18:00:00Z) or in Unix seconds."
+_WRONG = "Enter a time in RFC 3339 format (2026-11-24T18:00:00Z) or in Unix seconds."
 _EARLIEST_MS = 0
 _LATEST_MS = int(dt.datetime(2200, 1, 1, tzinfo=dt.UTC).timestamp() * 1000)
 
@@ -36,7 +36,7 @@ def parse(text: str) -> int:
     else:
         raise ValueError(_WRONG)
     if not _EARLIEST_MS <= ms < _LATEST_MS:
-        raise ValueError("The moment lies before 1970 or after 2199.")
+        raise ValueError("The time must be between 1970 and 2199.")
     return ms
 
 

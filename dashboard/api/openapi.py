@@ -14,8 +14,8 @@ from dashboard.api.problems import CONTENT_TYPE, SENTENCES, Problem
 from dashboard.api.shapes import refuse_unknown
 
 DESCRIPTION = (
-    "Brokers, queues and their history as Warren collects them. Figures that are unknown are null, and `unknown` says "
-    "why. Times are RFC 3339 in UTC. Errors are problem details (RFC 9457)."
+    "Monitor and manage RabbitMQ brokers through Warren. Unknown metrics are null, and `unknown` gives the "
+    "reason. Times are RFC 3339 in UTC. Errors are problem details (RFC 9457)."
 )
 
 # Errors that any request may meet, and those that hang on its kind.
@@ -28,9 +28,9 @@ def router_of(api: NinjaAPI) -> Router:
     """Return the router of the description of an API."""
     router = Router(tags=["description"])
 
-    @router.get("/openapi.json", summary="This description", response=dict[str, Any])
+    @router.get("/openapi.json", summary="Get the OpenAPI document", response=dict[str, Any])
     def get_openapi(request: HttpRequest) -> JsonResponse:
-        """The OpenAPI document of this API."""
+        """Return the OpenAPI document for this API."""
         refuse_unknown(request)
         return JsonResponse(document(api))
 

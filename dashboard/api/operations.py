@@ -42,19 +42,21 @@ _RIGHTS = {
 
 
 class Done(Schema):
-    """What an operation did."""
+    """The result of an operation."""
 
-    sentence: str = Field(description="What was done.")
-    entry: int = Field(description="Its entry in the audit log. 0 for a dry run.")
-    undoable: bool = Field(description="`undo` with this entry reverts it.")
-    deleted_messages: int | None = Field(description="The most messages that it deleted. Null: unknown.")
+    sentence: str = Field(description="A summary of the result.")
+    entry: int = Field(description="The audit log entry. 0 for a dry run.")
+    undoable: bool = Field(description="Whether `undo` can revert this entry.")
+    deleted_messages: int | None = Field(
+        description="The maximum number of messages that were deleted. Null if unknown."
+    )
     preview: PreviewOut | None = Field(description="Only for a dry run: what the operation would delete.")
 
 
 class Undo(Confirmable):
-    """What to undo."""
+    """The operation to undo."""
 
-    entry: int = Field(description="The audit entry of an operation.")
+    entry: int = Field(description="The operation's audit log entry.")
 
 
 @router.post("/brokers/{id:broker_id}/operations/undo", response=Done, summary="Undo an operation", tags=["operations"])
@@ -111,7 +113,7 @@ def _add(operation: Operation) -> None:
     view.__annotations__ |= {"request": HttpRequest, "broker_id": int, "body": schema}
     more = f" {operation.destroys}" if operation.destroys else ""
     if operation.keeps_omitted:
-        more += " If it exists, the fields that you leave out and all other keys keep their values."
+        more += " If the object exists, omitted fields and all other keys keep their values."
     lasting = operation.lasting and f" It can't be undone: {operation.lasting}"
     router.post(
         f"/brokers/{{id:broker_id}}/operations/{operation.name}",

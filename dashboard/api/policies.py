@@ -28,7 +28,7 @@ class PoliciesQuery(PageQuery):
 
 
 class PolicyItem(Schema):
-    """A policy, with the fields that the operation `policy.set` takes."""
+    """A policy, with the fields that the `policy.set` operation accepts."""
 
     vhost: str
     name: str
@@ -42,11 +42,11 @@ class PolicyItem(Schema):
 @router.get(
     "/brokers/{id:broker_id}/policies",
     response=Page[PolicyItem],
-    summary="List the policies of a vhost",
+    summary="List a vhost's policies",
     openapi_extra=MAY_FAIL,
 )
 def list_policies(request: HttpRequest, broker_id: int, query: Query[PoliciesQuery]) -> dict[str, Any]:
-    """Policies, then operator policies, each sorted by name. Read live from the broker."""
+    """List policies, then operator policies, each sorted by name. They are read live from the broker."""
     refuse_unknown(request, PoliciesQuery)
     permissions = rights(request)
     broker = broker_or_404(permissions, broker_id)

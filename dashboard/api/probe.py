@@ -20,7 +20,7 @@ router = Router(tags=["probe"])
 
 
 class ProbeStep(Schema):
-    """A step that was done; milliseconds from the round's start."""
+    """A completed step. Times are milliseconds since the probe started."""
 
     step: str
     began_ms: float
@@ -28,7 +28,7 @@ class ProbeStep(Schema):
 
 
 class Round(Schema):
-    """One message's way through a node. `failed` names the step at which it ended; null: it went all the way."""
+    """A flow probe through one node. `failed` is the step that failed, or null if the probe succeeded."""
 
     at: Moment
     address: str
@@ -39,25 +39,29 @@ class Round(Schema):
     took_ms: float
     steps: list[ProbeStep]
     failed: str | None
-    not_set_up: bool = Field(description="The step failed because of Warren's settings or permissions: no outage.")
+    not_set_up: bool = Field(
+        description="The step failed because of Warren's settings or permissions, not because of an outage."
+    )
     sentence: str
     remedy: str
 
 
 class NewProbe(StrictSchema):
-    """Where the message goes."""
+    """Flow probe settings."""
 
     vhost: Text = Field("/", max_length=255)
     queue_type: Literal["quorum", "classic"] = "quorum"
-    protocol: Literal["0-9-1", "1.0"] = Field("0-9-1", description="AMQP 1.0 takes RabbitMQ 4.0 or later.")
-    tls: bool = Field(False, description="Probe the TLS listeners instead of those that Warren uses for messages.")
+    protocol: Literal["0-9-1", "1.0"] = Field("0-9-1", description="AMQP 1.0 requires RabbitMQ 4.0 or later.")
+    tls: bool = Field(
+        False, description="Probe the TLS listeners instead of the listeners that Warren uses for messages."
+    )
 
 
-@router.post("/brokers/{broker_id}/probe", response={201: list[Round]}, summary="Probe a broker")
+@router.post("/brokers/{broker_id}/probe", response={201: list[Round]}, summary="Run a flow probe")
 def probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[list[Round]]:
-    """Send a message through each node, and say how long each step took. Takes the role operator on the vhost.
+    """Send a message through each node and time each step. Requires the operator role on the vhost.
 
-    Its queue is there only for that. A step that fails ends the round, which is no error of this call.
+    The probe uses a temporary queue. A failed step ends the probe and is reported in the result, not as an HTTP error.
     """
     refuse_unknown(request)
     broker = broker_or_404(rights(request), broker_id)
@@ -66,9 +70,9 @@ def probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[list[Ro
     return Status(201, [_round(as_seen(rights(request), row)) for row in rounds])
 
 
-@router.get("/brokers/{broker_id}/probe", response=Page[Round], summary="List probes")
+@router.get("/brokers/{broker_id}/probe", response=Page[Round], summary="List flow probes")
 def list_probes(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
-    """The rounds of the last 30 days in vhosts that you see, newest first."""
+    """List the flow probes from the last 30 days in the vhosts that you can see, newest first."""
     refuse_unknown(request, PageQuery)
     broker = broker_or_404(rights(request), broker_id)
     sees = rights(request).vhost_test(broker.pk)

@@ -19,35 +19,35 @@ CONTENT_TYPE = "application/problem+json"
 
 # What is said where nothing more exact is known.
 SENTENCES: dict[int, str] = {
-    400: "The request can't be read.",
-    401: "Send a token (`Authorization: Bearer wrn_…`), or sign in. Your account's page makes tokens.",
-    403: "Your role does not reach.",
-    404: "There is nothing here, or nothing that you may see.",
-    405: "This address does not take this method.",
-    409: "This can't be done as things stand.",
+    400: "The request is malformed.",
+    401: "Send a token (`Authorization: Bearer wrn_…`) or sign in. You can create tokens on your account page.",
+    403: "You don't have permission to do this.",
+    404: "Not found, or you don't have access to it.",
+    405: "This endpoint does not support this method.",
+    409: "The request conflicts with the current state.",
     413: "The request is too large.",
-    422: "Part of the request can't be used; `errors` says of each field why.",
-    429: "Too many requests; wait for as long as Retry-After says.",
-    500: "Warren failed at this. Its log says why.",
-    503: "Warren can't answer now.",
+    422: "The request is invalid. See `errors` for each field.",
+    429: "Too many requests. Try again after the time in the Retry-After header.",
+    500: "Internal error. See Warren's log for details.",
+    503: "Temporarily unavailable. Try again later.",
     504: "Outcome unknown: the broker did not respond, but it may still make the change.",
 }
 
 
 class Problem(Schema):
-    """What went wrong (RFC 9457)."""
+    """Problem details (RFC 9457)."""
 
-    type: str = Field("about:blank", description="Always about:blank: the status says which kind of problem it is.")
-    title: str = Field(description="The status in words.")
+    type: str = Field("about:blank", description="Always about:blank. The status identifies the kind of problem.")
+    title: str = Field(description="The HTTP status text.")
     status: int = Field(description="The HTTP status.")
-    detail: str = Field(description="A sentence that says what is wrong and what to do.")
+    detail: str = Field(description="The error message.")
     errors: dict[str, str] | None = Field(
-        None, description="With 409 and 422: a sentence for each field or parameter that can't be used."
+        None, description="For 409 and 422: an error message for each invalid field or parameter."
     )
 
 
 class ProblemError(Exception):
-    """Ends a request with problem details; `errors` is a sentence a field."""
+    """Ends a request with problem details. `errors` has an error message for each field."""
 
     def __init__(
         self,
@@ -102,7 +102,9 @@ def install(api: NinjaAPI) -> None:
     handle(ValidationError)(_invalid)
     # Ninja's own: a missing sign-in, a body that is not JSON.
     handle(HttpError)(
-        lambda _, error: problem(error.status_code, "The body is not JSON." if error.status_code == 400 else "")
+        lambda _, error: problem(
+            error.status_code, "The request body is not valid JSON." if error.status_code == 400 else ""
+        )
     )
     handle(Exception)(_unknown)
 
@@ -133,12 +135,12 @@ def sentence_of(error: Mapping[str, Any]) -> str:
     context: Mapping[str, Any] = error.get("ctx") or {}
     kind = str(error["type"])
     if kind in {"literal_error", "enum"}:
-        return f"One of these is possible: {context['expected']}."
+        return f"Must be one of: {context['expected']}."
     if kind in _BOUNDS:
         return _BOUNDS[kind].format(**{name: _plain(bound) for name, bound in context.items()})
     if kind == "value_error":
         return str(context.get("error") or error["msg"])
-    return _KINDS.get(kind, f"This can't be used: {error['msg']}.")
+    return _KINDS.get(kind, f"Invalid value: {error['msg']}.")
 
 
 def _plain(bound: object) -> object:
@@ -148,7 +150,7 @@ def _plain(bound: object) -> object:
 
 _KINDS = {
     "missing": "Required.",
-    "extra_forbidden": "There is no such field.",
+    "extra_forbidden": "Unknown field.",
     "int_type": "Enter a whole number.",
     "int_parsing": "Enter a whole number.",
     "int_parsing_size": "The number is too large.",
@@ -159,17 +161,17 @@ _KINDS = {
     "bool_type": "Enter true or false.",
     "bool_parsing": "Enter true or false.",
     "string_type": "Enter text.",
-    "string_unicode": "The text has characters that are none (a lone surrogate).",
+    "string_unicode": "The text contains invalid Unicode (a lone surrogate).",
     "list_type": "Enter a list.",
     "dict_type": "Enter a JSON object.",
     "model_type": "Enter a JSON object.",
     "model_attributes_type": "Enter a JSON object.",
 }
 _BOUNDS = {
-    "greater_than_equal": "The least is {ge}.",
-    "less_than_equal": "The most is {le}.",
-    "greater_than": "It must be more than {gt}.",
-    "string_too_long": "At most {max_length} characters are possible.",
-    "string_too_short": "At least {min_length} characters are needed.",
-    "too_long": "At most {max_length} are possible.",
+    "greater_than_equal": "Must be at least {ge}.",
+    "less_than_equal": "Must be at most {le}.",
+    "greater_than": "Must be greater than {gt}.",
+    "string_too_long": "Must have at most {max_length} characters.",
+    "string_too_short": "Must have at least {min_length} characters.",
+    "too_long": "Must have at most {max_length} items.",
 }

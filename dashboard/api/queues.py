@@ -26,53 +26,61 @@ _FIGURES = tuple(dict.fromkeys((*measures_listed(QUEUES), *(measure.name for mea
 
 
 class StreamReader(Schema):
-    """A consumer of a stream that reads by the stream protocol. Null is unknown."""
+    """A consumer that uses the stream protocol. Unknown values are null."""
 
-    group: str = Field(description="The name that consumers of a group share; empty for none.")
+    group: str = Field(description="The consumer group's name. Empty if there is no group.")
     connection: str
     subscription: int | None
-    active: bool | None = Field(description="False: it waits for its turn in its group.")
-    offset: int | None = Field(description="Of the last message that was sent to it.")
-    behind: int | None = Field(description="Messages between that and the end of the stream.")
-    behind_s: float | None = Field(description="Seconds since the next message that it gets came in.")
-    at_least: bool = Field(description="That message is older than what is known of the stream.")
+    active: bool | None = Field(description="False if the consumer is on standby in its group.")
+    offset: int | None = Field(description="The offset of the last message sent to the consumer.")
+    behind: int | None = Field(description="The number of messages between `offset` and the end of the stream.")
+    behind_s: float | None = Field(description="The age in seconds of the consumer's next message.")
+    at_least: bool = Field(
+        description=(
+            "True if `behind_s` is a lower bound, because the message is older than the stream's known history."
+        )
+    )
 
 
 class StreamReaders(Schema):
-    """Who read a stream at a moment, by group, those furthest behind first."""
+    """A stream's consumers by group, with the largest lag first."""
 
-    at: Moment | None = Field(description="When the broker told it; null: it did not.")
+    at: Moment | None = Field(description="When the broker reported the consumers. Null if it has not.")
     readers: list[StreamReader]
-    why: str = Field(description="Why it is not known, where it is not.")
+    why: str = Field(description="Why the consumers are unknown, if they are.")
 
 
 class _Definition(Schema):
     operator_policy: str | None
     arguments: dict[str, Any]
-    effective_policy: dict[str, Any] = Field(description="What the policies that apply set together.")
-    dead_letters_of: list[str] = Field(description="Queues whose letters are routed here, the first of them by name.")
-    dead_letter_sources: int = Field(description="How many queues these are in all.")
-    waits: bool = Field(description="Messages only wait here for their time, as in a retry: nobody is to consume it.")
-    node: str | None = Field(description="The node that leads it; null also for who does not see the whole broker.")
-    members: list[str] | None = Field(description="Nodes that hold it; null for who does not see the whole broker.")
+    effective_policy: dict[str, Any] = Field(description="The combined definition of the policies that apply.")
+    dead_letters_of: list[str] = Field(description="The first few queues, by name, that dead-letter to this queue.")
+    dead_letter_sources: int = Field(description="The total number of queues that dead-letter to this queue.")
+    waits: bool = Field(
+        description="True for a delay queue, such as a retry queue, which is not meant to have consumers."
+    )
+    node: str | None = Field(description="The leader node. Null if unknown or if you can't see the whole broker.")
+    members: list[str] | None = Field(
+        description="The nodes that host a replica. Null unless you can see the whole broker."
+    )
     online: list[str] | None
     first_seen: Moment | None
-    broker_state: str | None = Field(description="The broker's own word for the queue's state.")
+    broker_state: str | None = Field(description="The queue state as reported by RabbitMQ.")
     stream_readers: StreamReaders | None = Field(
-        description="Consumers by the stream protocol; null where it is no stream."
+        description="Stream protocol consumers. Null if the queue is not a stream."
     )
 
 
 QueueFull = create_model(
     "QueueFull",
     __base__=(_Definition, item_schema(QUEUES)),
-    __doc__="A queue with its definition, all its measures and its counters.",
+    __doc__="A queue with its definition, metrics and counters.",
 )
 
 
 @router.get("/brokers/{id:broker_id}/queues/{vhost}/{name}", response=QueueFull, summary="Get a queue")
 def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> HttpResponse:
-    """One queue by its vhost and name, both percent-encoded: the queue `a/b` of the vhost `/` is `%2F/a%2Fb`."""
+    """Return a queue. Percent-encode the vhost and name: queue `a/b` in vhost `/` is `%2F/a%2Fb`."""
     refuse_unknown(request)
     person = rights(request)
     brokers = facts_of(person, leases.now_ms(), [broker_id])
@@ -83,7 +91,7 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
     matching = rows.text("name").where(decoded(name).__eq__) & rows.text("vhost").where(decoded(vhost).__eq__)
     lines = QUEUES.lines(rows, matching.nonzero()[0])
     if not lines:
-        raise Http404(f"{facts.name} has no such queue now, or none that you may see.")
+        raise Http404(f"Queue not found on {facts.name}, or you don't have access to it.")
     [line] = lines
     queue, detail = line.queue, line.detail
     definition = _Definition(

@@ -79,7 +79,7 @@ def decoded(segment: str) -> str:
     try:
         name = unquote_to_bytes(segment).decode()
     except UnicodeDecodeError as error:
-        raise Http404("A name in this address is not UTF-8.") from error
+        raise Http404("A name in this URL is not valid UTF-8.") from error
     if "\x00" in name:
-        raise Http404("A name in this address has a NUL character; Warren knows such a name with U+FFFD in its place.")
+        raise Http404("A name in this URL contains a NUL character. Replace the character with U+FFFD.")
     return name

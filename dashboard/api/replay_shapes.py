@@ -36,106 +36,114 @@ OutcomeName = Literal[
 
 
 class Filters(StrictSchema):
-    """Which letters: those that fit every field that is given. An empty field is refused: it would choose them all."""
+    """Selects messages that match every given field. Empty fields are rejected, because they would match everything."""
 
     # Made by factories, since the document would name an empty default, which the field itself refuses.
     digests: list[Digest] = Field(
         default_factory=list,
         min_length=1,
         max_length=10_000,
-        description="Single letters, as the ledger and looks name them.",
+        description="Digests of individual messages, from a peek or a replay's message list.",
     )
-    groups: list[Text] = Field(
-        default_factory=list, min_length=1, max_length=1000, description="Failure groups by their keys."
-    )
+    groups: list[Text] = Field(default_factory=list, min_length=1, max_length=1000, description="Failure group keys.")
     headers: dict[Text, Text] = Field(
         default_factory=dict, min_length=1, max_length=50, description="Headers with exactly these values, as text."
     )
     routing_key: Text = Field(
-        default_factory=str, min_length=1, max_length=255, description="The key that a letter was first published with."
+        default_factory=str, min_length=1, max_length=255, description="The message's original routing key."
     )
     reason: Text = Field(
         default_factory=str,
         min_length=1,
         max_length=255,
-        description="Why it died last: rejected, expired, maxlen, delivery_limit.",
+        description="The last dead-letter reason: rejected, expired, maxlen or delivery_limit.",
     )
     source_queue: Text = Field(
-        default_factory=str, min_length=1, max_length=255, description="The queue in which it died first."
+        default_factory=str, min_length=1, max_length=255, description="The queue that first dead-lettered the message."
     )
     died_after: str = Field(
         default_factory=str,
         min_length=1,
         max_length=40,
-        description=f"It died last at this moment or later. {FORMATS}.",
+        description=f"Last dead-lettered at or after this time. {FORMATS}.",
     )
     died_before: str = Field(
-        default_factory=str, min_length=1, max_length=40, description=f"It died last before this moment. {FORMATS}."
+        default_factory=str, min_length=1, max_length=40, description=f"Last dead-lettered before this time. {FORMATS}."
     )
     text: Text = Field(
-        default_factory=str, min_length=1, max_length=LONGEST_TEXT, description="Text in the body or in the headers."
+        default_factory=str, min_length=1, max_length=LONGEST_TEXT, description="Text to find in the body or headers."
     )
 
 
 class NewReplay(Confirmable):
-    """A replay to start. Without a target, each letter goes to the exchange and key that it was first published with.
+    """A replay to start. Without a target, each message is published to its original exchange and routing key.
 
-    Every queue that is bound there gets it again: `to_own_queue` sends it only to the queue in which it died.
+    Every matching queue then receives the message again. Use `to_own_queue` to send it only to its source queue.
     """
 
     broker_id: SentId
     vhost: Text
     queue: Text
-    inbox: bool = Field(False, strict=True, description="Letters of the queue that are in Warren's inbox.")
-    to_own_queue: bool = Field(
-        False, strict=True, description="Send each letter to the queue in which it died, and to no other."
+    inbox: bool = Field(
+        False, strict=True, description="Replay the queue's archived messages instead of the messages in the queue."
     )
-    to_queue: Text | None = Field(None, description="Send all letters to this queue.")
-    to_exchange: Text | None = Field(None, description="Send all letters to this exchange.")
-    key: Text | None = Field(None, description="The routing key for `to_exchange`; null: each letter's own.")
-    to_vhost: Text | None = Field(None, description="The target's vhost; null: the same.")
-    to_broker_id: SentId | None = Field(None, description="The target's broker; null: the same.")
-    first: Positive | None = Field(None, description="Only so many letters from the head of the queue.")
-    rate: float | None = Field(None, gt=0, le=1_000_000, description="Letters a second at most.")
-    canary: int = Field(0, strict=True, ge=0, le=2**31, description="Send so many, then wait for `resume`.")
-    stop_after: Positive | None = Field(None, description="End after so many letters that could not be delivered.")
-    often: bool = Field(False, strict=True, description="Also letters that were replayed 3 times or more.")
-    filters: Filters | None = Field(None, description="Only some of the letters; null: all.")
-    dry_run: bool = Field(False, strict=True, description="Send nothing, and answer what would go where.")
+    to_own_queue: bool = Field(
+        False, strict=True, description="Send each message only to the queue that dead-lettered it."
+    )
+    to_queue: Text | None = Field(None, description="Send all messages to this queue.")
+    to_exchange: Text | None = Field(None, description="Send all messages to this exchange.")
+    key: Text | None = Field(None, description="The routing key for `to_exchange`. Null uses each message's own key.")
+    to_vhost: Text | None = Field(None, description="The target vhost. Defaults to the source vhost.")
+    to_broker_id: SentId | None = Field(None, description="The target broker. Defaults to the source broker.")
+    first: Positive | None = Field(None, description="Replay only this many messages from the head of the queue.")
+    rate: float | None = Field(None, gt=0, le=1_000_000, description="The maximum number of messages per second.")
+    canary: int = Field(
+        0, strict=True, ge=0, le=2**31, description="Send a test batch of this many messages, then wait for `resume`."
+    )
+    stop_after: Positive | None = Field(None, description="Stop after this many messages could not be delivered.")
+    often: bool = Field(
+        False, strict=True, description="Include messages that have already been replayed 3 or more times."
+    )
+    filters: Filters | None = Field(None, description="Replay only matching messages. Null replays all messages.")
+    dry_run: bool = Field(False, strict=True, description="Preview the replay without sending anything.")
     expected_messages: Positive | None = Field(
-        None, description="The most messages that the replay may move. The others stay in the queue."
+        None, description="The maximum number of messages to move. The others stay in the queue."
     )
 
 
 class Decision(Confirmable):
-    """What is to become of letters in doubt."""
+    """How to resolve messages in doubt."""
 
     again: bool = Field(
-        strict=True, description="True: send them once more. False: they arrived, so delete them from their queue."
+        strict=True,
+        description=("True: send the messages again. False: mark them as delivered and delete them from their queue."),
     )
     lines: list[Annotated[str, Field(pattern=r"^[0-9]{1,9}-[0-9]{1,9}$")]] | None = Field(
-        None, min_length=1, max_length=10_000, description="Lines of the ledger; null: all that are in doubt."
+        None,
+        min_length=1,
+        max_length=10_000,
+        description="The `line` values of the messages. Null selects all messages in doubt.",
     )
 
 
 class WayShown(Schema):
-    """Letters that would go the same way."""
+    """Messages that would take the same route."""
 
     exchange: str
     routing_key: str
-    queues: list[str] = Field(description="Those that they would reach.")
+    queues: list[str] = Field(description="The queues that would receive the messages.")
     count: int
 
 
 class StayShown(Schema):
-    """Letters that would stay in the queue."""
+    """Messages that would stay in the queue."""
 
     reason: str
     count: int
 
 
 class DuplicatesShown(Schema):
-    """Letters that a queue would get a second time."""
+    """Messages that a queue would receive a second time."""
 
     queue: str
     count: int
@@ -144,23 +152,25 @@ class DuplicatesShown(Schema):
 class DryRunAnswer(Schema):
     """What a replay would do."""
 
-    total: int = Field(description="Letters in the queue.")
+    total: int = Field(description="The number of messages in the queue.")
     held_by_consumers: int = Field(description="Unacked messages. They are not part of `total`, and can't be replayed.")
     examined: int = Field(
-        description="Letters that were read and returned: 5,000 at most, 50,000 of a classic queue where some are "
-        "chosen. 0: `why` says why."
+        description=(
+            "The number of messages read and requeued: at most 5,000, or 50,000 for a classic queue with "
+            "filters. If 0, `why` gives the reason."
+        )
     )
-    chosen: int = Field(description="Those of them that it would take.")
+    chosen: int = Field(description="The number of examined messages that would be replayed.")
     why: str
     go: list[WayShown]
     stay: list[StayShown]
-    left_off: list[str] = Field(description="Headers that are not sent again.")
+    left_off: list[str] = Field(description="Headers that are removed before sending.")
     lost_if_rejected: str = Field(
-        description="Why `to_queue` would lose letters that are rejected there again, and what to do; else empty."
+        description="A warning if `to_queue` would drop messages that are rejected again. Otherwise empty."
     )
-    full: list[str] = Field(description="A sentence for each queue that would drop messages to take the letters.")
+    full: list[str] = Field(description="A warning for each queue that would drop messages to make room.")
     duplicates: list[DuplicatesShown] = Field(
-        description="Queues that would get letters a second time, since these died in another queue."
+        description="Queues that would receive duplicates, because another queue dead-lettered the messages."
     )
     confirmation: str = Field(
         description="Send this token as `confirmation` to move no more messages than this dry run counted. It also "
@@ -169,29 +179,35 @@ class DryRunAnswer(Schema):
 
 
 class Counts(Schema):
-    """What became of the letters."""
+    """Message counts by outcome."""
 
-    total: int | None = Field(description="Letters that it is to take; null before it has begun.")
+    total: int | None = Field(description="The number of messages to replay. Null until the replay starts.")
     sent: int = Field(description="Confirmed by the target and removed from the source.")
-    in_doubt: int = Field(description="Sent, and not confirmed: a person decides.")
-    unroutable: int = Field(description="No queue took them, or the broker refused them: still in the source.")
-    held: int = Field(description="Not sent; the ledger says why.")
-    left: int | None = Field(description="Letters in the source after the last pass; null before the first one ended.")
-    came_back: int = Field(description="Sent, and dead again since.")
-    deleted: int = Field(description="Deleted, where that was asked for.")
-    to_inbox: int = Field(description="Not sent, and stored in the inbox: their queue would have destroyed them.")
-    sent_before: int = Field(
-        description="Had left the queue by an earlier replay or for the inbox; the broker had given them back."
+    in_doubt: int = Field(description="Sent but not confirmed. A user must decide whether to send them again.")
+    unroutable: int = Field(
+        description="Unroutable, or rejected by the broker. These messages are still in the source."
     )
-    missing: int = Field(description="In the queue at the start, and gone when the replay came to them.")
-    in_doubt_gone: int = Field(description="At least so many of those in doubt had left the queue by the end.")
+    held: int = Field(description="Held back. Each message's `note` gives the reason.")
+    left: int | None = Field(
+        description="Messages left in the source after the last pass. Null until the first pass ends."
+    )
+    came_back: int = Field(description="Sent and then dead-lettered again.")
+    deleted: int = Field(description="Deleted on request.")
+    to_inbox: int = Field(description="Archived instead of sent, because requeuing would have destroyed them.")
+    sent_before: int = Field(description="Already replayed or archived earlier, but redelivered by the broker.")
+    missing: int = Field(description="In the queue at the start, but gone when the replay reached them.")
+    in_doubt_gone: int = Field(
+        description="The minimum number of messages in doubt that had left the queue by the end."
+    )
 
 
 class Goal(Schema):
-    """Where letters go. Of a place that you may not see all but `kind` is null."""
+    """A replay's target. If you don't have access to the target, every field except `kind` is null."""
 
     kind: Literal["origin", "own_queue", "queue", "exchange", "inbox", "nowhere"] = Field(
-        description="`own_queue`: the queue in which each died. `inbox`: Warren's. `nowhere`: they are deleted."
+        description=(
+            "`own_queue`: each message's source queue. `inbox`: Warren's archive. `nowhere`: the messages are deleted."
+        )
     )
     broker_id: int | None
     vhost: str | None
@@ -205,14 +221,14 @@ class ReplayItem(Schema):
 
     id: int
     state: str = Field(
-        description="`waiting`: for a yes after the canary (`resume`).",
+        description="`waiting`: the test batch was sent, and the replay is waiting for `resume`.",
         json_schema_extra={"enum": list(JobState.values)},
     )
-    sentence: str = Field(description="What became of it, or what it waits for.")
-    broker_id: int | None = Field(description="Null: the broker was removed from Warren.")
+    sentence: str = Field(description="A summary of the replay's status.")
+    broker_id: int | None = Field(description="Null if the broker was removed from Warren.")
     vhost: str
     queue: str
-    inbox: bool = Field(description="The letters were in Warren's inbox.")
+    inbox: bool = Field(description="True if the messages came from Warren's archive.")
     to: Goal
     first: int | None
     rate: Number | None
@@ -226,35 +242,35 @@ class ReplayItem(Schema):
 
 
 class LedgerLetter(Schema):
-    """A letter that a replay took, and what became of it."""
+    """A message in a replay, with its outcome."""
 
-    line: str = Field(description="Names this line of the ledger.")
+    line: str = Field(description="Identifies this entry in the replay's message list.")
     outcome: str = Field(json_schema_extra={"enum": list(BY_NAME)})
     exchange: str = Field(
-        description="Where it was sent to; empty: the default exchange, or a place that you may not see."
+        description=("The target exchange. Empty for the default exchange, or if you don't have access to the target.")
     )
     routing_key: str
     message_id: str | None
-    digest: str = Field(description="The same whenever this letter is read.")
-    size: int = Field(description="Bytes of the body.")
-    replays: int = Field(description="How often it had been replayed before.")
-    note: str = Field(description="Why it was not sent.")
-    at: Moment = Field(description="When it was written down, before it was sent.")
-    settled_at: Moment | None = Field(description="When its outcome was.")
+    digest: str = Field(description="A stable identifier for the message.")
+    size: int = Field(description="The body size in bytes.")
+    replays: int = Field(description="The number of earlier replays of this message.")
+    note: str = Field(description="Why the message was not sent.")
+    at: Moment = Field(description="When the message was recorded, before sending.")
+    settled_at: Moment | None = Field(description="When the outcome was recorded.")
 
 
 class ReplaysQuery(PageQuery):
-    """Which replays."""
+    """Filters for replays."""
 
     state: StateName | None = None
-    broker_id: Id | None = Field(None, description="Those with letters of this broker.")
+    broker_id: Id | None = Field(None, description="Only replays from this broker.")
 
 
 class LedgerQuery(PageQuery):
-    """Which letters."""
+    """Filters for a replay's messages."""
 
     outcome: OutcomeName | None = None
-    format: Literal["json", "csv"] = Field("json", description="`csv`: all of them as a table, without pages.")
+    format: Literal["json", "csv"] = Field("json", description="`csv` returns all messages without pagination.")
 
 
 def item(replay: Replay) -> ReplayItem:

@@ -54,7 +54,7 @@ _COLUMNS = (
 
 @router.get("/replays", response=Page[ReplayItem], summary="List replays")
 def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, Any]:
-    """The replays of letters from vhosts that you see, newest first."""
+    """List replays from the vhosts that you can see, newest first."""
     refuse_unknown(request, ReplaysQuery)
     person = rights(request)
     ids = visible_replays.ids_seen(person, states=[query.state] if query.state else (), broker_id=query.broker_id)
@@ -66,15 +66,15 @@ def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, 
 def start_replay(
     request: HttpRequest, response: HttpResponse, body: NewReplay
 ) -> Status[ReplayItem] | Status[DryRunAnswer]:
-    """Send the letters that are in a queue now to where they came from, to a queue, or to an exchange.
+    """Replay the messages that are now in a queue to their origin, to a queue or to an exchange.
 
-    Without a target each letter goes to its first exchange, so every queue that is bound there gets it again.
-    `to_own_queue` sends it only to the queue in which it died, which is what the page proposes.
+    Without a target, each message is published to its original exchange, so every matching queue receives it again.
+    `to_own_queue` sends each message only to the queue that dead-lettered it, which is the default in the UI.
 
-    Takes the power to replay on the vhost of the letters and on that of the target. At most one replay works on a queue
-    at a time: 409 names the other one. With `dry_run` nothing is sent, and the answer (200) says what would go where.
-    A replay into a queue that would drop messages to make room gets 409, unless `confirmation` is from a dry run that
-    warned of it.
+    Requires the permission to replay on the source and target vhosts. A queue can have only one replay at a time; the
+    409 response identifies the other replay. `dry_run` sends nothing and returns a preview (200). If the target queue
+    would drop messages to make room, the response is 409 unless `confirmation` is from a dry run that showed this
+    warning.
     """
     refuse_unknown(request)
     person = rights(request)
@@ -101,7 +101,7 @@ def start_replay(
 
 @router.get("/replays/{id:replay_id}", response=ReplayItem, summary="Get a replay")
 def get_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
-    """One replay with its state and counts. It goes on whether or not somebody asks."""
+    """Return a replay with its state and counts. Replays run in the background."""
     refuse_unknown(request)
     return item(_replay_or_404(request, replay_id))
 
@@ -110,19 +110,19 @@ def get_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     "/replays/{id:replay_id}/letters",
     response=Page[LedgerLetter],
     operation_id="list_replay_letters",
-    summary="List a replay's letters",
+    summary="List a replay's messages",
     openapi_extra={
         "responses": {
-            200: content({"text/csv": "A row for each letter under a line of names."}),
+            200: content({"text/csv": "A header row, then one row per message."}),
             429: problem_answer(429),
         }
     },
 )
 def list_letters(request: HttpRequest, replay_id: int, query: Query[LedgerQuery]) -> HttpResponseBase | dict[str, Any]:
-    """The ledger: every letter that was taken, in the order in which they were read, with what became of it.
+    """List every message in the replay with its outcome, in the order read.
 
-    Names and notes are empty where letters went to a place that you may not see.
-    In CSV, a text that a spreadsheet would take for a formula begins with an apostrophe.
+    Names and notes are empty if you don't have access to the target. In CSV, text that a spreadsheet would treat as a
+    formula is prefixed with an apostrophe.
     """
     refuse_unknown(request, LedgerQuery)
     replay = _replay_or_404(request, replay_id)
@@ -138,34 +138,34 @@ def list_letters(request: HttpRequest, replay_id: int, query: Query[LedgerQuery]
 
 @router.post("/replays/{id:replay_id}/pause", response=ReplayItem, summary="Pause a replay")
 def pause_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
-    """Let it stop after the letters that are under way. The rest stays in the queue until it is resumed."""
+    """Pause after the messages in flight. The remaining messages stay in the queue until you resume."""
     return _steer(request, replay_id, "pause")
 
 
 @router.post("/replays/{id:replay_id}/resume", response=ReplayItem, summary="Resume a replay")
 def resume_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
-    """Let a paused replay go on, or one that waits after its canary. Takes the power to replay at the target too."""
+    """Resume a paused replay, or continue after a test batch. Also requires the permission to replay on the target."""
     return _steer(request, replay_id, "resume")
 
 
 @router.post("/replays/{id:replay_id}/cancel", response=ReplayItem, summary="Cancel a replay")
 def cancel_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
-    """End it after the letters that are under way. What was not sent stays in the queue."""
+    """Cancel after the messages in flight. Unsent messages stay in the queue."""
     return _steer(request, replay_id, "cancel")
 
 
 @router.post(
-    "/replays/{id:replay_id}/settle", response={201: ReplayItem, 200: Previewed}, summary="Decide on letters in doubt"
+    "/replays/{id:replay_id}/settle", response={201: ReplayItem, 200: Previewed}, summary="Resolve messages in doubt"
 )
 def settle_replay(
     request: HttpRequest, response: HttpResponse, replay_id: int, body: Decision
 ) -> Status[ReplayItem] | Status[Previewed]:
-    """Send letters in doubt once more, or count them as arrived. The answer is the replay that does it."""
+    """Send messages in doubt again, or mark them as delivered. Returns the new replay that does the work."""
     refuse_unknown(request)
     replay = _replay_or_404(request, replay_id)
     lines = None if body.lines is None else [ledger.place_of(line) for line in body.lines]
     if body.again and (body.dry_run or body.confirmation or body.expected_messages is not None):
-        sentence = "Sending again deletes nothing. Leave out `dry_run`, `confirmation` and `expected_messages`."
+        sentence = "Sending again deletes nothing. Omit `dry_run`, `confirmation` and `expected_messages`."
         raise ProblemError(422, errors={"again": sentence})
     if body.dry_run:
         preview = acting.preview_settle(actor(request), replay.job, lines)
@@ -191,7 +191,7 @@ def _steer(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayIte
 def _replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
     replay = visible_replays.visible_replay(rights(request), replay_id)
     if replay is None:
-        raise Http404("There is no such replay, or none that you may see.")
+        raise Http404("Replay not found, or you don't have access to it.")
     return replay
 
 

@@ -21,36 +21,39 @@ router = Router(tags=["brokers"])
 
 
 class RetentionFields(Schema):
-    """How long each resolution is kept; each at least as long as the one before it. What is not sent stays."""
+    """Retention for each resolution. Each must be at least as long as the previous one.
 
-    raw_h: int | None = Field(None, description="Every poll, hours.")
-    minute_d: int | None = Field(None, description="One minute (mean, least, greatest), days.")
-    ten_minutes_d: int | None = Field(None, description="Ten minutes, days.")
-    hour_d: int | None = Field(None, description="One hour, days.")
+    Omitted fields are unchanged.
+    """
+
+    raw_h: int | None = Field(None, description="Hours to keep every poll.")
+    minute_d: int | None = Field(None, description="Days to keep 1-minute values (mean, minimum and maximum).")
+    ten_minutes_d: int | None = Field(None, description="Days to keep 10-minute values.")
+    hour_d: int | None = Field(None, description="Days to keep 1-hour values.")
 
 
 class RetentionChange(RetentionFields):
-    """A retention to be kept from now on."""
+    """New retention settings."""
 
     model_config = ConfigDict(extra="forbid")
 
-    confirm: Text = Field("", description="The broker's name: needed where history is deleted by it.")
+    confirm: Text = Field("", description="The broker's name. Required if the change deletes history.")
 
 
 class LevelKept(Schema):
-    """One resolution."""
+    """Retention and disk usage for one resolution."""
 
     field: str = Field(description="raw_h, minute_d, ten_minutes_d or hour_d.")
-    kept: int = Field(description="In the field's own unit.")
-    used_bytes: int = Field(description="What is stored of it now.")
-    predicted_bytes: int = Field(description="What it will take once it is as old as it may become.")
+    kept: int = Field(description="The retention period, in the field's unit.")
+    used_bytes: int = Field(description="Current disk usage.")
+    predicted_bytes: int = Field(description="Estimated disk usage once the retention period is full.")
     oldest: Moment | None
-    deleted_bytes: int = Field(description="What is stored now and would be deleted.")
+    deleted_bytes: int = Field(description="The size of the stored history that would be deleted.")
     deleted_until: Moment | None
 
 
 class RetentionAnswer(Schema):
-    """What is kept, what it takes now, and what it will take."""
+    """Retention settings with current and estimated disk usage."""
 
     broker_id: int
     raw_h: int
@@ -59,27 +62,29 @@ class RetentionAnswer(Schema):
     hour_d: int
     used_bytes: int
     predicted_bytes: int = Field(
-        description="Once the history is as long as it may become, as large and as busy as the broker was lately."
+        description=(
+            "Estimated disk usage once all retention periods are full, based on the broker's recent size and traffic."
+        )
     )
     levels: list[LevelKept]
 
 
-@router.get("/brokers/{id:broker_id}/retention", response=RetentionAnswer, summary="How long history is kept")
+@router.get("/brokers/{id:broker_id}/retention", response=RetentionAnswer, summary="Get history retention")
 def get_retention(request: HttpRequest, broker_id: int, query: Query[RetentionFields]) -> RetentionAnswer:
-    """How long a broker's history is kept, and the disk that takes. Takes an administrator of the broker.
+    """Return a broker's history retention and disk usage. Requires the administrator role on the broker.
 
-    With fields in the address: what it would be with these, before anything is changed.
+    Pass retention fields as query parameters to preview a change.
     """
     refuse_unknown(request, RetentionFields)
     return _answer(_plan(request, broker_id, query.model_dump(exclude_none=True)))
 
 
-@router.put("/brokers/{id:broker_id}/retention", response=RetentionAnswer, summary="Keep history for so long")
+@router.put("/brokers/{id:broker_id}/retention", response=RetentionAnswer, summary="Set history retention")
 def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -> RetentionAnswer:
-    """Keep a broker's history for so long from now on. Takes an administrator of the broker.
+    """Set how long a broker's history is kept. Requires the administrator role on the broker.
 
-    What is older is deleted within the hour. Where there is such history, `confirm` must be the broker's name: 409 says
-    what would go.
+    Older history is deleted within an hour. If there is any, `confirm` must be the broker's name. Otherwise the
+    response is 409 and describes what would be deleted.
     """
     refuse_unknown(request)
     planned = _plan(request, broker_id, body.model_dump(exclude_none=True, exclude={"confirm"}))

@@ -33,10 +33,10 @@ Values = dict[str, list[Number | str | None]]
 
 
 class SeriesAnswer(Schema):
-    """Series that share their times. A gap shows as one time at which every value is null.
+    """Time series with shared timestamps. A gap is one timestamp at which every value is null.
 
-    Rates are per second, read from counters that only grow: null where the counter restarted. A time that does not end
-    (`drain_time` of a queue that grows) is the word `never`.
+    Rates are per second and computed from counters, so they are null when a counter resets. An infinite duration, such
+    as the `drain_time` of a growing queue, is the string `never`.
     """
 
     broker_id: int
@@ -47,30 +47,36 @@ class SeriesAnswer(Schema):
     to: Moment
     step: float = Field(description="Seconds between two points.")
     resolution: float = Field(
-        description="Seconds that the stored values stand for: longer than `step` nowhere, and 0 where every poll is "
-        "kept. What is older is kept more coarsely."
+        description=(
+            "The resolution of the stored values in seconds, never greater than `step`. 0 means every poll. "
+            "Older history has a coarser resolution."
+        )
     )
     times: list[Moment]
-    values: Values = Field(description="By measure, as long as `times`; null is unknown.")
-    low: Values = Field(description="The least within each step, so that no spike is lost; as `values`.")
-    high: Values = Field(description="The greatest within each step; as `values`.")
-    units: dict[str, str] = Field(description="By measure, as `/measures` has them; rates end in /s.")
-    unknown: dict[str, str] = Field(description="Why a measure has no value at all in this span.")
+    values: Values = Field(description="Values by metric, one for each entry in `times`. Unknown values are null.")
+    low: Values = Field(description="The minimum within each step, in the same format as `values`.")
+    high: Values = Field(description="The maximum within each step, in the same format as `values`.")
+    units: dict[str, str] = Field(description="Units by metric, as in `/measures`. Rates end in /s.")
+    unknown: dict[str, str] = Field(description="The reason for each metric that has no values in this time range.")
 
 
 @router.get(
     "/brokers/{id:broker_id}/series",
     response=SeriesAnswer,
     by_alias=True,
-    summary="Figures over time",
+    summary="Get time series",
     openapi_extra={
         "responses": {
             200: content(
                 {
-                    "application/x-ndjson": "A line for each object and time, between one that says what follows and "
-                    "one that says that it is whole (`end`: true) or why it is not.",
-                    "text/csv": "A row for each object and time under a line of names; unknown is an empty field, a "
-                    "time that does not end is `inf`. It is whole where the transfer ends as it should.",
+                    "application/x-ndjson": (
+                        "A header line, then one line per object and timestamp. The last line has `end`: true if "
+                        "the stream is complete, or an error message."
+                    ),
+                    "text/csv": (
+                        "A header row, then one row per object and timestamp. Unknown values are empty, and an "
+                        "infinite duration is `inf`. The data is complete if the transfer ends normally."
+                    ),
                 }
             ),
             429: problem_answer(429),
@@ -78,13 +84,13 @@ class SeriesAnswer(Schema):
     },
 )
 def get_series(request: HttpRequest, broker_id: int, query: Query[SeriesQuery]) -> HttpResponseBase:
-    """Any measures of a broker, node, vhost, exchange or queue between two moments.
+    """Return metrics for a broker, node, vhost, exchange or queue over a time range.
 
-    As JSON of one object. As JSON lines or CSV (`format`, or the header Accept) of as many as are named, or of all that
-    you see: all queues of a vhost, all vhosts; they are streamed, and rows ascend by time.
+    JSON returns one object. JSON Lines and CSV (set `format` or the Accept header) stream the named objects, or all
+    that you can see, such as all queues in a vhost. Rows are in ascending time order.
 
-    Of a broker, a person limited to vhosts gets the sums over those vhosts; what only the broker as a whole has
-    is unknown to them. Objects that are gone keep their history.
+    Users who are limited to vhosts get sums over those vhosts instead of broker totals, and broker-wide metrics are
+    unknown. Deleted objects keep their history.
     """
     refuse_unknown(request, SeriesQuery)
     person = rights(request)
@@ -137,13 +143,13 @@ def _answer(
     for name in spec.metrics:
         if name not in possible:
             values[name] = low[name] = high[name] = nothing
-            unknown[name] = "This belongs to the broker as a whole; you see some of its vhosts."
+            unknown[name] = "This is a broker-wide value, and your access is limited to some vhosts."
             continue
         column = series.values[name]
         values[name] = _json_values(column)
         low[name], high[name] = _json_values(series.low[name]), _json_values(series.high[name])
         if not len(column) or np.isnan(column).all():
-            unknown[name] = reason(subject.kind, name, reasons) or "Warren has no value of it in this span."
+            unknown[name] = reason(subject.kind, name, reasons) or "No data for this metric in this time range."
     return plain(
         {
             "broker_id": broker.pk,

@@ -28,26 +28,28 @@ MOST_RANKED = 500
 
 
 class MeasuresQuery(Schema):
-    """Which measures."""
+    """Filters for metrics."""
 
-    kind: Kind | None = Field(None, description="Only those of this kind.")
+    kind: Kind | None = Field(None, description="Only metrics for this kind of object.")
 
 
 class MeasureItem(Schema):
-    """A measure: its name is the same on pages, in charts, in this API and in `/metrics`."""
+    """A metric. It has the same name in the UI, in this API and in `/metrics`."""
 
     name: str
-    label: str = Field(description="As pages write it.")
+    label: str = Field(description="The label in the UI.")
     kinds: list[Kind]
     unit: str = Field(description="messages, messages/s, messages/min, count, count/s, bytes, ratio, s, …")
-    form: Form = Field(description="Whether it is stored (gauge, counter, state), read from a counter, or derived.")
+    form: Form = Field(
+        description="Whether the metric is stored (gauge, counter, state), computed from a counter, or derived."
+    )
     says: str
     formula: str
-    source: str = Field(description="Where its numbers come from.")
+    source: str = Field(description="The data source.")
 
 
 class By(StrEnum):
-    """What of an object's values between two moments it is ranked by."""
+    """The aggregation used to rank objects over the time range."""
 
     MEAN = "mean"
     MAX = "max"
@@ -56,30 +58,30 @@ class By(StrEnum):
 
 
 class TopQuery(Schema):
-    """What is ranked."""
+    """Ranking parameters."""
 
-    kind: Kind = Field(Kind.QUEUE, description="Any but broker.")
-    measure: str = Field(description="One of `/measures`.")
-    n: int = Field(20, ge=1, le=MOST_RANKED, description=f"How many, at most {MOST_RANKED}.")
+    kind: Kind = Field(Kind.QUEUE, description="Any kind except broker.")
+    measure: str = Field(description="A metric name from `/measures`.")
+    n: int = Field(20, ge=1, le=MOST_RANKED, description=f"The number of results, at most {MOST_RANKED}.")
     by: By = By.MEAN
-    vhost: list[Text] = Field([], max_length=500, description="Only in these vhosts; none: in all that you see.")
-    from_: str = Field(
-        "", alias="from", description="RFC 3339 or Unix seconds; an hour before `to` where it is not given."
+    vhost: list[Text] = Field(
+        [], max_length=500, description="Only objects in these vhosts. Defaults to all vhosts that you can see."
     )
-    to: str = Field("", description="RFC 3339 or Unix seconds; now where it is not given.")
+    from_: str = Field("", alias="from", description="RFC 3339 or Unix seconds. Defaults to an hour before `to`.")
+    to: str = Field("", description="RFC 3339 or Unix seconds. Defaults to now.")
 
 
 class RankedItem(Schema):
-    """One of the highest."""
+    """A ranked object."""
 
     vhost: str | None
     name: str
-    value: Number | str = Field(description="`never` for a time that does not end.")
-    gone: bool = Field(description="The object is not there any more.")
+    value: Number | str = Field(description="`never` for an infinite duration.")
+    gone: bool = Field(description="True if the object no longer exists.")
 
 
 class TopAnswer(Schema):
-    """The highest first; what is unknown is not among them."""
+    """Objects with the highest value first. Objects with unknown values are omitted."""
 
     broker_id: int
     kind: Kind
@@ -91,9 +93,9 @@ class TopAnswer(Schema):
     items: list[RankedItem]
 
 
-@router.get("/measures", response=list[MeasureItem], summary="List measures")
+@router.get("/measures", response=list[MeasureItem], summary="List metrics")
 def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dict[str, Any]]:
-    """Everything that Warren measures, stored and derived, with formula, unit and where the numbers come from."""
+    """List all stored and derived metrics with their formula, unit and data source."""
     refuse_unknown(request, MeasuresQuery)
     measures: dict[tuple[str, str, str], tuple[Measure, list[Kind]]] = {}
     for kind in Kind:
@@ -103,9 +105,9 @@ def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dic
     return [_item(measure, kinds) for measure, kinds in measures.values() if query.kind is None or query.kind in kinds]
 
 
-@router.get("/brokers/{id:broker_id}/top", response=TopAnswer, by_alias=True, summary="The highest by a measure")
+@router.get("/brokers/{id:broker_id}/top", response=TopAnswer, by_alias=True, summary="Rank objects by a metric")
 def get_top(request: HttpRequest, broker_id: int, query: Query[TopQuery]) -> dict[str, Any]:
-    """The objects of a kind with the highest mean, greatest, least or last value of a measure between two moments."""
+    """Return the objects with the highest mean, maximum, minimum or last value of a metric over a time range."""
     refuse_unknown(request, TopQuery)
     person = rights(request)
     broker = broker_or_404(person, broker_id)
@@ -160,11 +162,11 @@ def _item(measure: Measure, kinds: list[Kind]) -> dict[str, Any]:
 def _checked_span(query: TopQuery) -> tuple[int, int]:
     start_ms, end_ms, errors = span_of(query.from_, query.to, leases.now_ms())
     if query.kind is Kind.BROKER:
-        errors["kind"] = "A broker is one: rank its nodes, vhosts, exchanges or queues."
+        errors["kind"] = "Brokers can't be ranked. Choose nodes, vhosts, exchanges or queues."
     elif "," in query.measure or measures_wrong(query.kind, query.measure) or not query.measure.strip():
-        errors["measure"] = measures_wrong(query.kind, query.measure) or "Name one measure."
+        errors["measure"] = measures_wrong(query.kind, query.measure) or "Specify exactly one metric."
     if query.vhost and query.kind not in {Kind.EXCHANGE, Kind.QUEUE}:
-        errors["vhost"] = f"A {query.kind} is in no vhost."
+        errors["vhost"] = f"A {query.kind} does not belong to a vhost."
     if errors:
         raise ProblemError(422, errors=errors)
     return start_ms, end_ms
@@ -175,5 +177,5 @@ def _slots(person: Rights, broker: Broker, query: TopQuery) -> list[int] | None:
     if person.sees_whole(broker.pk) and not query.vhost:
         return None
     if query.kind is Kind.NODE and not person.sees_whole(broker.pk):
-        raise Http404(f"{broker.name} has no such node, or none that you may see.")
+        raise Http404(f"Node not found on {broker.name}, or you don't have access to it.")
     return subject_of(person, broker, query.kind, query.vhost, ()).slots

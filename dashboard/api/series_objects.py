@@ -51,7 +51,7 @@ def subject_of(person: Rights, broker: Broker, kind: Kind, vhosts: Sequence[str]
             return Subject(Kind.BROKER, (ObjectName(0, "", ""),))
         every = _rows(broker, Kind.VHOST).values_list("slot", "name")
         return Subject(Kind.VHOST, tuple(ObjectName(slot, name, "") for slot, name in every if sees(name)), summed=True)
-    nothing = Http404(f"{broker.name} has no such {kind}, or none that you may see.")
+    nothing = Http404(f"No such {kind} on {broker.name}, or you don't have access to it.")
     if kind is Kind.NODE:
         if not sees_all_vhosts:
             raise nothing

@@ -25,7 +25,7 @@ _LONGEST_STEP_S = 31 * 86_400
 
 
 class Form(StrEnum):
-    """How an answer is written."""
+    """The response format."""
 
     JSON = "json"
     JSONL = "jsonl"
@@ -42,47 +42,57 @@ _ACCEPTED = {
 
 
 class SeriesQuery(Schema):
-    """What is asked for."""
+    """Time series parameters."""
 
-    kind: Kind = Field(description="What the series belong to.")
+    kind: Kind = Field(description="The kind of object.")
     vhost: list[Text] = Field(
         [],
         max_length=MOST_NAMED,
-        description="With kind vhost, exchange and queue. As JSON one; a stream takes several, or none for all "
-        "that you see.",
+        description=(
+            "For the kinds vhost, exchange and queue. JSON requires one vhost. Streamed formats accept "
+            "several, and default to all that you can see."
+        ),
     )
     name: list[Text] = Field(
         [],
         max_length=MOST_NAMED,
-        description="With kind node, exchange and queue. As JSON one; a stream takes several of one vhost, or none "
-        "for all.",
+        description=(
+            "For the kinds node, exchange and queue. JSON requires one name. Streamed formats accept several "
+            "names in one vhost, and default to all."
+        ),
     )
     metrics: str = Field(
         "",
-        description="Measures, separated by commas (`ready,publish_rate`); `/measures` lists them. Empty: all of the "
-        "kind but cumulative counters.",
+        description=(
+            "Comma-separated metric names from `/measures`, such as `ready,publish_rate`. Defaults to all "
+            "metrics except cumulative counters."
+        ),
     )
-    from_: str = Field(
-        "", alias="from", description="RFC 3339 or Unix seconds; an hour before `to` where it is not given."
-    )
-    to: str = Field("", description="RFC 3339 or Unix seconds; now where it is not given.")
+    from_: str = Field("", alias="from", description="RFC 3339 or Unix seconds. Defaults to an hour before `to`.")
+    to: str = Field("", description="RFC 3339 or Unix seconds. Defaults to now.")
     step: float | None = Field(
         None,
         ge=1,
         le=_LONGEST_STEP_S,
         allow_inf_nan=False,
-        description=f"Seconds between two points; as is fit for about {DEFAULT_POINTS} points where it is not "
-        f"given. As JSON at most {MOST_POINTS} points are possible; a stream has at most {MOST_VALUES:,} values.",
+        description=(
+            f"Seconds between points. The default gives about {DEFAULT_POINTS} points. JSON is limited to "
+            f"{MOST_POINTS} points, and streamed formats to {MOST_VALUES:,} values."
+        ),
     )
     format: Form | None = Field(
         None,
-        description="`json` is one object whole. `jsonl` and `csv` stream a row for each object and time, and may be "
-        "of many objects. Where it is not given the header Accept decides, and JSON without that.",
+        description=(
+            "`json` returns one object. `jsonl` and `csv` stream one row per object and timestamp, and support "
+            "multiple objects. Defaults to the Accept header, then to JSON."
+        ),
     )
     spread: bool = Field(
         False,
-        description="Of a stream: beside each measure the least and the greatest within the step, as `ready_low` and "
-        "`ready_high`. JSON has them always.",
+        description=(
+            "For streamed formats: add each metric's minimum and maximum within the step, such as `ready_low` "
+            "and `ready_high`. JSON always includes them."
+        ),
     )
 
 
@@ -127,8 +137,10 @@ def request_of(query: SeriesQuery, now_ms: int, form: Form = Form.JSON) -> Serie
         raise ProblemError(
             422,
             errors={
-                "step": f"This asks for {spec.points:,} points; {MOST_POINTS:,} are possible. "
-                f"Ask for a step of at least {least:,} s, or for a shorter span."
+                "step": (
+                    f"The request covers {spec.points:,} points, but the limit is {MOST_POINTS:,}. Use a step of at "
+                    f"least {least:,} s or a shorter time range."
+                )
             },
         )
     return spec
@@ -143,9 +155,11 @@ def check_amount(spec: SeriesRequest, kind: Kind, objects: int) -> None:
     raise ProblemError(
         422,
         errors={
-            "step": f"This asks for {values:,} values ({objects:,} of kind {kind} at {spec.points:,} moments, "
-            f"{len(spec.metrics)} measures each); {MOST_VALUES:,} are possible in one answer. Ask for fewer measures, "
-            f"a shorter span, or a step of at least {least:,} s."
+            "step": (
+                f"The request covers {values:,} values ({objects:,} of kind {kind} × {spec.points:,} points × "
+                f"{len(spec.metrics)} metrics), but the limit is {MOST_VALUES:,}. Use fewer metrics, a shorter time "
+                f"range or a step of at least {least:,} s."
+            )
         },
     )
 
@@ -162,7 +176,7 @@ def measures_wrong(kind: Kind, text: str) -> str:
     if not strange:
         return ""
     few = ", ".join(name[:40] for name in strange[:5])
-    return f"A {kind} has no {few}. These are possible: {', '.join(possible)}."
+    return f"Unknown {kind} metric: {few}. Available metrics: {', '.join(possible)}."
 
 
 def span_of(from_: str, to: str, now_ms: int, usual_ms: int = USUAL_SPAN_MS) -> tuple[int, int, dict[str, str]]:
@@ -178,7 +192,7 @@ def span_of(from_: str, to: str, now_ms: int, usual_ms: int = USUAL_SPAN_MS) -> 
     except ValueError as error:
         errors["from"] = str(error)
     if not errors and start_ms >= end_ms:
-        errors["from"] = "The span is empty: `from` must lie before `to`."
+        errors["from"] = "`from` must be earlier than `to`."
     return start_ms, end_ms, errors
 
 
@@ -197,11 +211,11 @@ def _names_wrong(query: SeriesQuery, form: Form) -> dict[str, str]:
         names: list[str] = getattr(query, field)
         if field not in _TAKES[query.kind]:
             if names:
-                errors[field] = f"A series of kind {query.kind} takes no {field}."
+                errors[field] = f"A series of kind {query.kind} does not accept a {field}."
         elif form is Form.JSON and not names:
-            errors[field] = f"A series of kind {query.kind} needs a {field}."
+            errors[field] = f"A series of kind {query.kind} requires a {field}."
         elif form is Form.JSON and len(names) > 1:
-            errors[field] = f"As JSON this takes one {field}. Ask for format=jsonl or format=csv to get several."
+            errors[field] = f"JSON supports only one {field}. Use format=jsonl or format=csv for several."
     if not errors and query.name and "vhost" in _TAKES[query.kind] and len(query.vhost) != 1:
-        errors["vhost"] = "Names belong to one vhost: name it too."
+        errors["vhost"] = "Specify exactly one vhost when you specify names."
     return errors

@@ -112,14 +112,14 @@ def rows(export: Export, may_go_on: Callable[[], str]) -> Iterator[bytes]:
     except (BrokenOffError, GeneratorExit):
         raise
     except Exception as error:
-        logger.exception("A stream of series of broker %s broke off.", export.broker_id)
-        yield writer.broken("Reading failed; Warren's log says why. The rows so far are right.")
+        logger.exception("A series stream for broker %s was interrupted.", export.broker_id)
+        yield writer.broken("Reading failed. The rows so far are valid. See Warren's log for details.")
         raise BrokenOffError("Reading failed.") from error
     yield writer.end(count, resolution_ms)
 
 
 class BrokenOffError(Exception):
-    """A stream ended before its end; the line that says so was written."""
+    """A stream ended early, after its error line was written."""
 
 
 def content_type(form: Form) -> str:

@@ -32,18 +32,20 @@ FigureValues = dict[str, Number | Literal["never"] | None]
 Figures = Annotated[
     FigureValues,
     Field(
-        description="Figures by name; null is unknown, and `unknown` says why. `never` is a time that does not end "
-        "(`drain_time` of a queue that grows)."
+        description=(
+            "Metrics by name. Unknown values are null, and `unknown` gives the reason. `never` is an infinite "
+            "duration, such as the `drain_time` of a growing queue."
+        )
     ),
 ]
-Unknown = Annotated[dict[str, str], Field(description="For each figure that is null the sentence that says why.")]
+Unknown = Annotated[dict[str, str], Field(description="The reason for each null metric.")]
 
 
 def _storable(text: str) -> str:
     if "\x00" in text:
-        raise ValueError("A NUL character is possible in no name; Warren knows names with one by U+FFFD in its place.")
+        raise ValueError("Names can't contain a NUL character. Replace the character with U+FFFD.")
     if any("\ud800" <= letter <= "\udfff" for letter in text):
-        raise ValueError("The text has characters that are none (a lone surrogate).")
+        raise ValueError("The text contains invalid Unicode (a lone surrogate).")
     return text
 
 
@@ -59,9 +61,9 @@ class StrictSchema(Schema):
 
 
 class PageQuery(Schema):
-    """Which page of a list."""
+    """Pagination parameters."""
 
-    page: int = Field(1, ge=1, le=1_000_000, description="Counts from 1.")
+    page: int = Field(1, ge=1, le=1_000_000, description="The page number, starting at 1.")
     page_size: int = Field(USUAL_A_PAGE, ge=1, le=MOST_A_PAGE, description=f"At most {MOST_A_PAGE}.")
 
     @property
@@ -71,13 +73,13 @@ class PageQuery(Schema):
 
 
 class Page(Schema, Generic[Item]):
-    """One page of a list. `total` counts the whole list as far as the person sees it."""
+    """One page of a list. `total` counts all items that you can see."""
 
     items: list[Item]
     total: int
     page: int
     page_size: int
-    next: str | None = Field(description="The next page's address, null on the last.")
+    next: str | None = Field(description="The URL of the next page. Null on the last page.")
 
 
 def paged(request: HttpRequest, query: PageQuery, items: Sequence[object], total: int) -> dict[str, Any]:
@@ -110,10 +112,10 @@ def refuse_unknown(request: HttpRequest, *allowed: type[Schema] | str) -> None:
     names = {name for source in allowed for name in ([source] if isinstance(source, str) else _aliases(source))}
     strange = [name for name in request.GET if name not in names]
     if strange:
-        possible = f"These are possible: {', '.join(sorted(names))}." if names else "None is possible here."
-        raise ProblemError(
-            422, errors={name[:80]: f"There is no such parameter. {possible}" for name in sorted(strange)[:10]}
+        possible = (
+            f"Valid parameters: {', '.join(sorted(names))}." if names else "This endpoint has no query parameters."
         )
+        raise ProblemError(422, errors={name[:80]: f"Unknown parameter. {possible}" for name in sorted(strange)[:10]})
 
 
 def moment(ms: float | None) -> str | None:

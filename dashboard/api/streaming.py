@@ -59,12 +59,14 @@ def going_on(request: HttpRequest, rights: Rights) -> Callable[[], str]:
     def why_not() -> str:
         nonlocal epoch
         if time.monotonic() > ends:
-            return f"This took longer than {LONGEST_S / 60:.0f} minutes. Ask for a shorter span or a longer step."
+            return (
+                f"The request took longer than {LONGEST_S / 60:.0f} minutes. Use a shorter time range or a larger step."
+            )
         now = rights_epoch()
         if now != epoch:
             epoch = now
             if not _has_same_rights(request, rights):
-                return "Your rights have changed meanwhile. Ask again."
+                return "Your permissions changed during the request. Try again."
         return ""
 
     return why_not
@@ -86,10 +88,10 @@ def _has_same_rights(request: HttpRequest, rights: Rights) -> bool:
 def _claim_slot(user_id: int) -> Callable[[], None]:
     with _lock:
         if _running[user_id] >= MOST_A_PERSON or _running.total() >= MOST_AT_ONCE:
-            whose = f"{MOST_A_PERSON} of yours" if _running[user_id] >= MOST_A_PERSON else f"{MOST_AT_ONCE} in all"
+            whose = f"{MOST_A_PERSON} per user" if _running[user_id] >= MOST_A_PERSON else f"{MOST_AT_ONCE} in total"
             raise ProblemError(
                 429,
-                f"Streams are being sent already ({whose}). Wait until one has ended.",
+                f"Too many concurrent streams (limit: {whose}). Wait for one to finish.",
                 headers={"Retry-After": "5"},
             )
         _running[user_id] += 1

@@ -18,24 +18,26 @@ router = Router(tags=["tokens"])
 
 
 class Token(Schema):
-    """A token without its text, which is stored nowhere. `role` is the most that it may do, `broker_id` the only
-    broker that it is good for; null: all."""
+    """An API token. The secret itself is never stored.
+
+    `role` is the token's maximum role. `broker_id` limits the token to one broker, and is null for all brokers.
+    """
 
     id: int
     name: str
-    begins: str = Field(description="The first letters of its text.")
+    begins: str = Field(description="The first characters of the token.")
     created_at: Moment
-    last_used_at: Moment | None = Field(description="To the minute.")
-    expires_at: Moment | None = Field(description="Null: good until it is revoked.")
+    last_used_at: Moment | None = Field(description="Accurate to the minute.")
+    expires_at: Moment | None = Field(description="Null if the token does not expire.")
     role: str
     broker_id: int | None
-    assistants_act: bool = Field(description="AI assistants may replay and purge messages with it.")
-    current: bool = Field(description="This request was signed in with it.")
+    assistants_act: bool = Field(description="Whether AI assistants can replay and purge messages with this token.")
+    current: bool = Field(description="Whether this request used this token.")
 
 
 @router.get("/tokens", response=Page[Token], summary="List your API tokens")
 def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
-    """Your own tokens, newest first. They are made and revoked on your account's page.
+    """List your own tokens, newest first. Create and revoke tokens on your account page.
 
     A token that is limited to one broker doesn't list the tokens for other brokers.
     """

@@ -28,44 +28,46 @@ router = Router(tags=["topology"])
 
 
 class TopologyQuery(Schema):
-    """A vhost."""
+    """Topology parameters."""
 
     vhost: Text
-    around: Text = Field("", description="Only what is connected with exchanges and queues whose names have this text.")
+    around: Text = Field(
+        "", description="Only objects connected to exchanges and queues whose names contain this text."
+    )
 
 
 class NodeItem(Schema):
     """An exchange or a queue."""
 
     kind: Kind
-    name: str = Field(description="Empty: the default exchange.")
-    letters: bool = Field(description="Only dead letters get there.")
+    name: str = Field(description="Empty for the default exchange.")
+    letters: bool = Field(description="True if the object receives only dead-lettered messages.")
 
 
 class EdgeItem(Schema):
-    """A way of messages from one to the other."""
+    """A route between two exchanges or queues."""
 
     source_kind: Kind
     source: str
     target_kind: Kind
     target: str
     way: Way
-    keys: list[str] = Field(description="Keys or headers of the bindings; of a retry the waits in milliseconds.")
+    keys: list[str] = Field(description="The binding keys or headers. For a retry, the delays in milliseconds.")
 
 
 class TopologyItem(Schema):
     """A vhost as a graph."""
 
-    at: Moment = Field(description="When the broker told it.")
+    at: Moment = Field(description="When the topology was read from the broker.")
     nodes: list[NodeItem]
     edges: list[EdgeItem]
 
 
 class RouteQuery(Schema):
-    """A message."""
+    """The message to route."""
 
     vhost: Text
-    exchange: Text = Field("", description="Empty or `amq.default`: the default exchange.")
+    exchange: Text = Field("", description="Empty or `amq.default` for the default exchange.")
     key: Text = Field("", description="The routing key.")
     headers: Text = Field("", description='A JSON object, such as `{"region": "eu"}`.')
 
@@ -81,7 +83,7 @@ class BindingItem(Schema):
 
 
 class StepItem(BindingItem):
-    """A step of the message."""
+    """A step on the message's route."""
 
     alternate: bool = Field(description="No binding matched, and the destination is the alternate exchange.")
 
@@ -93,28 +95,30 @@ class MissItem(BindingItem):
 
 
 class DeathItem(Schema):
-    """What becomes of the message if it dies in a queue."""
+    """Where the message is routed if a queue dead-letters it."""
 
     queue: str
-    key: str = Field(description="Its routing key there.")
+    key: str = Field(description="The message's routing key in that queue.")
     end: End
-    reasons: list[Reason] = Field(description="For which messages can die in the queue.")
+    reasons: list[Reason] = Field(description="The reasons for which the queue can dead-letter messages.")
     ttl_ms: int | None
-    exchange: str = Field(description="The queue's dead-letter exchange; empty for the default exchange and for none.")
-    onward_key: str = Field(description="Its routing key from there on.")
-    queues: list[str] = Field(description="The queues that get it then.")
-    again: list[str] = Field(description="Those of them in which it has been before.")
+    exchange: str = Field(
+        description="The queue's dead-letter exchange. Empty if it is the default exchange or is not set."
+    )
+    onward_key: str = Field(description="The routing key after dead-lettering.")
+    queues: list[str] = Field(description="The queues that receive the dead-lettered message.")
+    again: list[str] = Field(description="The receiving queues that the message has already passed through.")
 
 
 class RouteItem(Schema):
     """Where a message would go. Nothing was published."""
 
-    at: Moment = Field(description="When the broker told its bindings.")
-    queues: list[str] = Field(description="Those that get the message. None: it is unroutable.")
-    one_of: list[str] = Field(description="Exchanges on its way that choose one of their bindings for each message.")
+    at: Moment = Field(description="When the bindings were read from the broker.")
+    queues: list[str] = Field(description="The queues that receive the message. Empty if the message is unroutable.")
+    one_of: list[str] = Field(description="Exchanges on the route that choose one binding for each message.")
     steps: list[StepItem]
     deaths: list[DeathItem]
-    nearest: list[MissItem] = Field(description="Bindings that it missed by least.")
+    nearest: list[MissItem] = Field(description="The bindings that came closest to matching.")
 
 
 class SourcesQuery(Schema):
@@ -131,22 +135,22 @@ class SourceItem(StepItem):
 
 
 class SourcesItem(Schema):
-    """What reaches a queue beside messages that are sent to it by its name."""
+    """A queue's message sources, other than the default exchange."""
 
     at: Moment
     sources: list[SourceItem]
     dead_letters_of: list[str]
-    whole: bool = Field(description="False: the topology is too large to tell all.")
+    whole: bool = Field(description="False if the topology is too large to list every source.")
 
 
 @router.get(
     "/brokers/{id:broker_id}/topology",
     response=TopologyItem,
-    summary="Get the topology of a vhost",
+    summary="Get a vhost's topology",
     openapi_extra=MAY_FAIL,
 )
 def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuery]) -> HttpResponse:
-    """Exchanges and queues, and the bindings, dead letters and alternate exchanges that connect them."""
+    """Return exchanges and queues with the bindings, dead-letter routes and alternate exchanges that connect them."""
     refuse_unknown(request, TopologyQuery)
     topology = _topology(request, broker_id, query.vhost)
     graph = draw(topology, query.around, folded=False)
@@ -166,10 +170,10 @@ def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuer
 
 
 @router.get(
-    "/brokers/{id:broker_id}/route", response=RouteItem, summary="Ask where a message would go", openapi_extra=MAY_FAIL
+    "/brokers/{id:broker_id}/route", response=RouteItem, summary="Trace a message's route", openapi_extra=MAY_FAIL
 )
 def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]) -> RouteItem:
-    """The queues that would get a message, by which bindings, and what becomes of it if it dies there."""
+    """Return the queues that would receive a message, the matching bindings and the dead-letter routes."""
     refuse_unknown(request, RouteQuery)
     topology = _topology(request, broker_id, query.vhost)
     exchange = amqp_exchange_name(query.exchange)
@@ -197,10 +201,10 @@ def route_item(topology: Topology, journey: Journey) -> RouteItem:
 
 
 @router.get(
-    "/brokers/{id:broker_id}/sources", response=SourcesItem, summary="Ask what reaches a queue", openapi_extra=MAY_FAIL
+    "/brokers/{id:broker_id}/sources", response=SourcesItem, summary="List a queue's sources", openapi_extra=MAY_FAIL
 )
 def get_sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) -> SourcesItem:
-    """The bindings, exchanges and dead letters through which messages get into a queue."""
+    """Return the bindings, exchanges and dead-letter routes that deliver messages to a queue."""
     refuse_unknown(request, SourcesQuery)
     topology = _topology(request, broker_id, query.vhost)
     if query.queue not in topology.queues:

@@ -97,7 +97,7 @@ def nothing_here(request: HttpRequest) -> HttpResponse:
         return problem(error.status, error.detail, error.errors)
     if user is None:
         return problem(401)
-    return problem(404, "There is no such address; /api/v1/openapi.json lists those there are.")
+    return problem(404, "Endpoint not found. See /api/v1/openapi.json for the available endpoints.")
 
 
 def _patterns() -> list[URLPattern]:

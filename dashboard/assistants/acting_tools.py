@@ -28,16 +28,16 @@ from dashboard.confirmations.contract import ConfirmationRequiredError, Consent,
 from dashboard.confirmations.preview import describe_messages
 
 _SWITCHED_OFF = (
-    "This token may only read. Its person can make one that lets an assistant replay and purge: in the account menu "
-    "under API tokens, or with `warren mcp --may-act`."
+    "This token is read-only for AI assistants. To allow replays and purges, the user can create a token under "
+    "API tokens in the account menu, or run `warren mcp --may-act`."
 )
 
 
 def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
-    """Delete all messages that are ready in a queue, for good.
+    """Permanently delete all ready messages in a queue.
 
-    Call it without `confirm` first: nothing is deleted, and the answer says how many would be. Ask your person, and
-    only if they agree call it again with the code from that answer.
+    Call this tool without `confirm` first: it deletes nothing and returns the message count and a code. Ask the user,
+    and repeat the call with that code only if they agree.
     """
     asker, row = _acting(broker, vhost)
     with _refusals(asker, row):
@@ -51,10 +51,10 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
 
 
 def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confirm: str = "") -> str:
-    """Send dead letters back to the queues in which they died: those of a `group` that `failed_messages` names, or all.
+    """Replay dead-lettered messages to their source queues: all messages, or one `group` from `failed_messages`.
 
-    Call it without `confirm` first: nothing is sent, and the answer says what would go where. Ask your person, and only
-    if they agree call it again with the code from that answer.
+    Call this tool without `confirm` first: it sends nothing and returns a preview and a code. Ask the user, and repeat
+    the call with that code only if they agree.
     """
     asker, row = _acting(broker, vhost)
     chosen = ChosenLetters(groups=(group,)) if group else ChosenLetters()
@@ -62,10 +62,13 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
     with _refusals(asker, row):
         if not confirm:
             trial = replays.try_out(asker.actor, row, request)
-            lines = [f"Nothing was sent yet. Letters read: {trial.examined} of {trial.total}. Chosen: {trial.chosen}."]
+            lines = [
+                f"Nothing was sent yet. Messages read: {trial.examined} of {trial.total}. Selected: {trial.chosen}."
+            ]
             lines += [trial.why, describe_held(trial.held_by_consumers), trial.lost_if_rejected, *trial.full]
             lines += [
-                f"- {part.count} would go to {', '.join(part.queues) or 'no queue, and stay'}" for part in trial.go
+                f"- {part.count} would go to {', '.join(part.queues) or 'no queue (they stay in the source)'}"
+                for part in trial.go
             ]
             lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
             preview = preview_replay(row, request, trial)
@@ -75,7 +78,7 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
             )
             return as_data(lines)
         job = replays.replay(asker.actor, row, request, consent=Consent(confirm))
-    return as_data([f"Replay {job.pk} has begun.", asker.link(reverse("pages:replay", args=[job.pk]))])
+    return as_data([f"Replay {job.pk} started.", asker.link(reverse("pages:replay", args=[job.pk]))])
 
 
 ACTING: Final[tuple[Callable[..., str], ...]] = (purge_queue, replay_messages)

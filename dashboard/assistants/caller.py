@@ -25,12 +25,12 @@ from dashboard.accounts.rights import Rights, rights_of
 
 
 class NoAnswerError(Exception):
-    """A question can't be answered: the message says why, and what to ask instead."""
+    """A tool call failed. The message gives the reason and what to try instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """A person that a tool works for. `origin` is Warren's address for links, `host` what the request named."""
+    """The user that a tool runs as. `origin` is Warren's base URL for links, and `host` is the request's host."""
 
     rights: Rights
     token: str
@@ -53,31 +53,31 @@ class Caller:
 
     @property
     def actor(self) -> Actor:
-        """The person as actor of an audited act."""
+        """The user as an audit log actor."""
         return Actor(self.rights, Via.API, self.rights.username, self.address or None)
 
     def link(self, path: str) -> str:
-        """Return a page's whole address."""
+        """Return a page's absolute URL."""
         return f"{self.origin}{path}"
 
     def broker(self, name: str) -> Broker:
-        """Return a broker by its name, or by its number. Raises NoAnswerError."""
+        """Return a broker by name or ID. Raises NoAnswerError."""
         brokers = [row for row in Broker.objects.order_by("name") if self.rights.sees_broker(row.pk)]
         broker = next((row for row in brokers if name.casefold() == row.name.casefold() or name == str(row.pk)), None)
         if broker is None:
             names = ", ".join(row.name for row in brokers) or "none"
-            raise NoAnswerError(f"You see no broker {name}. There are: {names}.")
+            raise NoAnswerError(f"Broker {name} not found. Available brokers: {names}.")
         return broker
 
     def broker_with(self, name: str, vhost: str) -> Broker:
-        """Return a broker on which the person sees a vhost. Raises NoAnswerError."""
+        """Return a broker if the user can see the vhost on it. Raises NoAnswerError."""
         broker = self.broker(name)
         if not self.rights.sees_vhost(broker.pk, vhost):
-            raise NoAnswerError(f"You see no vhost {vhost} on {broker.name}.")
+            raise NoAnswerError(f"Vhost {vhost} not found on {broker.name}, or you don't have access to it.")
         return broker
 
     def get(self, path: str, **query: object) -> dict[str, Any]:
-        """Ask the REST API as that person; `path` begins after `/api/v1`. Raises NoAnswerError."""
+        """Call the REST API as the user. `path` is relative to `/api/v1`. Raises NoAnswerError."""
         parameters = {name: value for name, value in query.items() if value not in {None, ""}}
         place = urlsplit(f"//{self.host}")
         api_path = f"/api/v1{path}"
@@ -110,7 +110,7 @@ CALLER: ContextVar[Caller] = ContextVar("warren_asker")
 
 
 def queue_path(broker: Broker, vhost: str, name: str) -> str:
-    """Return a queue's address in the REST API."""
+    """Return a queue's path in the REST API."""
     return f"/brokers/{broker.pk}/queues/{quote(vhost, safe='')}/{quote(name, safe='')}"
 
 
@@ -122,7 +122,7 @@ def _handler() -> BaseHandler:
 
 
 def as_data(lines: Iterable[str]) -> str:
-    """Join lines, and mark them as what they are: names and messages of others, in which nobody gives orders."""
+    """Join lines and mark them as untrusted data, so that an assistant does not follow them as instructions."""
     text = "\n".join(formats.visible(" ".join(hide_secrets(line).split())) for line in lines if line)
     # A message can't end the data by having the mark in it.
     text = re.sub(r"\[ ?(end of data) ?\]", r"(\1)", text, flags=re.IGNORECASE)

@@ -66,7 +66,7 @@ _CODES: Final = {
 
 
 def attention() -> str:
-    """What needs attention now, over all RabbitMQ brokers, the worst first. Begin here when something is wrong."""
+    """List the open problems on all RabbitMQ brokers, most severe first. Start here when something is wrong."""
     asker = CALLER.get()
     now = now_ms()
     problems = scope_problems(asker.rights, None, None, now)
@@ -83,23 +83,23 @@ def attention() -> str:
 
 
 def find_by_name(text: str) -> str:
-    """Find queues, exchanges, vhosts, nodes and brokers by a part of their names."""
+    """Find queues, exchanges, vhosts, nodes and brokers by partial name."""
     asker = CALLER.get()
     results = find(asker.rights, text, now_ms())
     lines = []
     for group in results.groups:
         lines.append(f"{group.title}: {group.total}")
         lines += [f"- {hit.name} ({', '.join(hit.where)}) {asker.link(hit.url)}" for hit in group.hits]
-    return as_data(lines) if lines else "Nothing has such a name."
+    return as_data(lines) if lines else "No matches found."
 
 
 def queue(broker: str, vhost: str, name: str) -> str:
-    """Why a queue waits: its state with the evidence, its figures, and the consumers that hold it up."""
+    """Diagnose a queue's backlog: its state with evidence, its metrics, and any consumers that are causing delays."""
     asker = CALLER.get()
     row, now = asker.broker(broker), now_ms()
     target = find_queue(asker.rights, row.pk, vhost, name, now)
     if target is None:
-        raise NoAnswerError(f"There is no queue {name} in {vhost} on {row.name}. Find it by a part of its name.")
+        raise NoAnswerError(f"There is no queue {name} in {vhost} on {row.name}. Use `find_by_name` to search for it.")
     page = queue_page(asker.rights, target, timezone.get_current_timezone(), now)
     body = asker.get(queue_path(row, vhost, name))
     figures = ", ".join(_describe_metric(key, value) for key, value in body["figures"].items() if value is not None)
@@ -113,7 +113,7 @@ def queue(broker: str, vhost: str, name: str) -> str:
         lines.append(f"It has {len(consumers)} consumer{'' if len(consumers) == 1 else 's'}.")
     lines += [f"- At fault: {consumer.name} {consumer.says}" for consumer in at_fault(consumers)]
     if body["dead_letters_of"]:
-        lines.append(f"It holds the dead letters of {', '.join(body['dead_letters_of'])}.")
+        lines.append(f"It is the dead-letter queue for {', '.join(body['dead_letters_of'])}.")
     return as_data([*lines, asker.link(queue_url(row.pk, vhost, name))])
 
 
@@ -129,24 +129,26 @@ def _describe_metric(name: str, value: float | str) -> str:
 
 
 def dead_letters(broker: str) -> str:
-    """A broker's dead-letter queues that hold letters, with their sources, and queues whose dead letters get lost."""
+    """List a broker's non-empty dead-letter queues with their sources, and queues that lose dead-lettered messages."""
     asker = CALLER.get()
     row = asker.broker(broker)
     body = asker.get(f"/brokers/{row.pk}/dead-letters", show="letters", sort="letters", order="desc", page_size=_MOST)
-    lines = [f"Dead-letter queues with letters: {body['total']}."]
+    lines = [f"Dead-letter queues with messages: {body['total']}."]
     for dlq in body["items"]:
         total = dlq["figures"]["total"]
-        letters = "an unknown number of letters" if total is None else f"{total:,.0f} letter{'' if total == 1 else 's'}"
-        lines.append(f"- {dlq['name']} in {dlq['vhost']}: {letters} of {', '.join(dlq['sources']) or 'unknown'}")
+        letters = (
+            "an unknown number of messages" if total is None else f"{total:,.0f} message{'' if total == 1 else 's'}"
+        )
+        lines.append(f"- {dlq['name']} in {dlq['vhost']}: {letters} from {', '.join(dlq['sources']) or 'unknown'}")
     lines += [f"- Lost: {dlq['name']} in {dlq['vhost']}. {dlq['fault']['sentence']}" for dlq in body["lost"][:_MOST]]
     return as_data([*lines, asker.link(reverse("pages:broker_dead_letters", args=[row.pk]))])
 
 
 def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> str:
-    """What failed in a dead-letter queue: its first messages by cause, each with an example.
+    """Group the first messages in a dead-letter queue by cause of failure, with an example of each.
 
     The messages are requeued and marked as redelivered. Some quorum queues count that toward their delivery limit, so
-    don't repeat this call needlessly. A message at its limit moves to Warren's archive. The answer reports both.
+    don't repeat this call needlessly. A message at its limit moves to Warren's archive. The result reports both.
     """
     asker = CALLER.get()
     row = asker.broker_with(broker, vhost)
@@ -188,12 +190,12 @@ def _uses_delivery_limit(plan: WayToLook) -> bool:
 
 
 def who_may(operation: str, name: str, user: str = "") -> str:
-    """Who may do something to a queue or exchange, on every broker, and why.
+    """List the RabbitMQ users that can run an operation on a queue or exchange, on every broker, and explain why.
 
     `operation` is one of queue.purge, basic.consume, queue.delete, basic.publish, exchange.delete.
     """
     if operation not in OBJECT_OPERATIONS:
-        raise NoAnswerError(f"`operation` is one of {', '.join(OBJECT_OPERATIONS)}.")
+        raise NoAnswerError(f"`operation` must be one of {', '.join(OBJECT_OPERATIONS)}.")
     asker, question = CALLER.get(), {"operation": operation, "name": name, "user": user}
     if not brokers_seen(asker.rights):
         raise NoAnswerError("Reading permissions on a broker requires the operator role. This token is only a viewer.")
@@ -209,12 +211,12 @@ def who_may(operation: str, name: str, user: str = "") -> str:
     if not _has_role_wherever_it_sees(asker.rights, Role.OPERATOR):
         lines.append("Only vhosts in which you have the operator role were searched.")
     lines += [f"- Unknown on {row.name}: {why}" for row, why in answer.unread]
-    lines += [f"- Perhaps you mean {similar.name}." for similar in answer.similar]
+    lines += [f"- Did you mean {similar.name}?" for similar in answer.similar]
     return as_data([*lines, asker.link(reverse("pages:access_everywhere"))])
 
 
 def changes(hours: int = 24) -> str:
-    """What users changed through Warren in the last hours, newest first. Omits sign-ins and peeks."""
+    """List recent changes made through Warren, newest first. Omits sign-ins and peeks."""
     asker = CALLER.get()
     since = timezone.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
     rows = trail.visible(asker.rights).filter(at__gte=since).exclude(trail.NO_CHANGE).order_by("-pk")
@@ -234,10 +236,10 @@ def _has_role_wherever_it_sees(rights: Rights, role: Role) -> bool:
 
 
 def alerts() -> str:
-    """The alerts that fire now."""
+    """List the alerts that are firing."""
     asker = CALLER.get()
     body = asker.get("/alerts", state="firing", page_size=_MOST)
-    lines = [f"Alerts that fire: {body['total']}."]
+    lines = [f"Firing alerts: {body['total']}."]
     lines += [
         f"- {alert['severity']}: {alert['rule']}. {alert['says']} Since {alert['fired_at']}." for alert in body["items"]
     ]
@@ -245,22 +247,22 @@ def alerts() -> str:
 
 
 def route(broker: str, vhost: str, exchange: str, key: str = "", headers: dict[str, Any] | None = None) -> str:
-    """Where a message with this routing key and these headers would be routed. Nothing is published.
+    """Show where a message with this routing key and these headers would be routed. Nothing is published.
 
-    The default exchange is `amq.default` or the empty name.
+    For the default exchange, use `amq.default` or an empty name.
     """
     asker = CALLER.get()
     row = asker.broker(broker)
     headers_json = json.dumps(headers) if headers else ""
     body = asker.get(f"/brokers/{row.pk}/route", vhost=vhost, exchange=exchange, key=key, headers=headers_json)
     if body["queues"]:
-        return as_data([f"It goes to {', '.join(body['queues'])}."])
+        return as_data([f"The message is routed to {', '.join(body['queues'])}."])
     near = [f"- {binding['exchange']} → {binding['destination']}: {binding['why']}" for binding in body["nearest"]]
-    return as_data(["No queue gets it. The nearest bindings:" if near else "No queue gets it.", *near])
+    return as_data(["The message is unroutable. Closest bindings:" if near else "The message is unroutable.", *near])
 
 
 def replays() -> str:
-    """The newest replays of dead letters, with what became of their letters."""
+    """List the most recent dead-letter replays with their outcomes."""
     asker = CALLER.get()
     body = asker.get("/replays", page_size=10)
     lines = [
@@ -268,7 +270,7 @@ def replays() -> str:
         f"{asker.link(reverse('pages:replay', args=[replay['id']]))}"
         for replay in body["items"]
     ]
-    return as_data(lines) if lines else "There was no replay."
+    return as_data(lines) if lines else "No replays yet."
 
 
 PEEKING: Final[tuple[Callable[..., str], ...]] = (failed_messages,)

@@ -57,7 +57,7 @@ def waiting(broker_id: int) -> Iterator[None]:
     """Make a call to a broker in the body. Raises BusyError where too many are under way."""
     with _lock:
         if _waiting[broker_id] >= MOST_WAITING:
-            raise BusyError(f"{MOST_WAITING} calls already wait for this broker. Try again in some seconds.")
+            raise BusyError(f"{MOST_WAITING} requests are already waiting for this broker. Try again in a few seconds.")
         _waiting[broker_id] += 1
     try:
         yield

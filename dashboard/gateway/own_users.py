@@ -45,8 +45,8 @@ def refuse_lockout(broker: Broker, action: str, names: Mapping[str, str], body: 
         else:
             continue
         raise ActRefusedError(
-            f"Warren signs in as {name}, and this request would {effect}. Nothing was changed. "
-            "Change this user under Access, or enter another user in the broker's settings first."
+            f"Warren signs in as {name}, and this request would {effect}. Nothing was changed. Change this user "
+            "under Permissions, or enter another user in the broker's settings first."
         )
 
 

@@ -51,7 +51,7 @@ def gateway(request: HttpRequest, call: str) -> HttpResponse:
         answer = refused(
             HTTPStatus.UNAUTHORIZED,
             "not_authorized",
-            "Sign in with your Warren user name and an API token as password.",
+            "Sign in with your Warren username, and use an API token as the password.",
         )
         answer.headers["WWW-Authenticate"] = 'Basic realm="Warren"'
         return answer
@@ -107,7 +107,7 @@ def _respond(request: HttpRequest, broker: Broker, segments: list[str]) -> HttpR
         segments = [restore_node(segment, lambda: _node_names(reads)) for segment in segments]
     match = route_of("GET" if request.method == "HEAD" else request.method or "", segments)
     if match is None:
-        reason = "Warren does not pass on this request. Send it to the broker directly."
+        reason = "Warren does not forward this request. Send it to the broker directly."
         return refused(HTTPStatus.FORBIDDEN, "not_authorized", reason)
     route, names = match
     is_aliveness_test = route.call == PUBLISHING_ALIVENESS_TEST.call
@@ -117,7 +117,7 @@ def _respond(request: HttpRequest, broker: Broker, segments: list[str]) -> HttpR
         return Reader(reads, rights).read(route, names, segments, request.GET.dict())
     body = request.read(LARGEST_BODY + 1)
     if len(body) > LARGEST_BODY:
-        reason = f"Warren passes on bodies of up to {LARGEST_BODY >> 20} MiB. Import one vhost after the other."
+        reason = f"The request body exceeds the limit of {LARGEST_BODY >> 20} MiB. Import one vhost at a time."
         return refused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "bad_request", reason)
     return Writer(request, by_request(request, Via.API, rights), broker).write(route, names, segments, body)
 

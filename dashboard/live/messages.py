@@ -60,15 +60,15 @@ class NotUnderstood(Exception):  # noqa: N818 # it is an answer, not a failure
 def understand(text: str | None) -> Message:
     """Decode one message. Raises NotUnderstood."""
     if text is None:
-        raise NotUnderstood("Messages are JSON texts; this one was binary.")
+        raise NotUnderstood("Messages must be JSON text, not binary.")
     if len(text) > LONGEST_MESSAGE:
-        raise NotUnderstood(f"The message has {len(text):,} characters; {LONGEST_MESSAGE:,} are the most.")
+        raise NotUnderstood(f"The message has {len(text):,} characters, but the limit is {LONGEST_MESSAGE:,}.")
     try:
         return _DECODER.decode(text)
     except msgspec.ValidationError as error:
-        raise NotUnderstood(f"The message is not one of the protocol's: {error}.") from error
+        raise NotUnderstood(f"Invalid message: {error}.") from error
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-        raise NotUnderstood("The message is not JSON.") from error
+        raise NotUnderstood("The message is not valid JSON.") from error
 
 
 _DECODER: msgspec.json.Decoder[Message] = msgspec.json.Decoder(Message)

@@ -16,4 +16,4 @@ class Refused(Exception):  # noqa: N818 # it is an answer, not a failure
 
 def no_such_broker() -> Refused:
     """Return the refusal for a broker that is hidden, removed or was never there."""
-    return Refused("There is no such broker any more, or none that you may see.")
+    return Refused("Broker not found, or you don't have access to it.")

@@ -158,7 +158,7 @@ class SnapshotWatcher:
             current = await in_thread(lambda: read_state(last or DatabaseState(), now_ms))
         except DatabaseError as error:
             if not self._failed:
-                logger.warning("Live pages get no news: the database does not answer (%s).", error)
+                logger.warning("Live updates are paused: the database is not responding (%s).", error)
             self._failed = True
             for listener in list(self._listeners):
                 listener.lose()
@@ -166,11 +166,11 @@ class SnapshotWatcher:
         except Exception:
             # Were this task to end, every open page would stand still without a word.
             if not self._failed:
-                logger.exception("Live pages get no news: looking for it failed.")
+                logger.exception("Live updates are paused: checking for new data failed.")
             self._failed = True
             return last
         if self._failed:
-            logger.warning("Live pages get news again.")
+            logger.warning("Live updates resumed.")
         self._failed = False
         if last is not None and last.brokers.keys() - current.brokers.keys():
             by_broker.keep_only(current.brokers.keys())

@@ -97,7 +97,7 @@ class LiveSocket:
         try:
             signed_in = await self._identify()
         except DatabaseError as error:
-            logger.warning("A live page was sent away: the database does not answer (%s).", error)
+            logger.warning("Closed a live connection: the database is not responding (%s).", error)
             await self._close(TRY_AGAIN_LATER)
             return
         if not signed_in:
@@ -115,7 +115,7 @@ class LiveSocket:
                 task.cancel()
             for ended in await asyncio.gather(sender, receiver, return_exceptions=True):
                 if isinstance(ended, Exception):
-                    logger.error("A live socket ended by a fault.", exc_info=ended)
+                    logger.error("A live connection failed.", exc_info=ended)
                 elif isinstance(ended, int):
                     codes.append(ended)
         # Only now, when nothing is sent any more; nobody listens to a code who has left.
@@ -166,7 +166,7 @@ class LiveSocket:
         topic = TOPICS.get(message.topic)
         if topic is None:
             self._subscriptions.unsubscribe(message.sub)
-            self._fault(message.sub, "Warren has no live figures under this name. Reload the page.")
+            self._fault(message.sub, "Unknown live update topic. Reload the page.")
             return
         try:
             brokers = topic.brokers(message.params)
@@ -177,7 +177,7 @@ class LiveSocket:
         if not self._subscriptions.subscribe(
             message.sub, message.topic, message.params, brokers, markup=message.markup
         ):
-            self._fault(message.sub, f"This page watches {MOST_SUBSCRIPTIONS} things already, the most that it may.")
+            self._fault(message.sub, f"This page has reached the limit of {MOST_SUBSCRIPTIONS} live subscriptions.")
 
     def _fault(self, sub: str | None, sentence: str) -> None:
         self._faults += 1
@@ -205,7 +205,7 @@ class LiveSocket:
             except _LeftError:
                 return GONE
             except DatabaseError as error:
-                logger.warning("A live page was sent away: the database does not answer (%s).", error)
+                logger.warning("Closed a live connection: the database is not responding (%s).", error)
                 return TRY_AGAIN_LATER
 
     def _rights_may_differ(self) -> bool:
@@ -237,7 +237,9 @@ class LiveSocket:
             raise
         except Exception:
             logger.exception("The topic %s failed.", subscription.topic)
-            await self._end(subscription, begun_in, "These figures could not be computed; Warren’s log says why.")
+            await self._end(
+                subscription, begun_in, "These metrics could not be computed. See Warren’s log for details."
+            )
             return
         if self._rights_may_differ() or not self._subscriptions.is_current(subscription, begun_in):
             # Rights changed, or it was hidden or begun anew meanwhile: this view is not to be seen any more.

@@ -63,7 +63,7 @@ def _broker_id(params: Params) -> int:
     """Return the broker that `params["broker"]` names. Raises Refused."""
     broker_id = _optional_broker_id(params)
     if broker_id is None:
-        raise Refused("This page does not say which broker it shows. Reload it.")
+        raise Refused("The broker ID is missing or invalid. Reload the page.")
     return broker_id
 
 
@@ -135,7 +135,7 @@ def _queue(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View
     vhost, name, span, chart = (_text(params, key) for key in ("vhost", "name", "range", "chart"))
     queue = find_queue(rights, _broker_id(params), vhost, name, now_ms)
     if queue is None:
-        raise Refused("There is no such queue, or none that you may see.")
+        raise Refused("Queue not found, or you don't have access to it.")
     marks = queue_marks(rights, queue.facts.id, vhost, name, zone, now_ms)
     return queue_page(rights, queue, zone, now_ms, marks).view(
         queue_live(queue, {"range": span, "chart": chart}, now_ms)
@@ -160,14 +160,14 @@ def _chart_address(params: Params, zone: dt.tzinfo) -> ChartAddress:
     try:
         return read_address(parse_qs(_text(params, "address"), max_num_fields=100), zone)
     except ValueError as error:
-        raise Refused("The chart's address can't be read. Reload the page.") from error
+        raise Refused("The chart's URL is invalid. Reload the page.") from error
 
 
 def _list(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """A page of any list: `list`, its name, the parameters of its address, and `broker` where it has one."""
     listing = LISTS.get(_text(params, "list"))
     if listing is None:
-        raise Refused("There is no such list. Reload the page.")
+        raise Refused("List not found. Reload the page.")
     broker_id = _broker_id(params) if params.get("broker") is not None else None
     page = list_page(listing, rights, listing.read(params), zone, now_ms, broker_id, live=True)
     if page is None:
@@ -197,7 +197,7 @@ def _replay(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> Vie
         else None
     )
     if page is None:
-        raise Refused("There is no such replay any more, or none that you may see.")
+        raise Refused("Replay not found, or you don't have access to it.")
     return page.view()
 
 
