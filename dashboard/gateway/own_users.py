@@ -46,7 +46,7 @@ def refuse_lockout(broker: Broker, action: str, names: Mapping[str, str], body: 
             continue
         raise ActRefusedError(
             f"Warren signs in as {name}, and this request would {effect}. Nothing was changed. Change this user "
-            "under Permissions, or enter another user in the broker's settings first."
+            "under Access, or enter another user in the broker's settings first."
         )
 
 

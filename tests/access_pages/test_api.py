@@ -65,7 +65,7 @@ def test_a_wrong_question_is_named(shop: Broker) -> None:
     for bad, word in (
         (question("billing", "shop", "basic.get"), "needs queue"),
         (question("billing", "shop", "queue.eat", queue="a"), "There is no operation"),
-        (question("billing", "shop", "connect", colour="red"), "no such field"),
+        (question("billing", "shop", "connect", colour="red"), "Unknown field"),
         (question("billing", "shop", "basic.get", queue=["a"]), "Enter text"),
     ):
         answer = olga.call("POST", path, {"questions": [good, bad]})

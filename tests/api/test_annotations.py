@@ -124,7 +124,7 @@ def test_it_finds_notes_of_a_span(admin: Api) -> None:
     assert admin.status("/annotations?from=soon") == 422
     backwards = admin.call("GET", "/annotations?from=2026-11-24T19:00:00Z&to=2026-11-24T16:00:00Z")
     assert backwards.status_code == 422
-    assert "The span is empty" in backwards.json()["errors"]["from"]
+    assert "must not be later than" in backwards.json()["errors"]["from"]
 
 
 def test_it_takes_no_more_than_a_page_out_of_the_database(admin: Api, limited: Api, shop: Broker) -> None:

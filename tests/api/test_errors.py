@@ -64,7 +64,7 @@ def test_it_answers_405_and_says_which_methods_there_are(admin: Api, shop: Broke
 def test_it_answers_400_for_a_body_that_is_not_json(admin: Api, body: bytes) -> None:
     answer = admin.call("POST", "/brokers", body)
     assert answer.status_code == 400
-    assert check_problem(answer)["detail"] == "The body is not JSON."
+    assert check_problem(answer)["detail"] == "The request body is not valid JSON."
 
 
 @all_cases("body", [b"[]", b"1", b"null", b'"text"', b"", b"[{}]", b'{"name": "\\ud800"}', b"{}"])
@@ -149,17 +149,17 @@ def _encoded(query: dict[str, str]) -> str:
 @all_cases(
     ("query", "field", "says"),
     [
-        ("step=0", "step", "The least is 1."),
-        ("step=1e9", "step", "The most is 2,678,400."),
+        ("step=0", "step", "Must be at least 1."),
+        ("step=1e9", "step", "Must be at most 2,678,400."),
         (
             "name=%00",
             "name",
-            "A NUL character is possible in no name; Warren knows names with one by U+FFFD in its place.",
+            "Names can't contain a NUL character. Replace the character with U+FFFD.",
         ),
         (
             "vhost=a&vhost=%00",
             "vhost",
-            "A NUL character is possible in no name; Warren knows names with one by U+FFFD in its place.",
+            "Names can't contain a NUL character. Replace the character with U+FFFD.",
         ),
     ],
 )

@@ -64,7 +64,7 @@ def test_it_counts_and_sums_only_what_is_seen(limited: Api, shop: Broker) -> Non
     assert (found["figures"]["ready"], found["figures"]["queues"], found["figures"]["vhosts"]) == (7, 2, 1)
     assert found["figures"]["publish_rate"] == pytest.approx(10, rel=0.01)
     assert found["figures"]["connections"] is None
-    assert "as a whole" in found["unknown"]["connections"]
+    assert "broker-wide" in found["unknown"]["connections"]
     queues = limited.get(f"/brokers/{shop.pk}/queues")
     assert (queues["total"], {one["vhost"] for one in queues["items"]}) == (2, {"blue"})
     assert limited.get(f"/brokers/{shop.pk}/queues?vhost=green")["total"] == 0

@@ -163,7 +163,7 @@ def test_it_says_by_parameter_what_can_not_be_answered(
 def test_it_says_how_many_points_are_possible(admin: Api, shop: Broker) -> None:
     answer = admin.call("GET", f"/brokers/{shop.pk}/series?kind=broker&step=1&from=0&to=86400")
     sentence = check_problem(answer)["errors"]["step"]
-    assert sentence.startswith("This asks for 86,400 points; 3,000 are possible.")
+    assert sentence.startswith("The request covers 86,400 points, but the limit is 3,000.")
     assert "at least 29 s" in sentence
     assert admin.status(f"/brokers/{shop.pk}/series?kind=broker&step=29&from=0&to=86400") == 200
 
@@ -173,7 +173,7 @@ def test_it_sums_what_a_limited_person_sees(limited: Api, shop: Broker) -> None:
     assert told["values"]["ready"] == [7, 7, 7]
     assert told["values"]["publish_rate"][-1] == pytest.approx(10, rel=0.01)
     assert told["values"]["connections"] == [None, None, None]
-    assert "as a whole" in told["unknown"]["connections"]
+    assert "broker-wide" in told["unknown"]["connections"]
 
 
 @all_cases(

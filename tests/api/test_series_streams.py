@@ -205,7 +205,7 @@ def test_it_ends_with_a_line_that_says_so_where_reading_fails(form: Form, monkey
     next(made)
     last = next(made).decode()
     assert "error" in last
-    assert "Warren's log says why" in last
+    assert "See Warren's log" in last
     with pytest.raises(BrokenOffError):
         next(made)
 
@@ -217,7 +217,7 @@ def test_it_ends_where_the_right_ends_meanwhile(shop: Broker) -> None:
     content = iter(answer.streaming_content)  # type: ignore[attr-defined]
     assert b'"objects":2' in next(content)
     Grant.objects.all().delete()
-    assert "Your rights have changed meanwhile" in json.loads(next(content))["error"]
+    assert "Your permissions changed" in json.loads(next(content))["error"]
     with pytest.raises(BrokenOffError):
         next(content)
 
@@ -228,7 +228,7 @@ def test_it_sends_few_streams_at_once(admin: Api, shop: Broker) -> None:
     refused = admin.call("GET", path)
     assert refused.status_code == 429
     assert refused.headers["Retry-After"] == "5"
-    assert "2 of yours" in check_problem(refused)["detail"]
+    assert "2 per user" in check_problem(refused)["detail"]
     # One that was sent makes place, and one that nobody ever read.
     assert list(running.pop().streaming_content)  # type: ignore[attr-defined]
     running.append(admin.call("GET", path))

@@ -34,10 +34,10 @@ def test_a_purge_is_said_first_and_deletes_no_more_than_it_said(any_broker, vhos
         publish()
         where = (row.name, vhost, "old")
         for asked, sentence in (
-            ((Role.ADMINISTRATOR,), "may only read"),
+            ((Role.ADMINISTRATOR,), "is read-only"),
             ((Role.OPERATOR, Power.LOOK), "Purge messages|Purging messages"),
         ):
-            ask_as(*asked, may_act=sentence != "may only read")
+            ask_as(*asked, may_act=sentence != "is read-only")
             with pytest.raises(NoAnswerError, match=sentence):
                 purge_queue(*where)
         ask_as(Role.OPERATOR, Power.PURGE)

@@ -105,7 +105,7 @@ def test_problems_names_and_alerts_are_those_of_the_vhosts_that_the_person_sees(
             limited.ask("find_by_name", text="wor"),
             limited.ask("alerts"),
         )
-        assert limited.ask("find_by_name", text="theirs") == "Nothing has such a name."
+        assert limited.ask("find_by_name", text="theirs") == "No matches found."
         hidden = limited.refusal("failed_messages", broker="shop", vhost="theirs", queue="work")
     link = f"{ORIGIN}/brokers/{broker.pk}/queue?vhost=mine&name=work"
     assert "No consumers: work" in attention
@@ -113,7 +113,7 @@ def test_problems_names_and_alerts_are_those_of_the_vhosts_that_the_person_sees(
     assert f"Queues: 1\n- work (mine, shop) {link}" in found
     assert "- warning: Many wait." in alerts
     assert "theirs" not in attention + found + alerts
-    assert "You see no vhost theirs on shop." in hidden
+    assert "Vhost theirs not found on shop" in hidden
 
 
 def test_it_says_why_a_queue_waits(assistant: Assistant, any_broker: TestBroker, vhost: str) -> None:
@@ -126,7 +126,7 @@ def test_it_says_why_a_queue_waits(assistant: Assistant, any_broker: TestBroker,
     assert f"There is no queue wrok in {vhost} on shop." in assistant.refusal(
         "queue", broker="shop", vhost=vhost, name="wrok"
     )
-    assert "You see no broker depot. There are: shop." in assistant.refusal(
+    assert "Broker depot not found. Available brokers: shop." in assistant.refusal(
         "queue", broker="depot", vhost=vhost, name="work"
     )
 
@@ -140,7 +140,7 @@ def test_it_lists_dead_letter_queues_and_queues_that_lose_letters(assistant: Ass
         read(broker)
         tick(broker)
         said = assistant.ask("dead_letters", broker="depot")
-    assert "- dead in /: 4 letters of work" in said
+    assert "- dead in /: 4 messages from work" in said
     assert "- Lost: leaky in /." in said
 
 
@@ -156,7 +156,7 @@ def test_it_groups_failed_messages_leaves_them_and_lists_their_replay(
     assert 'An example: {"order": 7}' in said
     shop.wait("dead", 3)
     assert "nope" in assistant.refusal("failed_messages", broker="shop", vhost=vhost, queue="nope")
-    assert assistant.ask("replays") == "There was no replay."
+    assert assistant.ask("replays") == "No replays yet."
     job = replay(broker, vhost)
     assert f"- {job.pk}, dead in {vhost}: done." in assistant.ask("replays")
     shop.close()
@@ -168,13 +168,13 @@ def test_it_says_where_a_message_goes_and_publishes_none(
     watched(any_broker, "shop")
     shop, where = Shop(any_broker, vhost), {"broker": "shop", "vhost": vhost}
     shop.channel.queue_bind("work", "amq.match", arguments={"region": "eu"})
-    assert "It goes to work." in assistant.ask("route", **where, exchange="orders", key="order.paid")
+    assert "routed to work." in assistant.ask("route", **where, exchange="orders", key="order.paid")
     missed = assistant.ask("route", **where, exchange="orders", key="oder.paid")
-    assert "No queue gets it. The nearest bindings:\n- orders → work: The first word is oder, not order." in missed
+    assert "is unroutable. Closest bindings:\n- orders → work: The first word is oder, not order." in missed
     assert f"There is no exchange nope in {vhost}." in assistant.refusal("route", **where, exchange="nope")
-    assert "It goes to work." in assistant.ask("route", **where, exchange="amq.default", key="work")
-    assert "It goes to work." in assistant.ask("route", **where, exchange="amq.match", headers={"region": "eu"})
-    assert "No queue gets it." in assistant.ask("route", **where, exchange="amq.match", headers={"region": "us"})
+    assert "routed to work." in assistant.ask("route", **where, exchange="amq.default", key="work")
+    assert "routed to work." in assistant.ask("route", **where, exchange="amq.match", headers={"region": "eu"})
+    assert "is unroutable." in assistant.ask("route", **where, exchange="amq.match", headers={"region": "us"})
     out = StringIO()
     call_command("route", "shop", vhost, "amq.default", "work", stdout=out)
     assert out.getvalue().startswith("work ")
@@ -195,7 +195,7 @@ def test_it_says_who_declared_a_queue_and_who_may_purge_it(
     assert ".*" in who
     viewer = assistant_of(make_user("vera", Role.VIEWER))
     assert "requires the operator role" in viewer.refusal("who_may", operation="queue.purge", name=name)
-    assert "`operation` is one of queue.purge" in assistant.refusal("who_may", operation="queue.eat", name=name)
+    assert "`operation` must be one of queue.purge" in assistant.refusal("who_may", operation="queue.eat", name=name)
 
 
 def test_metric_codes_come_with_their_meaning() -> None:

@@ -60,7 +60,7 @@ def test_mcp_command_reads_permissions_for_every_call(monkeypatch: pytest.Monkey
     def session(call: Callable[..., str]) -> None:
         # An idle session outlives its token's expiry.
         ApiToken.objects.update(expires_at=timezone.now() - timedelta(hours=1))
-        assert "Alerts that fire: 0." in call("alerts")
+        assert "Firing alerts: 0." in call("alerts")
         user.grants.update(role=Role.VIEWER)
         for tool in ("failed_messages", "purge_queue", "replay_messages"):
             with pytest.raises(ToolError, match="operator"):

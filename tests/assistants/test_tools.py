@@ -63,10 +63,10 @@ def test_it_finds_a_queue_without_a_consumer(ask, amqp, vhost):
     assert "consumer" in text(queue)
     assert not who.is_error, text(who)
     assert missing.is_error
-    assert "There are: shop" in text(missing)
+    assert "Available brokers: shop" in text(missing)
     # An ordinary token lets assistants read.
     assert purge.is_error
-    assert "may only read" in text(purge)
+    assert "is read-only" in text(purge)
 
 
 def test_it_tells_why_letters_died(ask, amqp, vhost):

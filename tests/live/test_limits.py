@@ -130,7 +130,7 @@ async def test_it_refuses_a_topic_that_is_none() -> None:
 async def test_it_refuses_a_charts_address_that_it_cannot_read_and_goes_on() -> None:
     socket = await opened()
     await socket.subscribe("explore", {"address": "&".join(f"s{number}=1" for number in range(200))})
-    assert "can't be read" in (await socket.hear())["sentence"]
+    assert "URL is invalid" in (await socket.hear())["sentence"]
     await socket.subscribe("fleet")
     assert (await socket.hear())["op"] == "state"
     await socket.leave()

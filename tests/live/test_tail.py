@@ -211,7 +211,7 @@ async def test_it_outlives_a_database_that_does_not_answer(
     await asyncio.sleep(0.3)
     assert not one.woken
     assert one.lost == isinstance(failure, OperationalError)
-    assert caplog.text.count("get no news") == 1
+    assert caplog.text.count("Live updates are paused") == 1
     broken = False
     assert (await one.next())[0] is None
     await watcher.leave(one)
