@@ -15,7 +15,7 @@ from brokers.registry.models import Broker
 
 
 class PlanState(models.TextChoices):
-    """Where a plan stands."""
+    """The state of an access plan."""
 
     PLANNED = "planned"
     APPLYING = "applying"

@@ -75,7 +75,7 @@ Duration = Annotated[
 
 
 class RuleDocument(BaseModel):
-    """A rule: a measure of objects, what it is compared with, and what happens then."""
+    """An alert rule: a metric, a condition and notification settings."""
 
     model_config = ConfigDict(extra="forbid", populate_by_name=True)
 

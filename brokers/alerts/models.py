@@ -17,7 +17,7 @@ NAME_LENGTH = 1020
 
 
 class AlertSeverity(models.TextChoices):
-    """How much an alert presses."""
+    """An alert's severity."""
 
     NOTICE = "notice", "Notice"
     WARNING = "warning", "Warning"

@@ -15,7 +15,7 @@ _COUNTED = "AMQP 0"
 
 
 class ClientState(StrEnum):
-    """What a connection does."""
+    """A connection's state."""
 
     RUNNING = "running"
     FLOW = "flow"

@@ -1,4 +1,4 @@
-"""What is wrong with where messages go that die, and for which reasons they can die. Codes and values; pure.
+"""A problem with a dead-letter route or a dead-letter queue.
 
 The broker drops a letter without a word where its exchange is missing or leads to no queue, and where it comes back to
 a queue without having been rejected on the way (measured on 3.10, 4.0 and 4.3).

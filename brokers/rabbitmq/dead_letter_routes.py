@@ -16,7 +16,7 @@ Way = tuple[str, Key]
 
 
 class Reason(StrEnum):
-    """Why a message died, as its headers say it."""
+    """Why a message was dead-lettered, according to its headers."""
 
     REJECTED = "rejected"
     EXPIRED = "expired"

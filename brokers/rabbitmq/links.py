@@ -17,14 +17,14 @@ _URI = re.compile(r'amqps?://(?:(?!>>)[^\s"])*')
 
 
 class LinkKind(StrEnum):
-    """What it is."""
+    """The kind of shovel or federation link."""
 
     SHOVEL = "shovel"
     FEDERATION = "federation_link"
 
 
 class LinkState(StrEnum):
-    """What it does. A shovel or link that failed is started again by RabbitMQ after some seconds."""
+    """The state of a shovel or federation link. RabbitMQ restarts a failed one after a few seconds."""
 
     RUNNING = "running"
     # Connected, and slowed down by flow control.

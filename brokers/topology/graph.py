@@ -34,7 +34,7 @@ class Kind(StrEnum):
 
 
 class Way(StrEnum):
-    """How messages get along an edge."""
+    """The kind of route that an edge represents."""
 
     BINDING = "binding"
     DEAD = "dead"  # when they die in the queue

@@ -17,7 +17,7 @@ _MOST_DEATHS = 500
 
 
 class End(StrEnum):
-    """What becomes of a message that dies in a queue."""
+    """The outcome for a message that a queue dead-letters."""
 
     GOES_ON = "goes_on"  # its dead-letter exchange leads to other queues
     DROPPED = "dropped"  # the queue has no dead-letter exchange

@@ -29,7 +29,7 @@ def add(actor: Actor, entered: NoteDocument) -> Annotation:
         intent={"kind": entered.kind, "at_ms": entered.at_ms, "end_ms": entered.end_ms},
     ) as done:
         if broker is not None and entered.vhost is not None and not _has_vhost(broker, entered.vhost):
-            raise ActRefusedError(f"{broker.name} has no such vhost.")
+            raise ActRefusedError(f"This vhost doesn't exist on {broker.name}.")
         if Annotation.objects.count() >= MOST:
             raise ActRefusedError(f"There are {MOST:,} notes already: remove some first.")
         note = Annotation.objects.create(

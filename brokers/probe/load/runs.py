@@ -21,7 +21,7 @@ INTERRUPTED = "Warren stopped during the test. Load tests are not resumed."
 
 @dataclass(frozen=True, slots=True)
 class BrokerSample:
-    """What a poll said of the whole broker, so many seconds into a run. Null is unknown."""
+    """Broker-wide metrics from one poll during a load test. Unknown values are null."""
 
     second: float
     publish_rate: float | None = None

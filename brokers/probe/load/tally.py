@@ -28,7 +28,7 @@ def percentile_ms(histogram: Mapping[int, int], share: float) -> float | None:
 
 @dataclass(frozen=True, slots=True)
 class LoadFigures:
-    """Messages of a second or of a whole run, and their latency from publish to delivery. Null is unknown.
+    """Message counts and publish-to-delivery latency for one second or a whole run. Unknown values are null.
 
     `client_cpu` is the share of one core that the busiest client took; of a run, the mean of its seconds.
     """

@@ -25,7 +25,7 @@ from dashboard.queries.while_watched import FIRST_PAINT_S
 
 
 class Group(StrEnum):
-    """What a row stands for."""
+    """How connections are grouped."""
 
     CLIENT = "client"
     NONE = "none"
@@ -75,7 +75,7 @@ _QUICK: Mapping[str, Callable[[ClientConnection], bool]] = {
 
 
 class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionLine]):
-    """Who is connected: a connection, or with `group=client` all connections of a client."""
+    """A connection, or all of a client's connections if `group=client`."""
 
     name = "connections"
     path = "connections"

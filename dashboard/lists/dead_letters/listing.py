@@ -69,7 +69,7 @@ class LettersQuery(ListQuery):
 
 
 class LetterFault(BaseModel):
-    """Something that is wrong, as the definitions tell it. Which values are not null depends on the code."""
+    """A dead-lettering problem found in the definitions. `code` determines which fields are set."""
 
     code: Code
     sentence: str
@@ -84,7 +84,7 @@ class LetterFault(BaseModel):
 
 
 class LostLetters(BaseModel):
-    """Queues of one vhost whose dead letters get lost for the same reason."""
+    """Queues in one vhost that lose dead-lettered messages for the same reason."""
 
     vhost: str
     name: str = Field(description="The first of the queues, sorted by name.")
@@ -246,7 +246,7 @@ class LetterRow(Row):
 
 
 class DeadLetters(Listing[LettersQuery, Rows, QueueLine]):
-    """Queues that others dead-letter to, and those that are only named as if any did."""
+    """A dead-letter queue, identified by the topology or by its name."""
 
     name = "dead_letters"
     path = "dead-letters"
