@@ -42,7 +42,7 @@ def test_it_finds_a_running_installation_well_and_a_stopped_process_by_its_name(
     )
     assert "All checks passed." in said
     for kind in ("web", "worker", "jobs", "beat"):
-        assert f"ok     {kind}: It " in said
+        assert f"ok     {kind}: {'Responding at' if kind == 'web' else 'Running.'}" in said
     worker = dashboard_server.child_pids()["worker"]
     os.kill(worker, signal.SIGSTOP)
     try:

@@ -44,7 +44,7 @@ def test_it_writes_down_what_could_not_be_registered() -> None:
     lines = register_brokers([f"http://watch:first-secret@10.0.0.7:15672#{name}", "ftp://somewhere#odd"])
     assert len(lines) == 2
     assert [(action, outcome) for _, action, _, outcome in entries()] == [("broker.add", "failed")]
-    assert "80 are possible" in AuditEntry.objects.get().sentence
+    assert "The maximum is 80" in AuditEntry.objects.get().sentence
     assert not Broker.objects.exists()
 
 
