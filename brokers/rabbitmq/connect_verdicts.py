@@ -258,7 +258,7 @@ def who(user: Whoami) -> str:
 
 
 def _prometheus_of(node: str) -> str:
-    return f"Prometheus on {clipped(node, 80)}"
+    return f"Prometheus of {clipped(node, 80)}"
 
 
 def _named(nodes: Sequence[str]) -> str:

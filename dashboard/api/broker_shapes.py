@@ -77,7 +77,12 @@ def _has(secret: str) -> str:
 
 
 # Programs find a step by the name that it had in released versions.
-_RELEASED_STEP_NAMES = {"Management user": "Acting user", "Features": "Acting rights"}
+_RELEASED_STEP_NAMES = {
+    "DNS": "Name",
+    "Permissions": "Rights",
+    "Management user": "Acting user",
+    "Features": "Acting rights",
+}
 
 
 class Collecting(Schema):

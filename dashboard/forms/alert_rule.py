@@ -204,7 +204,7 @@ def _name(values: Mapping[str, Any], stored: Rule | None) -> str:
     )
     name = f"{condition[:1].upper()}{condition[1:]}"
     scope = {field: values[field] for field in ("object", "vhost", "broker")}
-    if Rule.objects.filter(name=name).exclude(**scope).exclude(pk=stored.pk if stored else None).exists():
+    if Rule.objects.filter(name=name).exclude(**scope).exclude(pk=stored.pk if stored else 0).exists():
         name += f" ({visible(next(filter(None, scope.values()), 'all'))})"
     return name if len(name) <= 200 else f"{name[:199]}…"
 

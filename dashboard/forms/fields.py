@@ -12,7 +12,7 @@ from dashboard.charts.address import moment_ms
 from dashboard.ids import number_of
 
 _THOUSANDS = re.compile(r"[+-]?[1-9]\d{0,2}(,\d{3})+(\.\d*)?", re.ASCII)
-KEPT = "kept; leave blank to keep it"
+KEPT = "Leave blank to keep the saved value"
 # The `attrs` of a field for sentences: the browser may check spelling and capitalize.
 PROSE = {"spellcheck": False, "autocapitalize": False}
 

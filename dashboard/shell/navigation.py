@@ -75,7 +75,9 @@ class Navigation:
     def __init__(self, rights: Rights, url_name: str, in_url: Scope, remembered: Scope | None, now_ms: int) -> None:
         self.rights, self._url_name, self._now_ms = rights, url_name, now_ms
         self._rows = {row.pk: row for row in watched_brokers() if rights.sees_broker(row.pk)}
-        self.section, self.page = menu.locate(url_name) or (None, None)
+        located = menu.locate(url_name)
+        self.section = located[0] if located else None
+        self.page = located[1] if located else None
         self._is_menu_page = self.page is not None and url_name in {self.page.everywhere, self.page.of_broker}
         self._in_url = in_url
         self.scope = limit_to_visible(self._choose_scope(remembered), rights, self._rows)

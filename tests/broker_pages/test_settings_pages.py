@@ -93,7 +93,7 @@ def test_it_gives_no_password_in_an_address_back(admin: Client, path: str, field
 def test_it_keeps_the_password_when_the_field_is_left_blank(admin: Client, shop: Broker) -> None:
     page = admin.get(f"/settings/brokers/{shop.pk}").content.decode()
     assert SECRET not in page
-    assert "kept; leave blank to keep it" in page
+    assert "Leave blank to keep the saved value" in page
     answer = admin.post(f"/settings/brokers/{shop.pk}", {**FORM, "password": "", "cadence_s": "9"})
     assert answer.status_code == 302
     shop.refresh_from_db()

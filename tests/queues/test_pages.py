@@ -375,7 +375,7 @@ def test_it_asks_the_database_a_pinned_number_of_times() -> None:
         asked[address] = [
             query["sql"] for query in found if "session" not in query["sql"] and "accounts_" not in query["sql"]
         ]
-    # Brokers, their events, firing alerts, and one a broker; the shell has four of its own; of one broker, how it is polled.
+    # Brokers, events, firing alerts, and one per broker; plus the shell's queries, and one for a broker's polling.
     assert len(asked["/queues?part=rows"]) == 3 + 3
     assert len(asked["/queues"]) == 3 + 3 + 4
     assert len(asked[one]) == 3 + 1 + 4 + 1

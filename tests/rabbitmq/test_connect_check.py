@@ -66,10 +66,10 @@ def changed(path: str, behaviour: Behaviour) -> dict[str, CheckStep]:
 def test_it_goes_through_all_steps_of_a_real_broker(broker: TestBroker, watcher: tuple[str, str], vhost: str) -> None:
     found = steps(Endpoint(broker.management, username=watcher[0], password=watcher[1]))
     node = broker.nodes[0]["name"]
-    assert list(found) == [*ORDER[:-2], f"Prometheus on {node}", "AMQP", "Features"]
+    assert list(found) == [*ORDER[:-2], f"Prometheus of {node}", "AMQP", "Features"]
     assert {name for name, step in found.items() if step.verdict is not Verdict.OK} <= {"Permissions", "Features"}
     assert f"RabbitMQ {broker.version}." in found["Plugins"].sentence
-    assert "Responding at http://127.0.0.1:" in found[f"Prometheus on {node}"].sentence
+    assert "Responding at http://127.0.0.1:" in found[f"Prometheus of {node}"].sentence
     # Other tests' vhosts stand on the broker too, and the watcher has a row in `/` and in this test's only.
     assert vhost not in found["Permissions"].sentence
     assert grant_command(vhost, watcher[0]) not in found["Permissions"].commands
@@ -182,28 +182,28 @@ def test_it_finds_nothing_wrong_where_nothing_is() -> None:
         (
             "/metrics/detailed",
             server.answers("no", 404),
-            f"Prometheus on {NODE}",
+            f"Prometheus of {NODE}",
             Verdict.CRITICAL,
             "there is no Prometheus endpoint",
         ),
         (
             "/metrics/detailed",
             server.answers("<html>", content_type="text/html"),
-            f"Prometheus on {NODE}",
+            f"Prometheus of {NODE}",
             Verdict.CRITICAL,
             "an HTML page",
         ),
         (
             "/metrics/detailed",
             server.answers("go_threads 7\n", content_type="text/plain"),
-            f"Prometheus on {NODE}",
+            f"Prometheus of {NODE}",
             Verdict.CRITICAL,
             "name no RabbitMQ node",
         ),
         (
             "/metrics/detailed",
             server.answers(IDENTITY[:-9], content_type="text/plain"),
-            f"Prometheus on {NODE}",
+            f"Prometheus of {NODE}",
             Verdict.CRITICAL,
             "was cut off",
         ),
@@ -219,7 +219,7 @@ def test_it_judges_each_step(path: str, behaviour: Behaviour, step: str, verdict
 def test_it_says_when_another_broker_answers() -> None:
     other = IDENTITY.replace(NODE, "rabbit@two")
     found = changed("/metrics/detailed", server.answers(other, content_type="text/plain"))
-    step = found[f"Prometheus on {NODE}"]
+    step = found[f"Prometheus of {NODE}"]
     assert (step.verdict, "another broker (node “rabbit@two”" in step.sentence) == (Verdict.CRITICAL, True)
 
 

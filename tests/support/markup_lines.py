@@ -30,19 +30,24 @@ _COMPONENTS = {
     "pager": r"a rel=(prev|next)",
     "dialog": r"dialog|\w+ class=dialog(__\w)?",
 }
-# The live lists swap a frame that holds either a table or an empty state.
-_OWN_TABLE = {Path("templates/dead_letters/list_table.html")}
+# The component that a template builds by hand.
+_EXEMPT = {
+    # The frame is swapped, and holds either a table or an empty state.
+    Path("templates/dead_letters/list_table.html"): "table",
+    # The palette has no title or button row.
+    Path("templates/shell/palette.html"): "dialog",
+}
 
 # A line's number and a sentence.
 Fault = tuple[int, str]
 
 
-def faults(suffix: str, source: str, *, own_table: bool = False) -> list[Fault]:
+def faults(suffix: str, source: str, *, exempt: str = "") -> list[Fault]:
     """Return what is wrong with a file of a kind: `.html`, `.css` or `.js`."""
     lines = source.split("\n")
     found = [(number, f"{len(line)} characters") for number, line in enumerate(lines, 1) if len(line) > WIDTH]
     if suffix == ".html":
-        found += [*_crowded(lines), *_misplaced(source), *_raw_components(source, own_table=own_table)]
+        found += [*_crowded(lines), *_misplaced(source), *_raw_components(source, exempt=exempt)]
     elif suffix == ".css":
         plain = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), _QUOTED.sub("", source)).split("\n")
         found += [(number, "2 declarations") for number, line in enumerate(plain, 1) if _MORE.search(line)]
@@ -60,7 +65,7 @@ def _crowded(lines: list[str]) -> Iterator[Fault]:
             yield number, "a space at the end of a line is not on the page: write &#32;"
 
 
-def _raw_components(source: str, *, own_table: bool) -> Iterator[Fault]:
+def _raw_components(source: str, *, exempt: str) -> Iterator[Fault]:
     """Yield elements that a component should render."""
     for tag in _TAG.finditer(source):
         if not (element := re.match(r"<(\w+)", tag[0])):
@@ -68,7 +73,7 @@ def _raw_components(source: str, *, own_table: bool) -> Iterator[Fault]:
         attributes = re.findall(r"""\s(class|rel)=["']([^"']*)""", re.sub(DJANGO_TAG, " ", tag[0], flags=re.DOTALL))
         marks = [element[1], *(f"{element[1]} {name}={one}" for name, value in attributes for one in value.split())]
         for component, pattern in _COMPONENTS.items():
-            if any(re.fullmatch(pattern, mark) for mark in marks) and not (own_table and component == "table"):
+            if any(re.fullmatch(pattern, mark) for mark in marks) and component != exempt:
                 yield source.count("\n", 0, tag.start()) + 1, f"use {{% {component} %}}"
 
 
@@ -101,7 +106,7 @@ def main(folders: list[str]) -> int:
         for folder in folders
         for path in sorted(Path(folder).rglob("*"))
         if path.suffix in {".html", ".css", ".js"}
-        for number, sentence in faults(path.suffix, path.read_text(), own_table=path in _OWN_TABLE)
+        for number, sentence in faults(path.suffix, path.read_text(), exempt=_EXEMPT.get(path, ""))
     ]
     sys.stdout.writelines(f"{line}\n" for line in found)
     return bool(found)
