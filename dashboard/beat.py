@@ -55,5 +55,5 @@ def _may_have_work(has_work: Callable[[int], bool]) -> bool:
         return has_work(now_ms())
     except DatabaseError as error:
         # The worker says what is the matter, and what it means.
-        logger.debug("Whether there is anything to do can't be told: %s", error)
+        logger.debug("Could not check for due work: %s", error)
         return True

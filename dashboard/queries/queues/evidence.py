@@ -74,7 +74,9 @@ def _backlog(signs: QueueSigns, messages: float) -> str:
     trend = ""
     if abs(signs.growth) >= 1:
         trend = f", {'growing' if signs.growth > 0 else 'shrinking'} by {formats.count(abs(signs.growth))}/min"
-    return f"{_messages(messages)} waiting{trend}{_rates(signs)}."
+    # The trend covers minutes and the rates seconds, so they can disagree during a burst.
+    disagree = trend and signs.growth * (signs.publish_rate - _leaving(signs)) < 0
+    return f"{_messages(messages)} waiting{trend}{'' if disagree else _rates(signs)}."
 
 
 def _rates(signs: QueueSigns) -> str:
