@@ -125,7 +125,7 @@ def test_figures_of_a_silent_broker_are_its_last_and_nothing_grows(shop: Broker)
     page = page_of(make_user("v", Role.VIEWER))
     assert names(page) == ["orders.dlq", "old.graves", "veiled.dead"]
     assert 'class="is-stale"' in page
-    assert "shop does not answer." in plain(page)
+    assert "shop is not responding." in plain(page)
     assert "grows" not in plain(page)
 
 

@@ -76,7 +76,7 @@ def test_the_page_probes_and_shows_each_step(any_broker, vhost):
     assert client.post(address, {"act": "now", "vhost": vhost, "queue_type": "classic"}).status_code == 302
     said = words(client.get(address))
     assert "Passed" in said
-    assert "Alert…" in said
+    assert "Create alert" in said
     assert all(step.value.capitalize() in said for step in flow.Step)
     assert AuditEntry.objects.get(action="probe.run").outcome == "done"
 
@@ -167,7 +167,7 @@ def test_each_entered_address_is_probed_and_tls_never_falls_back(any_broker, vho
         row.revision += 1
         assert [result.failed for result in services.probe(row, Probe(vhost, "classic"))] == ["", "connect"]
     (result,) = services.probe(row, Probe(vhost, "classic", tls=True))
-    assert "no AMQP listener with TLS" in result.sentence
+    assert "No AMQP listener with TLS" in result.sentence
 
 
 def test_a_node_that_is_down_fails_at_connect(any_broker, vhost, monkeypatch):

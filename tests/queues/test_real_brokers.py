@@ -117,7 +117,7 @@ def test_it_shows_the_figures_of_the_broker_once_traffic_has_stopped(
     settled(shown, wanted)
     made = list_page(QUEUES, rights, QUEUES.read({"vhost": vhost}), zone_named("UTC"), now_ms(), warren.pk)
     assert made is not None
-    assert f"3 of {made.total:,} queues on shop, 15 ready." in made.cells["page.matching"].text
+    assert "3 queues on shop, 15 ready." in made.cells["page.matching"].text
     types = {row.name: [cell.plain.text for cell in row.cells if cell.css == "p2" and cell.plain] for row in made.rows}
     assert types == {"classic": ["classic"], "quorum": ["quorum"], "classic.2": ["classic"]}
 
