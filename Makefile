@@ -24,18 +24,18 @@ BENCH_ARGS ?=
 LINT := $(MAKE) --no-print-directory --jobs=2 --output-sync=target lint-types lint-markup lint-style lint-imports
 
 .PHONY: help setup run demo test test-all test-needs test-compile lint lint-and-compile lint-types lint-markup lint-style
-.PHONY: lint-imports bench lock clean
+.PHONY: lint-imports bench screenshots lock clean
 
-help: ## Say what there is
+help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | awk -F'\t' '{printf "  make %-10s %s\n", $$1, $$2}'
 
-setup: ## Make .venv with everything that Warren and its tests need
+setup: ## Create .venv with the dependencies of Warren and its tests
 	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" requirements-dev.txt
 
 run: setup ## Run Warren for your own brokers: http://127.0.0.1:8000
 	@exec $(BIN)/python manage.py up
 
-demo: setup ## Run Warren with a RabbitMQ of its own, a little shop on it and traffic
+demo: setup ## Run Warren with its own RabbitMQ and sample traffic
 	@command -v docker >/dev/null 2>&1 && docker info >/dev/null 2>&1 || $(INSTALL) --optional rabbitmq-server
 	@WARREN_DATA_DIR="$${WARREN_DATA_DIR:-var/demo}" exec $(BIN)/python manage.py demo
 
@@ -46,7 +46,7 @@ PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(WORKERS) --dist l
 test: setup test-needs lint-and-compile ## Run linters and the quick tests, on one RabbitMQ
 	@$(PYTEST) -m "not slow" $(PYTEST_ARGS)
 
-test-all: setup test-needs lint-and-compile ## Run linters and all tests, on every RabbitMQ given
+test-all: setup test-needs lint-and-compile ## Run linters and all tests, on every configured RabbitMQ
 	@$(PYTEST) $(PYTEST_ARGS)
 
 # In a fresh clone, each worker would compile all tests at the same time.
@@ -79,13 +79,17 @@ lint-style:
 lint-imports:
 	@$(BIN)/lint-imports --no-cache
 
-bench: setup ## Measure; prints a table and writes benchmarks/results/latest.json
+bench: setup ## Run the benchmarks; prints a table and writes benchmarks/results/latest.json
 	@$(BIN)/python -m benchmarks $(BENCH_ARGS)
+
+screenshots: setup test-needs ## Retake the screenshots in docs/images (15 minutes)
+	@$(INSTALL) --optional fonts-roboto-unhinted
+	@$(BIN)/python docs/take_screenshots.py
 
 lock: setup ## Compile the two requirement files from pyproject.toml
 	@$(COMPILE) -o requirements.txt
 	@$(COMPILE) --group dev -o requirements-dev.txt
 
-clean: ## Remove what can be made again; your data in var/ stays
+clean: ## Remove generated files; keeps your data in var/
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +

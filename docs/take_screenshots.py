@@ -1,0 +1,111 @@
+"""Retake the screenshots in docs/images from the demo: `make screenshots`.
+
+Without --url, this starts a demo and lets it collect history first. Install Roboto (Debian: fonts-roboto-unhinted), or
+the pages use a fallback font.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import secrets
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from playwright.sync_api import Page, sync_playwright
+
+IMAGES = Path(__file__).parent / "images"
+BROKER = "/brokers/1"
+QUEUE = f"{BROKER}/queue?vhost=shop&name=orders.import&range=15m"
+
+
+@contextmanager
+def run_demo(password: str, warm_up_s: int) -> Iterator[str]:
+    """Start a demo in a temporary directory, wait while it collects history, and yield its URL."""
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        port = probe.getsockname()[1]
+    with tempfile.TemporaryDirectory() as folder:
+        settings = {"WARREN_DATA_DIR": folder, "WARREN_PORT": str(port), "WARREN_ADMIN_PASSWORD": password}
+        command = [sys.executable, str(Path(__file__).parents[1] / "manage.py"), "demo"]
+        with subprocess.Popen(command, env=os.environ | settings) as demo:  # noqa: S603 - our own command
+            try:
+                end = time.monotonic() + warm_up_s
+                while time.monotonic() < end:
+                    if demo.poll() is not None:
+                        sys.exit("The demo stopped. See its output above.")
+                    time.sleep(1)
+                yield f"http://127.0.0.1:{port}"
+            finally:
+                demo.terminate()
+
+
+def save(page: Page, name: str, wait_for: str) -> None:
+    """Save the visible page once an element has appeared."""
+    page.wait_for_selector(wait_for)
+    page.mouse.move(0, 899)
+    page.wait_for_timeout(2000)
+    page.screenshot(path=IMAGES / f"{name}.png", animations="disabled")
+    print(f"Saved {name}.png")  # noqa: T201
+
+
+def take_all(page: Page) -> None:
+    """Follow the steps of docs/tour.md. Nothing here changes the broker's configuration or removes a message."""
+    page.goto(f"{BROKER}?vhost=shop&range=15m")
+    save(page, "overview", ".js-plotly-plot")
+    page.goto(QUEUE)
+    save(page, "queue", ".js-plotly-plot")
+    page.keyboard.press("Control+k")
+    page.keyboard.type("purge orders")
+    save(page, "palette", "#palette-options >> text=orders.export")
+    page.goto(f"{BROKER}/dead-letters/queue?vhost=shop&name=payments.payout.dlq&look=1")
+    save(page, "dead-letters", "text=ProviderUnavailableError")
+    page.goto(f"{BROKER}/topology?vhost=shop")
+    save(page, "topology", "main svg text >> text=orders.export")
+    page.goto("/alerts/rules/new")
+    save(page, "alert-rule", ".js-plotly-plot")
+    page.emulate_media(color_scheme="light")
+    page.goto(f"{BROKER}/access?vhost=shop")
+    save(page, "access", "main table")
+
+
+def photograph(url: str, password: str) -> None:
+    """Sign in to a running demo and take every screenshot."""
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        page = browser.new_page(base_url=url, viewport={"width": 1440, "height": 900}, color_scheme="dark")
+        page.set_default_timeout(90_000)
+        page.goto("/account/sign-in")
+        page.fill("[name=username]", "admin")
+        page.fill("[name=password]", password)
+        page.keyboard.press("Enter")
+        page.wait_for_selector("#scope-broker")
+        take_all(page)
+
+
+def main() -> None:
+    """Take the screenshots from a new or a running demo."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--url", help="use this running demo; set WARREN_ADMIN_PASSWORD to its password")
+    parser.add_argument("--warm-up", type=int, default=900, metavar="SECONDS", help="default: %(default)s")
+    options = parser.parse_args()
+    password = os.environ.get("WARREN_ADMIN_PASSWORD", "")
+    if options.url:
+        if not password:
+            parser.error("--url requires WARREN_ADMIN_PASSWORD")
+        photograph(options.url, password)
+    else:
+        password = password or secrets.token_urlsafe()
+        with run_demo(password, options.warm_up) as url:
+            photograph(url, password)
+
+
+if __name__ == "__main__":
+    main()
