@@ -165,6 +165,12 @@ def _fresh_memory() -> Iterator[None]:
     snapshots.forget()
 
 
+@pytest.fixture
+def without_problem_badge(monkeypatch):
+    """For tests that count queries: the badge is cached for a few seconds, so its queries depend on timing."""
+    monkeypatch.setattr("dashboard.shell.navigation.problem_count", lambda *_: (0, ""))
+
+
 def _broker_of_test(request: pytest.FixtureRequest) -> TestBroker:
     name = "broker" if "broker" in request.fixturenames else "any_broker"
     found: TestBroker = request.getfixturevalue(name)

@@ -87,7 +87,7 @@ def decide(facts: PollFacts, now_ms: int) -> BrokerState:
     stopped = (facts.no_room or _stopped(waited_ms)) if overdue else ""
     remedy = ""
     if overdue:
-        remedy = REMEDY if full else "Check that the collector is running (the up command starts it) and read its log."
+        remedy = REMEDY if full else "Check that the collector is running (“warren up” starts it) and read its log."
     if facts.last_tick_ms is None:
         return BrokerState(Condition.NEW, None, stopped or "Waiting for the first poll.", remedy, overdue, full)
     if facts.failures >= UNREACHABLE_FAILURES:

@@ -182,7 +182,7 @@ SECTIONS = (
             Page("Nodes", "", "cluster", ("node", "operations"), Rights.sees_whole, ignores_vhost=True),
             Page("Definitions", "", "definitions", ("definitions_*",), _administers_a_vhost),
             Page("Flow probe", of_broker="flow_probe", ignores_vhost=True),
-            Page("Load test", of_broker="load_tests", subpages=("*load_test*",), ignores_vhost=True),
+            Page("Load test", "", "load_tests", ("*load_test*",), Rights.sees_whole, ignores_vhost=True),
         ),
     ),
     SETTINGS,

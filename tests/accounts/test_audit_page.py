@@ -123,6 +123,7 @@ def test_it_shows_hostile_names_as_text(client: Client) -> None:
     assert seen(client, admin, "?broker=%3Cscript%3Ealert(1)%3C/script%3E%E2%80%AE%22%27%252F") == ["x"]
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_it_costs_as_many_queries_with_many_entries(
     client: Client, django_assert_num_queries: DjangoAssertNumQueries
 ) -> None:
@@ -135,8 +136,8 @@ def test_it_costs_as_many_queries_with_many_entries(
         client.get(AUDIT)
 
 
-# Session, person, rights, count, entries, three filters; for the shell: brokers, alerts, inbox, replays that go on.
-AUDIT_QUERIES = 12
+# Session, person, rights, count, entries, three filters; for the shell: brokers, favorites and vhosts.
+AUDIT_QUERIES = 11
 
 
 def test_an_entry_leads_to_its_replay(client: Client) -> None:

@@ -145,6 +145,7 @@ def test_it_revokes_the_own_tokens_alone(client: Client) -> None:
     assert tokens.user_of(text) is None
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_it_costs_as_many_queries_with_many_tokens(
     client: Client, django_assert_num_queries: DjangoAssertNumQueries
 ) -> None:
@@ -157,5 +158,5 @@ def test_it_costs_as_many_queries_with_many_tokens(
         client.get("/account/tokens")
 
 
-# Session, person, tokens, grants, brokers to choose from; and rights and brokers, for the shell around every page.
-OWN_TOKENS = 7
+# Session, person, tokens, grants, brokers to choose from; and for the shell: roles, brokers and favorites.
+OWN_TOKENS = 8

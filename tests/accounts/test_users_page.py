@@ -286,6 +286,7 @@ def test_it_leads_a_get_on_an_acts_address_to_the_page(client: Client, admin: Us
         assert client.get(f"/settings/members/{admin.pk}/{act}").url == f"/settings/members/{admin.pk}"
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_it_costs_as_many_queries_with_many_people(
     client: Client, admin: User, django_assert_max_num_queries: DjangoAssertNumQueries
 ) -> None:

@@ -171,6 +171,7 @@ def test_it_offers_try_now_only_to_those_who_may() -> None:
 
 
 @pytest.mark.parametrize(("path", "most"), [("/", 12), ("/brokers/{id}/cluster", 14), ("/settings/collector", 1)])
+@pytest.mark.usefixtures("without_problem_badge")
 def test_it_asks_no_more_the_more_there_is(path: str, most: int) -> None:
     brokers = [polled(f"broker-{number}", tuple(f"v{one}" for one in range(1 + 5 * number))) for number in range(3)]
     counts = []

@@ -306,6 +306,7 @@ def test_a_window_that_makes_no_sense_is_no_file_of_another(viewer: Client, wind
     assert re.fullmatch(r"[A-Z][^,]+\.\n", answer.content.decode())
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_its_queries_do_not_grow_with_its_series(viewer: Client) -> None:
     broker = polled()
     metrics = ("ready", "unacked", "consumers", "total")

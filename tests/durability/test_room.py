@@ -86,7 +86,7 @@ def test_a_person_sees_what_is_the_matter_and_what_to_do(client: Client) -> None
     PollState.objects.filter(broker=broker).update(last_tick_ms=long_ago, last_ok_ms=long_ago)
     client.force_login(make_user("ann", Role.VIEWER))
     fleet = client.get("/").content.decode()
-    assert "is not polled: Warren’s disk is full" in fleet
+    assert "Warren’s disk is full, so shop is not being polled" in fleet
     assert "5 MiB free" in fleet
     collector = client.get("/settings/collector").content.decode()
     assert "Disk full" in collector

@@ -127,7 +127,7 @@ def test_top(log: Broker, name: str, by: str, order: list[int]) -> None:
 
 
 def test_what_it_does_not_know_it_says(log: Broker) -> None:
-    with pytest.raises(UnknownMeasureError, match="no measure 'speed' of a queue"):
+    with pytest.raises(UnknownMeasureError, match="no queue metric named 'speed'"):
         read(log.id, Kind.QUEUE, [0], ["speed"], *_range())
     found = read(log.id, Kind.QUEUE, [7], ["growth", "prefetch_used"], *_range(), step_ms=TICK)
     assert np.isnan(found.values["prefetch_used"]).all()

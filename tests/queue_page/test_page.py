@@ -198,6 +198,7 @@ def test_it_offers_only_names_that_the_person_sees() -> None:
     assert "orders of theirs" in whole.content.decode()
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_it_asks_the_database_as_much_for_a_hidden_queue_as_for_one_that_is_not_there() -> None:
     broker = polled()
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))

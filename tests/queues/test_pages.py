@@ -106,7 +106,8 @@ def test_it_lists_over_all_brokers() -> None:
     page = text(signed_in(make_user("v", Role.VIEWER)), "/queues?sort=-broker&name=mail")
     assert shown(page) == ["mail", "mail"]
     assert [one in page for one in ("<bdi>one</bdi>", "<bdi>two</bdi>")] == [True, True]
-    assert page.index("<bdi>two</bdi>") < page.index("<bdi>one</bdi>")
+    main = page.partition("<main")[2]
+    assert main.index("<bdi>two</bdi>") < main.index("<bdi>one</bdi>")
 
 
 def test_it_shows_a_person_limited_to_a_vhost_nothing_of_another() -> None:
@@ -362,6 +363,7 @@ def test_it_is_right_whatever_things_are_called(name: str) -> None:
         assert shown(page) == [formats.visible(name)]
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_it_asks_the_database_a_pinned_number_of_times() -> None:
     for number in range(3):
         polled(f"broker-{number}")
@@ -377,5 +379,5 @@ def test_it_asks_the_database_a_pinned_number_of_times() -> None:
         ]
     # Brokers, events, firing alerts, and one per broker; plus the shell's queries, and one for a broker's polling.
     assert len(asked["/queues?part=rows"]) == 3 + 3
-    assert len(asked["/queues"]) == 3 + 3 + 4
-    assert len(asked[one]) == 3 + 1 + 4 + 1
+    assert len(asked["/queues"]) == 3 + 3 + 2
+    assert len(asked[one]) == 3 + 1 + 2 + 1

@@ -173,6 +173,7 @@ def test_top_bar_marks_production_also_while_all_brokers_are_selected():
     assert "Production" in re.search(r"Viewing .*?</header>", client.get(queue).content.decode(), re.DOTALL)[0]
 
 
+@pytest.mark.usefixtures("without_problem_badge")
 def test_query_count_does_not_grow_with_brokers(django_assert_max_num_queries):
     brokers = [broker_with(f"b{number}", "a") for number in range(12)]
     rights = rights_of(make_user("mara", Role.VIEWER))
