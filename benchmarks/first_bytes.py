@@ -1,16 +1,22 @@
-"""How soon every page begins to arrive with 10,000 queues: `python -m benchmarks.first_bytes`.
+"""Time to first byte of every page with 10,000 queues: `python -m benchmarks.first_bytes [--against COMMIT]`.
 
-Starts a RabbitMQ of its own, follows all links from the first page, and opens one address of each kind several times,
-so far apart that no short-lived copy serves it. Ends with 1 where a page's median is over 200 ms.
+Starts its own RabbitMQ, follows all links from the home page, and opens one URL of each kind several times, with pauses
+that outlast short-lived caches. With --against, that commit monitors the same broker, and its pages are requested from
+both versions in turns. Exits with 1 if a page's median is over 200 ms.
 """
 
 from __future__ import annotations
 
+import argparse
 import html
 import re
 import statistics
+import subprocess
 import sys
 import time
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
 from urllib.parse import urljoin, urlsplit
 
 import requests
@@ -25,51 +31,90 @@ LIMIT_MS, ROUNDS, PAUSE_S = 200, 7, 12
 _LINK = re.compile(r'<a\s[^>]*?href="([^"#]+)')
 
 
+@dataclass
+class Version:
+    """A running Warren, and the milliseconds of each request by path."""
+
+    url: str
+    session: requests.Session
+    took: dict[str, list[float]] = field(default_factory=dict)
+
+    def fetch(self, path: str) -> requests.Response:
+        """Request a page. The recorded time includes redirects."""
+        page = self.session.get(self.url + path, timeout=60)
+        assert page.ok, f"{path}: {page.status_code}"
+        if "html" in page.headers["Content-Type"]:
+            seconds = sum(response.elapsed.total_seconds() for response in (*page.history, page))
+            self.took.setdefault(path, []).append(seconds * 1000)
+        return page
+
+    def crawl(self) -> None:
+        """Follow links from the home page, to one URL of each kind."""
+        paths, kinds = ["/"], {"/"}
+        for path in paths:
+            for link in (urljoin(path, html.unescape(target)) for target in _LINK.findall(self.fetch(path).text)):
+                kind = re.sub(r"/\d+", "/", urlsplit(link).path)
+                if link.startswith("/") and kind not in kinds:
+                    kinds.add(kind)
+                    paths.append(link)
+
+    def medians(self) -> dict[str, float]:
+        """Return each page's median, without the first request, which loads templates."""
+        return {path: statistics.median(times[1:]) for path, times in self.took.items()}
+
+
 def main() -> int:
-    """Print the slowest pages; return the exit code."""
-    with working_folder("warren-first-bytes-") as folder:
+    """Print the slowest pages, and return the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--against", metavar="COMMIT", help="a commit to compare with")
+    commit = parser.parse_args().against
+    with working_folder("warren-first-bytes-") as folder, ExitStack() as stack:
+        roots: list[Path | None] = [None]
+        if commit:
+            subprocess.run(["git", "worktree", "add", "--detach", str(folder / "other"), commit], check=True)
+            stack.callback(subprocess.run, ["git", "worktree", "remove", "--force", str(folder / "other")], check=True)
+            roots.append(folder / "other")
         node = OwnBroker(folder / "rabbitmq")
         broker = node.start()
-        try:
-            with many_queues(broker, QUEUES) as vhosts, Traffic(broker, vhosts[0], queue_names(broker, vhosts[0], 40)):
-                server = start_dashboard(folder / "data", brokers=(f"{broker.management_url}#bench",))
-                try:
-                    wait_for_queues(server)
-                    return _report(_measure(sign_in(server), server.url))
-                finally:
-                    server.stop()
-        finally:
-            node.kill()
+        stack.callback(node.kill)
+        vhosts = stack.enter_context(many_queues(broker, QUEUES))
+        stack.enter_context(Traffic(broker, vhosts[0], queue_names(broker, vhosts[0], 40)))
+        servers = []
+        for number, root in enumerate(roots):
+            brokers = (f"{broker.management_url}#bench",)
+            servers.append(start_dashboard(folder / f"data-{number}", brokers=brokers, root=root))
+            stack.callback(servers[-1].stop)
+        for server in servers:
+            wait_for_queues(server)
+        return _report(*_measure([Version(server.url, sign_in(server)) for server in servers]))
 
 
-def _measure(session: requests.Session, url: str) -> dict[str, list[float]]:
-    """Return the milliseconds of each visit by address. The first of them is the one that found the page."""
-    took: dict[str, list[float]] = {}
-    addresses, kinds = ["/"], {"/"}
-    for address in addresses:
-        page = session.get(url + address, timeout=60)
-        assert page.ok, f"{address}: {page.status_code}"
-        if "html" not in page.headers["Content-Type"]:
-            continue
-        took[address] = [page.elapsed.total_seconds() * 1000]
-        for link in (urljoin(address, html.unescape(target)) for target in _LINK.findall(page.text)):
-            kind = re.sub(r"/\d+", "/", urlsplit(link).path)
-            if link.startswith("/") and kind not in kinds:
-                kinds.add(kind)
-                addresses.append(link)
+def _measure(versions: list[Version]) -> list[Version]:
+    ours = versions[0]
+    for version in versions:
+        version.crawl()
+    for path in versions[-1].took.keys() - ours.took.keys():
+        ours.fetch(path)
     for _ in range(ROUNDS):
         time.sleep(PAUSE_S)
-        for address, times in took.items():
-            times.append(session.get(url + address, timeout=60).elapsed.total_seconds() * 1000)
-    return took
+        for path in ours.took:
+            for version in versions:
+                if path in version.took:
+                    version.fetch(path)
+    return versions
 
 
-def _report(took: dict[str, list[float]]) -> int:
-    medians = {address: statistics.median(times[1:]) for address, times in took.items()}
-    print(f"{len(took)} pages; half of them take less than {statistics.median(medians.values()):.0f} ms")
-    print("median  slowest  first")
-    for address in sorted(medians, key=medians.__getitem__, reverse=True)[:20]:
-        print(f"{medians[address]:6.0f} {max(took[address][1:]):8.0f} {took[address][0]:6.0f}  {address}")
+def _report(ours: Version, other: Version | None = None) -> int:
+    medians, baseline = ours.medians(), other.medians() if other else {}
+    print(f"{len(medians)} pages; half of them take less than {statistics.median(medians.values()):.0f} ms")
+    if baseline:
+        ratios = [medians[path] / ms for path, ms in baseline.items()]
+        total = sum(medians[path] for path in baseline) / sum(baseline.values())
+        print(f"{len(ratios)} pages in both versions: median ratio {statistics.median(ratios):.2f}, total {total:.2f}")
+    print("median  slowest  baseline")
+    for path in sorted(medians, key=medians.__getitem__, reverse=True):
+        before = f"{baseline[path]:.0f}" if path in baseline else "-"
+        print(f"{medians[path]:6.0f} {max(ours.took[path][1:]):8.0f} {before:>9}  {path}", flush=True)
     return int(max(medians.values()) > LIMIT_MS)
 
 
