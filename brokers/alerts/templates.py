@@ -38,7 +38,8 @@ TEMPLATES: tuple[Template, ...] = (
         **{"is": "stopped", "for": "10m"},
     ),
     _template(
-        "Consumers have not acked any messages for 20 minutes. By default, RabbitMQ closes their channels after 30.",
+        "Consumers have not acked any messages for 20 minutes. By default, RabbitMQ closes a consumer's channel "
+        "after 30 minutes without an ack.",
         name="Consumers stalled",
         note="Check the consumer logs. If a consumer is stuck, close its connection on the queue page so that its "
         "messages are redelivered.",
@@ -75,7 +76,8 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 10_000, "for": "10m", "clear": 5_000},
     ),
     _template(
-        "Messages are not being routed to any queue. They are lost unless the publisher handles returns.",
+        "Messages are not being routed to any queue. Unroutable messages are lost unless the publisher handles "
+        "returned messages.",
         name="Unroutable messages",
         note="Check for a missing binding or a deleted queue.",
         measure="unroutable_rate",
@@ -134,7 +136,7 @@ TEMPLATES: tuple[Template, ...] = (
         **{"below": 1, "predict": "24h", "for": "30m"},
     ),
     _template(
-        "A node is close to its memory limit. At the limit, all publishers are blocked.",
+        "A node is close to its memory limit. When a node reaches its memory limit, all publishers are blocked.",
         name="Memory runs out",
         note="Drain or purge the longest queues, or give the node more memory.",
         measure="memory_share",
@@ -142,7 +144,8 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 0.8, "for": "5m"},
     ),
     _template(
-        "A node is close to its Erlang process limit. At the limit, new connections, channels and queues fail.",
+        "A node is close to its Erlang process limit. A node that reaches this limit can't create connections, "
+        "channels or queues.",
         name="Erlang processes run out",
         note="Check for clients that open too many connections, channels or queues.",
         measure="processes_share",
@@ -150,7 +153,8 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 0.8, "for": "5m"},
     ),
     _template(
-        "A node is close to its file descriptor limit. At the limit, clients can't connect.",
+        "A node is close to its file descriptor limit. Clients can't connect to a node that has run out of file "
+        "descriptors.",
         name="File descriptors run out",
         note="Check for clients that open too many connections, or raise the node's limit.",
         measure="fd_share",
@@ -192,7 +196,7 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 0, "for": "15m"},
     ),
     _template(
-        "Warren has no access to some vhosts, so alerts can't fire for them.",
+        "Warren can't read some vhosts, so no alerts can fire in those vhosts.",
         name="Vhosts can't be read",
         note="Grant the monitoring user access to these vhosts. The Problems page shows the command.",
         measure="vhosts_closed",
@@ -201,7 +205,7 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 0, "for": "15m"},
     ),
     _template(
-        "The broker is not responding, so its other rules can't be evaluated.",
+        "The broker is not responding, so Warren can't evaluate other alert rules for this broker.",
         name="No answer from a broker",
         note="Check that the broker is running and that Warren can reach its management URL.",
         measure="staleness",
@@ -210,7 +214,8 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 60, "for": "1m"},
     ),
     _template(
-        "Test messages are not getting through. Requires “Probe every minute” under Cluster › Flow probe.",
+        "Test messages are not getting through. To use this rule, enable “Probe every minute” under Cluster › "
+        "Flow probe.",
         name="Flow probe fails",
         note="Open Cluster › Flow probe to see which step is failing.",
         measure="probe_failed",

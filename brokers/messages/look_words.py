@@ -45,8 +45,8 @@ _NOTES: Final = {
         "Warren has not been tested with {broker}, so it assumes the worst behavior of the closest tested versions."
     ),
     Note.CONSUMERS: (
-        "The queue has consumers. They can't receive the messages that Warren is holding, and may receive later ones "
-        "first."
+        "The queue has consumers. While Warren holds messages, consumers can't receive those messages and may "
+        "receive newer ones first."
     ),
     Note.EXPIRES: "Messages in this queue expire after {expires}, even while Warren is holding them.",
     Note.DELAYED: "The queue uses delayed retry, so requeued messages come back after a delay, behind other messages.",
@@ -111,7 +111,9 @@ def _return(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[s
     if Note.UNTESTED_VERSION in plan.notes:
         label = f"Untested on {_release(facts)}"
     letters, order = _letters(plan, facts), " in order" if plan.changes.order else ""
-    detail = f"Warren reads {letters} from {queue}, holds them for at most {HELD_AT_MOST_S} s and requeues them{order}."
+    detail = (
+        f"Warren reads {letters} from {queue}, holds them for up to {HELD_AT_MOST_S} seconds, and requeues them{order}."
+    )
     return title, [detail], label
 
 

@@ -114,7 +114,10 @@ class TokenForm(forms.Form):
     )
     assistants_act = forms.BooleanField(
         label="Allow actions by AI assistants",
-        help_text="Assistants can replay and purge messages with your permissions. They must show a preview first.",
+        help_text=(
+            "Assistants can replay and purge messages with your permissions. An assistant must show a preview before "
+            "each action."
+        ),
         required=False,
     )
 
@@ -148,7 +151,7 @@ class PowersForm(forms.Form):
         Power.LOOK: "Read, search and export message bodies and headers.",
         Power.REPLAY: "Replay, move and publish messages.",
         Power.PURGE: "Purge queues and delete dead-lettered messages.",
-        Power.CLOSE: "Close client connections. Their unacked messages are requeued.",
+        Power.CLOSE: "Close client connections. Closing a connection requeues its unacked messages.",
     }
 
     may = forms.MultipleChoiceField(choices=Power.choices, required=False, widget=forms.CheckboxSelectMultiple)
@@ -181,7 +184,8 @@ class GrantForm(PowersForm):
     vhost_pattern = forms.CharField(
         label="Vhost pattern",
         help_text="Leave blank for the whole broker. The pattern is case-sensitive and must match the whole name. "
-        "Use * for any text, ? for one character, [ab] for a or b, and [[] for a literal [.",
+        "Wildcards: “*” matches any text, “?” matches one character, and “[ab]” matches a or b. To match an "
+        "opening bracket, enter “[[]”.",
         max_length=255,
         required=False,
         strip=False,

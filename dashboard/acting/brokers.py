@@ -132,14 +132,13 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
     require(actor.rights, Role.ADMINISTRATOR)
     deleted = ["the stored credentials"]
     if began_ms := history_starts_ms(broker.pk):
-        snapshots, events = formats.count(broker.snapshots.count()), formats.count(broker.events.count())
         history = formats.duration(time.time() - began_ms / 1000)
-        deleted.append(f"{history} of history ({snapshots} snapshots, {events} events)")
+        deleted.append(f"{history} of metric and event history")
     notes = [f"This deletes {' and '.join(deleted)}."]
     if backups := DefinitionsCopy.objects.filter(broker=broker).count():
         notes.append(f"{backups:,} nightly definitions backup{'s' * (backups != 1)} will also be deleted.")
     if grants := broker.grants.count():
-        notes[0] += f" It also removes {grants:,} member role{'s' * (grants != 1)} on this broker."
+        notes[0] += f" This also removes {grants:,} member role{'s' * (grants != 1)} on this broker."
     losses = count_archived(broker)
     if losses:
         notes.insert(0, "To keep the archived messages, replay them or return them to their queues first.")

@@ -42,11 +42,16 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
         ) as done:
             client = acting_client(broker)
             added = sum(_add_row(client, vhost, user) for vhost in vhosts)
-            done.sentence = f"Gave the monitoring user {user} empty permissions in {added:,} vhost{'s' * (added != 1)}."
+            done.sentence = (
+                f"Added the monitoring user {user} to {added:,} vhost{'s' * (added != 1)} so that Warren can list the "
+                "queues. The user got no configure, write or read permission."
+                if added
+                else f"The monitoring user {user} already had access, so no permissions were changed."
+            )
     except BrokerError as error:
         return (
             f"The monitoring user {user} might not be able to list the new queues. {error.sentence} "
-            "Give this user empty permissions in each new vhost."
+            "Add this user to each new vhost, leaving the configure, write and read permissions blank."
         )
     return ""
 

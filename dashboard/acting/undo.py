@@ -156,7 +156,7 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
         typed="undo" if losses else "",
         notes=tuple(filter(None, (change, consequences, *later))),
         always=bool(consequences or later),
-        undo="An undo can’t be undone.",
+        undo="You can’t reverse this undo.",
         vhost=entry.vhost,
     )
 

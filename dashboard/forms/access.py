@@ -75,7 +75,7 @@ class AcceptRiskForm(Form):
     reason = Text("Reason", required=True, max_length=2000, attrs=PROSE, error_messages={"required": "Enter a reason."})
     days = Choice(
         "Accept for",
-        "The finding reopens after this period.",
+        "After this period, Warren reports the finding again.",
         required=True,
         choices=[(days, f"{days} days") for days in (30, 90, 365)],
     )

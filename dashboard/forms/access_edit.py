@@ -34,7 +34,7 @@ _TABS: Final = {
     "access_vhosts": {"add_vhost": "Add vhost", "set_vhost_limits": "Set vhost limits", "delete_vhost": "Delete vhost"},
 }
 TITLES: Final = {operation: title for titles in _TABS.values() for operation, title in titles.items()}
-_EXPRESSION: Final = "Regular expression. Leave blank to allow nothing."
+_EXPRESSION: Final = "Regular expression. Leave blank to deny this permission."
 _MOST_NAMES: Final = 1_000
 _KEYS: Final = ("user", "vhost", "exchange")
 _MANY_VHOSTS: Final = ("vhosts", "vhost_pattern")
@@ -58,14 +58,16 @@ class AccessEditForm(Form):
     tags = Name("Tags", "Comma-separated: administrator, monitoring, policymaker or management. Leave blank for none.")
     without_password = Choice(
         "Authentication",
-        "Users without a password need another method, such as a client certificate.",
+        "A user without a password must authenticate another way, such as with a client certificate.",
         choices=[("", "Password"), ("yes", "No password")],
     )
     description = Name("Description")
     default_queue_type = Name("Default queue type", "classic, quorum or stream. Leave blank for the broker's default.")
     vhosts = Name("More vhosts", "One per line.", widget=forms.Textarea({"rows": 4, "cols": False}))
     vhost_pattern = Name(
-        "Vhost pattern", "Used instead of the vhost names above. * matches any characters.", example="tenant-*"
+        "Vhost pattern",
+        "Enter a pattern instead of listing vhost names above. Use “*” to match any text.",
+        example="tenant-*",
     )
 
     edits: tuple[Edit, ...]

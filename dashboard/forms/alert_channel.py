@@ -25,7 +25,9 @@ class ChannelForm(Form):
     name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
     least = fields.OpenChoice("Send", choices=_LEAST)
     fallback = fields.Checkbox(
-        "Use as a fallback channel", "Receives alerts from rules without a channel, and reports of failing channels."
+        "Use as a fallback channel",
+        "A fallback channel receives alerts from rules that have no channel. Warren also notifies the fallback "
+        "channel when another channel fails.",
     )
     enabled = fields.Checkbox("Enabled")
 

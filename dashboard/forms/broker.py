@@ -44,7 +44,9 @@ class BrokerForm(Form):
     """Validation sets `entered`. A blank secret keeps the stored one, and a blank number is the default."""
 
     name = Name("Display name", mono=False, attrs={"maxlength": 80})
-    production = Checkbox("Production", "Marks this broker on every page. Load tests require a typed confirmation.")
+    production = Checkbox(
+        "Production", "Shows a “Production” label next to this broker's name. Load tests require a typed confirmation."
+    )
     management_url = _Urls(
         "Management URL",
         "The management API of any node, or a load balancer in front of the nodes.",
@@ -60,18 +62,24 @@ class BrokerForm(Form):
     token = Secret("Bearer token", "For brokers that accept OAuth 2 tokens.")
     acting_username = Name(
         "Management user",
-        "Used for messages and changes. Leave blank to use the monitoring user.",
+        "Warren uses this RabbitMQ user to access messages and make changes. Leave blank to use the monitoring user.",
         attrs={"maxlength": 255},
     )
     acting_password = Secret("Management user’s password")
     amqp_urls = _Urls(
         "AMQP URLs",
-        "One per line. Leave blank to detect them. Required if the port is remapped, as in Docker.",
+        "One per line. Leave blank to detect the URLs automatically. You must enter the URLs if the AMQP port is "
+        "remapped, for example by Docker.",
         example="amqps://rabbit-1.example:5671",
         rows=2,
     )
     verify_tls = Checkbox("Verify the server's certificate")
-    ca_pem = Text("CA certificate", "Used instead of the system's CA certificates.", example=_CERTIFICATE, rows=4)
+    ca_pem = Text(
+        "CA certificate",
+        "Warren trusts this certificate instead of the system's CA certificates.",
+        example=_CERTIFICATE,
+        rows=4,
+    )
     client_cert_pem = Text("Client certificate", example=_CERTIFICATE, rows=4)
     client_key_pem = Secret(
         "Client key",
@@ -87,27 +95,30 @@ class BrokerForm(Form):
     )
     budget_percent = _Percent(
         "Broker time budget (%)",
-        "Warren polls less often if its requests use more of the broker's time than this.",
+        "Warren polls less often if the broker spends more than this percentage of its time answering Warren.",
         error_messages={"invalid": "Enter the time budget as a number."},
     )
     budget_kb_s = WholeNumber(
         "Traffic budget (kB/s)",
-        "The total for all nodes.",
+        "The limit for polling traffic from all nodes combined.",
         error_messages={"invalid": "Enter the traffic budget as a whole number."},
     )
     prometheus_urls = _Urls(
         "Prometheus URLs",
-        "One line per node. Leave blank to detect them.",
+        "One line per node. Leave blank to detect the URLs automatically.",
         example="http://rabbit-1.example:15692",
         rows=3,
     )
     prometheus_username = Name(
-        "Prometheus user", "Only needed if a proxy requires authentication.", attrs={"maxlength": 255}
+        "Prometheus user",
+        "Enter a user only if a proxy in front of the endpoint requires authentication.",
+        attrs={"maxlength": 255},
     )
     prometheus_password = Secret("Prometheus password")
     prometheus_ca_pem = Text(
         "Prometheus CA certificate",
-        "Leave blank to use the CA certificate under TLS. The verification setting under TLS also applies.",
+        "Leave blank to use the CA certificate from the TLS section. The “Verify the server's certificate” "
+        "setting also applies to Prometheus URLs.",
         example=_CERTIFICATE,
         rows=4,
     )

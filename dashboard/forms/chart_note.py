@@ -33,7 +33,7 @@ class NoteForm(Form):
     )
     end = fields.Moment(
         "End",
-        "Leave blank for a point in time.",
+        "Leave blank to mark a single moment instead of a time range.",
         latest=True,
         attrs={"step": 1},
         error_messages={"invalid": INVALID_END},

@@ -81,7 +81,9 @@ class PolicyForm(Form):
     vhost = OpenChoice("Vhost", required=True, error_messages={"required": "Choose a vhost."})
     name = Name("Name", required=True, max_length=255, error_messages={"required": "Enter a name."})
     pattern = Name(
-        "Pattern", "A regular expression. Without ^ and $, it matches any part of a name.", example="^orders[.]"
+        "Pattern",
+        "A regular expression. The pattern matches any part of a name unless you anchor it with ^ and $.",
+        example="^orders[.]",
     )
     apply_to = OpenChoice("Applies to", choices=APPLIES_TO.items())
     priority = WholeNumber("Priority")

@@ -72,7 +72,7 @@ class PublishForm(Form):
     key = _short_text("Routing key")
     body = _TextArea("Body", rows=6)
     content_type = _short_text("Content type", placeholder="application/json")
-    persistent = Checkbox("Persistent", "Survives a broker restart in a durable queue.")
+    persistent = Checkbox("Persistent", "A persistent message survives a broker restart if its queue is durable.")
     headers = _TextArea("Headers", "A JSON object.", rows=4, example='{"x-attempt": 3}')
     message_id = _short_text("Message ID")
     correlation_id = _short_text("Correlation ID")

@@ -55,13 +55,16 @@ class ReplayForm(Form):
     key = _name("Routing key", "Leave blank to keep each message's routing key.")
     to_broker = Text("Broker", widget=forms.Select)
     to_vhost = _name("Vhost", "Leave blank for the same vhost.", list="vhosts")
-    canary = _count("Test batch (optional)", "Send this many messages first, then wait for confirmation.")
+    canary = _count(
+        "Test batch (optional)", "Warren sends this many messages first, then pauses until you choose to continue."
+    )
     rate = Number(
         "Rate limit", "Messages per second. Leave blank for no limit.", error_messages={"invalid": RATE_SENTENCE}
     )
-    stop_after = _count("Stop after this many failures", "Leave blank to never stop.")
+    stop_after = _count("Stop after this many failures", "Leave blank to continue no matter how many messages fail.")
     often = Checkbox(
-        "Include messages already replayed 3 times", "These messages are skipped by default, because they keep failing."
+        "Include messages already replayed 3 times",
+        "By default, Warren skips messages that keep failing after a replay.",
     )
 
     def set_targets(self, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:

@@ -28,7 +28,9 @@ class RetryForm(Form):
 
     queue = fields.Name("Queue", attrs={"list": "queues"})
     waits = fields.Text("Retry delays", "One delay per retry, such as 5s, 30s, 5m.", mono=True, initial=DEFAULT_DELAYS)
-    letters = fields.Name("Dead-letter queue", "Defaults to the queue name followed by .dlq.", attrs={"list": "queues"})
+    letters = fields.Name(
+        "Dead-letter queue", "The default is the queue name with the suffix “.dlq”.", attrs={"list": "queues"}
+    )
     way = fields.OpenChoice(
         "Method",
         "Delayed retry requires a quorum queue on RabbitMQ 4.3 or later.",

@@ -279,7 +279,10 @@ class Shovels(Listing[ShovelsQuery, LinkRows, LinkLine]):
                 sentences.append(f"{facts.name}: {why}")
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
-                sentences.append(f"The plugins are not enabled on {facts.name}. Run: rabbitmq-plugins enable {plugins}")
+                sentences.append(
+                    f"The shovel and federation management plugins are not enabled on {facts.name}. Run: "
+                    f"rabbitmq-plugins enable {plugins}"
+                )
         return " ".join(sentences)
 
 

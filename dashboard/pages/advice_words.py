@@ -55,7 +55,7 @@ _WORDS = {
     Advice.EVAPORATES: (
         "notice",
         "Dead letters in {queue} will expire",
-        "{fault} The queue has {count} messages. Replay them before they expire, or remove the TTL.",
+        "{fault} The queue has {count} messages. Replay the messages before they expire, or remove the TTL.",
     ),
     Advice.UNREPLICATED: (
         "notice",
@@ -84,7 +84,7 @@ _WORDS = {
     Advice.UNSUPPORTED: (
         "notice",
         "RabbitMQ {name} is out of community support",
-        "This release series no longer receives open source fixes. Plan an upgrade.",
+        "This RabbitMQ version no longer receives open source fixes. Plan an upgrade.",
     ),
 }
 

@@ -28,7 +28,7 @@ from dashboard.ids import number_of
 from dashboard.queries.alerts.rule_backtest import SPANS, backtest_summary
 from dashboard.queries.alerts.rule_chart import RuleChart
 from dashboard.queries.alerts.rule_preview import preview
-from dashboard.queries.alerts.rule_words import fires_when, in_full, watched
+from dashboard.queries.alerts.rule_words import expression, in_full, watched
 from dashboard.queries.alerts.thresholds import round_up
 
 _SPAN = "7d"
@@ -124,7 +124,7 @@ def _now(form: RuleForm) -> dict[str, object]:
         return {"now": None}
     return {
         "now": preview(rule, Broker.objects.order_by("name"), leases.now_ms()),
-        "fires": fires_when(rule),
+        "fires": expression(rule),
         "watches": watched(rule),
     }
 

@@ -21,7 +21,7 @@ def rows(text: str) -> list[dict[str, str]]:
 
 def test_a_user_s_page_counts_what_each_expression_opens(operator: Client, shop: Broker) -> None:
     said = words(page(operator, shop, "/user", name="shipping"))
-    assert "Has permissions in 2 of 3 vhosts." in said
+    assert "This user has permissions in 2 of 3 vhosts." in said
     assert "orders3 of 4 queues, 1 of 1 exchange" in said
     assert "also matches" in said
     said = words(page(operator, shop, "/user", name="billing"))

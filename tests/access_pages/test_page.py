@@ -101,7 +101,7 @@ def test_it_counts_what_was_changed_outside_warren(operator: Client, of_mail: Cl
     now = leases.now_ms()
     for at_ms, by_whom in ((now, ""), (now, "anna"), (now - 8 * 24 * 3_600_000, "")):
         AccessChange.objects.create(broker=shop, since_ms=at_ms, at_ms=at_ms, by_whom=by_whom, kind="user", user="eve")
-    assert "1 change outside Warren in the last 7 days." in words(page(operator, shop))
+    assert "1 change made outside Warren in the last 7 days." in words(page(operator, shop))
     assert "outside Warren" not in words(page(of_mail, shop))
 
 

@@ -39,7 +39,7 @@ def test_a_rule_is_made_from_a_queue_fires_and_ends(page: Page, dashboard_server
     page.get_by_label("For at least").fill("0")
     expect(would).to_have_text(re.compile(r"This rule would have fired once in the last [45]\d min"))
     expect(page.locator("#rule-says")).to_contain_text(
-        "consumer lag above 2 min, on queues payments.capture in payments"
+        "Consumer lag > 2 min · Applies to queues payments.capture in payments"
     )
     page.get_by_role("button", name="Save", exact=True).click()
     expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min"))).to_contain_text("Normal")

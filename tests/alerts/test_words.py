@@ -9,7 +9,7 @@ from brokers.measures.registry import measures_of
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.queries.alerts import words
-from dashboard.queries.alerts.rule_words import fires_when
+from dashboard.queries.alerts.rule_words import Expression, expression, fires_when
 from tests.support.cases import all_cases
 
 MINUTE = 60_000
@@ -76,6 +76,15 @@ def test_it_says_in_a_line_what_is_over() -> None:
 
 def test_a_rule_on_silence_says_after_how_long_it_fires() -> None:
     assert fires_when(Rule(kind="broker", measure="staleness", above=60, for_ms=MINUTE)) == "no response for 2 min"
+
+
+def test_conditions_are_shown_as_expressions() -> None:
+    ready = Rule(kind="queue", measure="ready", above=1000, for_ms=5 * MINUTE)
+    assert expression(ready) == Expression("Ready messages > 1,000", "5 min")
+    disk = Rule(kind="node", measure="disk_margin", below=1, predict_ms=24 * 60 * MINUTE, for_ms=0)
+    assert expression(disk) == Expression("Free disk space (24 h forecast) < 100% of the disk alarm limit", "")
+    closed = Rule(kind="broker", measure="vhosts_closed", above=0, for_ms=MINUTE)
+    assert expression(closed) == Expression("Unreadable vhosts", "1 min")
 
 
 @all_cases("kind", list(Kind))

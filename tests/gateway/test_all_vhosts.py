@@ -65,7 +65,7 @@ def test_existing_row_is_kept_and_a_failure_is_a_warning(broker, vhost, new_vhos
     broker.api("PUT", f"permissions/{vhost}/{row.username}", FULL)
     assert grant_monitoring_access(by_command(), row, [vhost]) == ""
     assert permissions(broker, vhost, row.username) == (".*", ".*", ".*")
-    assert "Give this user empty permissions" in grant_monitoring_access(by_command(), row, [new_vhost])
+    assert "Add this user to each new vhost" in grant_monitoring_access(by_command(), row, [new_vhost])
     assert AuditEntry.objects.filter(action="vhost.monitor", outcome="failed").count() == 1
 
 

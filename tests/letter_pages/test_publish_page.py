@@ -159,9 +159,9 @@ def test_the_default_exchange_sends_to_the_queue_named_by_the_key(here: Broker, 
     ("kind", "count", "sentence"),
     [
         ("classic", 0, "The queue has no consumers."),
-        ("classic", 1, "The queue's consumer will receive it."),
-        ("quorum", 3, "One of the queue's 3 consumers will receive it."),
-        ("stream", 3, "The queue's 3 consumers will receive it."),
+        ("classic", 1, "The queue's consumer will receive the message."),
+        ("quorum", 3, "One of the queue's 3 consumers will receive the message."),
+        ("stream", 3, "The queue's 3 consumers will receive the message."),
         ("classic", math.nan, "The queue's consumer count is unknown."),
     ],
 )

@@ -114,7 +114,11 @@ FULL = {"x-max-length": 100}
 @pytest.mark.parametrize(
     ("detail", "ready", "says"),
     [
-        (QueueDetail(type="classic", arguments=FULL), 100, "is dropping its oldest messages. It is losing 9"),
+        (
+            QueueDetail(type="classic", arguments=FULL),
+            100,
+            "is dropping its oldest messages. The full queue is discarding 9",
+        ),
         (QueueDetail(type="classic", arguments=FULL), 99, ""),
         (QueueDetail(type="classic", arguments={"x-max-length-bytes": 2_000}), 9, "full (2.0 KiB) and is dropping"),
         (QueueDetail(type="classic", arguments=FULL), float("nan"), ""),

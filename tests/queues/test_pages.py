@@ -95,7 +95,7 @@ def test_it_lists_what_an_address_asks_for() -> None:
     client = signed_in(make_user("v", Role.VIEWER))
     page = text(client, queues_url(broker.pk, sort="-ready"))
     assert shown(page) == ["orders", "secret", "letters", "mail"]
-    assert "4 queues on shop, 33,028 ready. 2 have a backlog and no consumers." in plain(page)
+    assert "4 queues on shop, 33,028 ready. 2 queues have a backlog and no consumers." in plain(page)
     assert shown(text(client, queues_url(broker.pk, name="r", vhost="a"))) == ["orders"]
     assert "1 of 2 queues on shop, 32,949 ready." in plain(text(client, queues_url(broker.pk, name="r", vhost="a")))
 
@@ -121,7 +121,7 @@ def test_it_shows_a_person_limited_to_a_vhost_nothing_of_another() -> None:
         assert '<option value="b">' not in page
         assert "veiled" not in page
     page = text(client, queues_url(broker.pk))
-    assert "2 queues on shop, 32,949 ready. 1 has a backlog and no consumers." in plain(page)
+    assert "2 queues on shop, 32,949 ready. 1 queue has a backlog and no consumers." in plain(page)
     assert client.get(queues_url(veiled.pk)).status_code == 404
     assert client.get(queues_url(999)).status_code == 404
     assert client.get(f"{queues_url(veiled.pk)}?part=rows").status_code == 404

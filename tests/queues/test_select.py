@@ -246,6 +246,6 @@ def test_it_counts_backlogs_and_consumers_over_the_same_queues() -> None:
     assert matching(both, select(both, QueuesQuery()), QueuesQuery(), "") == (
         "8 queues, 21 ready (excluding 1 stale queue)."
     )
-    assert waiting(both, select(both, QueuesQuery())) == "2 have a backlog; 1 of those has no consumers."
+    assert waiting(both, select(both, QueuesQuery())) == "2 queues have a backlog, including 1 with no consumers."
     alone = Rows([silent])
-    assert waiting(alone, select(alone, QueuesQuery())) == "1 has a backlog and no consumers."
+    assert waiting(alone, select(alone, QueuesQuery())) == "1 queue has a backlog and no consumers."

@@ -138,8 +138,9 @@ def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -
         rest = len(objects) - queues
         parts = [_counted(queues, "queue") + " with all messages"] if queues else []
         parts += [_counted(rest, "exchange")] if rest else []
-        what = " and ".join(parts) or "no queues"
-        says = f"Deleting vhost {vhost} deletes {what}. Undo recreates the vhost, but not its contents."
+        what = " and ".join(parts)
+        effect = f"Deleting vhost {vhost} deletes {what}" if parts else f"Vhost {vhost} has no queues"
+        says = f"{effect}. Undo recreates the vhost, but not its contents."
         yield PlanWarning("vhost_deleted", FindingSeverity.CRITICAL, says)
     users = [step.key.user for step in steps if step.key.kind is RecordKind.USER and step.change.after is None]
     if users:

@@ -12,8 +12,8 @@ from brokers.rabbitmq.policy import version_numbers
 
 CLASSIC, QUORUM, STREAM = "classic", "quorum", "stream"
 TYPES: Final = {
-    CLASSIC: "Stored on one node. Fast, but unavailable while that node is down.",
-    QUORUM: "Replicated across nodes. Available while a majority of its replicas is online.",
+    CLASSIC: "Stored on one node. A classic queue is fast, but is unavailable while its node is down.",
+    QUORUM: "Replicated across nodes. The queue stays available as long as a majority of its replicas are online.",
     STREAM: "An append-only log. Messages are removed by age or size, not when consumed.",
 }
 _FAILS, _FILLS, _READS, _PLACE = "Dead-lettering", "Limits", "Consumers", "Replication"
@@ -57,14 +57,17 @@ ARGUMENTS: Final = (
     Argument(
         name="x-delivery-limit",
         label="Delivery limit",
-        says="After this many redeliveries, a message is dead-lettered or dropped. RabbitMQ 4 defaults to 20.",
+        says=(
+            "After this many redeliveries, a message is dead-lettered or dropped. In RabbitMQ 4, the default limit is "
+            "20."
+        ),
         group=_FAILS,
         types=(QUORUM,),
     ),
     Argument(
         name="x-dead-letter-exchange",
         label="Dead-letter exchange",
-        says="Receives rejected and expired messages, which are otherwise dropped.",
+        says="Rejected and expired messages are sent to this exchange instead of being dropped.",
         group=_FAILS,
         text=True,
     ),
@@ -78,7 +81,10 @@ ARGUMENTS: Final = (
     Argument(
         name="x-dead-letter-strategy",
         label="Dead-letter guarantee",
-        says="at-least-once loses no messages if a node stops. It requires reject-publish and uses more memory.",
+        says=(
+            "With “at-least-once”, no dead letters are lost if a node stops. “at-least-once” uses more memory and "
+            "requires the overflow setting “reject-publish”."
+        ),
         group=_FAILS,
         types=(QUORUM,),
         choices=("at-most-once", "at-least-once"),
@@ -138,7 +144,7 @@ ARGUMENTS: Final = (
     Argument(
         name="x-max-priority",
         label="Max priority",
-        says="1 to 255. Each level uses memory, so 10 or fewer is recommended.",
+        says="1 to 255. Each priority level uses memory, so use 10 levels or fewer.",
         group=_READS,
         types=(CLASSIC,),
     ),

@@ -48,7 +48,7 @@ EXCHANGE = (
     Field(
         name="internal",
         label="Internal",
-        says="Receives messages only from other exchanges, not from clients.",
+        says="An internal exchange receives messages only from other exchanges, not from clients.",
         kind=FieldKind.FLAG,
         default=False,
     ),
@@ -68,7 +68,7 @@ POLICY = (
     Field(
         name="pattern",
         label="Pattern",
-        says="A regular expression. Without ^ and $ it matches anywhere in a name.",
+        says="A regular expression. The pattern matches any part of a name unless you anchor it with ^ and $.",
         kind=FieldKind.TEXT,
     ),
     Field(
@@ -125,7 +125,10 @@ UPSTREAM = (
     Field(
         name="exchange",
         label="Upstream exchange",
-        says="If blank, anyone who can set policies in this vhost can federate any exchange on the upstream.",
+        says=(
+            "If you leave this blank, anyone who can set policies in this vhost can receive messages from any "
+            "exchange on the upstream broker."
+        ),
         key="value.exchange",
         default=None,
     ),
@@ -139,7 +142,7 @@ UPSTREAM = (
     Field(
         name="expires",
         label="Expires",
-        says="The upstream deletes its queue for this broker after the link is down for this many milliseconds.",
+        says="How long the upstream broker keeps buffered messages while the link is down, in milliseconds.",
         key="value.expires",
         kind=FieldKind.NUMBER,
         default=None,
@@ -167,7 +170,7 @@ ONE_VHOST = (
     Field(
         name="default_queue_type",
         label="Default queue type",
-        says="Used for queues that are declared without a type.",
+        says="Queues that are declared without a type get this type.",
         choices=("classic", "quorum", "stream"),
         default="classic",
         older_key="defaultqueuetype",
@@ -175,7 +178,7 @@ ONE_VHOST = (
     Field(
         name="tracing",
         label="Tracing",
-        says="Copies every message to the `amq.rabbitmq.trace` exchange. This slows the broker down.",
+        says="Copies every message to the `amq.rabbitmq.trace` exchange. Tracing slows the broker down.",
         kind=FieldKind.FLAG,
         default=None,
     ),
@@ -193,7 +196,7 @@ USER = (
     Field(name="hashing_algorithm", label="Hashing algorithm", default="rabbit_password_hashing_sha256"),
     Field(name="tags", label="Tags", says="Separate tags with commas.", kind=FieldKind.TEXT, default=""),
 )
-_EXPRESSION = "A regular expression. Leave blank to allow nothing."
+_EXPRESSION = "A regular expression. Leave blank to deny this permission."
 CONFIGURE, WRITE, READ = (
     Field(name=name, label=name.capitalize(), says=_EXPRESSION, kind=FieldKind.TEXT, default="")
     for name in ("configure", "write", "read")

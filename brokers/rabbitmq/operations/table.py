@@ -143,7 +143,7 @@ _ALL = (
     Operation(
         name="exchange.delete",
         title="Delete exchange",
-        says="Deletes the exchange and its bindings. Clients that publish to it will get an error.",
+        says="Deletes the exchange and its bindings. Clients that publish to the deleted exchange will get an error.",
         call="DELETE exchanges/{vhost}/{name}",
         fields=(VHOST, NAME),
         done="Exchange {name} was deleted.",
@@ -175,7 +175,7 @@ _ALL = (
         "policy",
         "policies/{vhost}/{name}",
         POLICY,
-        "Creates or updates a policy. It applies immediately to all matching queues and exchanges.",
+        "Creates or updates a policy. The policy applies immediately to all matching queues and exchanges.",
         "Queues and exchanges that use this policy will get the next matching policy, if there is one.",
     ),
     *_set_and_delete(
@@ -260,7 +260,7 @@ _ALL = (
         done="Vhost {vhost} was saved.",
         right=Right.MANAGE_BROKER,
         undo="vhost.set",
-        destroys="Undo doesn’t delete a new vhost. You can delete a vhost under Access.",
+        destroys="If this creates a vhost, Undo won’t delete that vhost. You can delete vhosts on the Access page.",
         stored_keys=("description", "tags", "default_queue_type", "tracing"),
         keeps_omitted=True,
     ),
@@ -291,12 +291,12 @@ _ALL = (
     Operation(
         name="vhost.start",
         title="Start vhost",
-        says="Starts a vhost that is down on a node. A running vhost is not affected.",
+        says="Starts a vhost that is down on a node. If the vhost is already running, nothing changes.",
         call="POST vhosts/{vhost}/start/{node}",
         fields=(VHOST, NODE),
         done="Vhost {vhost} is running on {node}.",
         right=Right.MANAGE_BROKER,
-        lasting="RabbitMQ can't stop a vhost.",
+        lasting="The vhost stays running, because RabbitMQ has no command to stop a vhost.",
     ),
     Operation(
         name="user.set",
@@ -419,7 +419,7 @@ _ALL = (
         fields=(),
         done="RabbitMQ is rebalancing queue leaders.",
         right=Right.MANAGE_BROKER,
-        lasting="Leaders stay on their new nodes.",
+        lasting="Queue leaders stay on the nodes that they are moved to.",
     ),
     Operation(
         name="feature_flag.enable",
@@ -430,7 +430,7 @@ _ALL = (
         done="Feature flag {name} was enabled.",
         right=Right.MANAGE_BROKER,
         find=find_enabled_feature_flag,
-        lasting="RabbitMQ can't disable a feature flag.",
+        lasting="Once a feature flag is enabled, RabbitMQ doesn’t allow you to disable it.",
     ),
 )
 OPERATIONS: Mapping[str, Operation] = {operation.name: operation for operation in _ALL}

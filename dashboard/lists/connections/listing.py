@@ -45,7 +45,13 @@ class ConnectionsQuery(ListQuery):
     flow: bool = flag(
         "Only connections in flow control.",
         "Not only in flow control",
-        Chip(True, "Flow control", "Publishing faster than the broker can accept.", "warning", "warning"),
+        Chip(
+            True,
+            "Flow control",
+            "The client is publishing faster than the broker can accept messages.",
+            "warning",
+            "warning",
+        ),
     )
     full: bool = flag(
         "Only connections that have reached their prefetch limit.",

@@ -65,8 +65,8 @@ def of_dead_letter_queue(fault: Fault) -> Wording:
     """Say what is wrong with a dead-letter queue."""
     if fault.code is Code.EVAPORATES:
         time = _after(fault.ttl_ms)
-        why = "the queue has a message TTL and nowhere to route its own dead letters"
-        return Wording(f"Messages are lost after {time}", f"Messages are lost after {time}: {why}.")
+        why = "this queue has a message TTL, and its expired messages are not routed to another queue"
+        return Wording(f"Messages are lost after {time}", f"Messages are lost after {time}, because {why}.")
     if fault.code is Code.CAUGHT:
         name = fault.policy if len(fault.policy) <= _SHORT else f"{fault.policy[: _SHORT - 1]}…"
         return Wording(

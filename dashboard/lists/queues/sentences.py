@@ -51,10 +51,10 @@ def waiting(rows: Rows, selection: Selection) -> str:
     backlog = int(waits.sum())
     if not backlog:
         return ""
-    has = "has" if backlog == 1 else "have"
+    has = "queue has" if backlog == 1 else "queues have"
     sentence = f"{formats.count(backlog)} {has} a backlog"
     if lonely == backlog:
         return f"{sentence} and no consumers."
     if not lonely:
         return f"{sentence}."
-    return f"{sentence}; {formats.count(lonely)} of those {'has' if lonely == 1 else 'have'} no consumers."
+    return f"{sentence}, including {formats.count(lonely)} with no consumers."

@@ -24,13 +24,19 @@ WHY: Final[Mapping[str, str]] = {
         "Anyone with this user's password can read and delete every queue there. Allow only the names that the "
         "user needs."
     ),
-    "glob": "Permissions are regular expressions, where * repeats the previous character.",
+    "glob": "Permissions are regular expressions, so “*” repeats the previous character and is not a wildcard.",
     "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
-    "half_anchored": "The expression matches every name that starts with the first alternative or ends with the last.",
+    "half_anchored": (
+        "Without parentheses, “^” applies only to the first alternative and “$” only to the last, so the expression "
+        "can match more names than intended."
+    ),
     "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
     "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
     "topic_slash": "This expression never matches an MQTT topic.",
-    "unanchored": "The user has the same permission on every matching name. Read permission includes purging.",
+    "unanchored": (
+        "The permission applies to every queue and exchange whose name matches the expression. Read permission "
+        "includes purging."
+    ),
     "upgrade": "An application may lose or gain access. Use [A-Za-z0-9_] instead of classes such as \\w.",
     "watcher": "RabbitMQ hides a vhost's queues from users without permissions there, so they are not monitored.",
 }

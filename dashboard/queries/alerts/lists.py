@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.accounts.rights import Rights, Role
 from dashboard.formats import visible
-from dashboard.queries.alerts.rule_words import fires_when, watched
+from dashboard.queries.alerts.rule_words import Expression, expression, watched
 from dashboard.queries.alerts.visible_alerts import FIRING, sees_place
 
 WEEK_MS = 7 * 24 * 3_600_000
@@ -37,7 +37,7 @@ class RuleRow:
 
     rule: Rule
     watches: str
-    fires: str
+    fires: Expression
     fired: int
     word: str
     icon: str
@@ -67,7 +67,7 @@ def rule_rows(now_ms: int) -> list[RuleRow]:
         knows = max(known_ms[rule.pk], rule.changed_ms) > now_ms - _UNKNOWN_MS
         word, icon = _standing(rule, counts.get(rule.pk, Counter()), knows=knows)
         is_heard = not rule.enabled or bool(receivers(rule, channels))
-        rows.append(RuleRow(rule, watched(rule), fires_when(rule), fired.get(rule.pk, 0), word, icon, is_heard))
+        rows.append(RuleRow(rule, watched(rule), expression(rule), fired.get(rule.pk, 0), word, icon, is_heard))
     return sorted(rows, key=lambda row: not counts.get(row.rule.pk))
 
 

@@ -16,7 +16,7 @@ from brokers.series.metrics import Kind
 from dashboard.formats import visible
 from dashboard.queries.alerts.current_values import Matches, matches
 from dashboard.queries.alerts.firing import value_text
-from dashboard.queries.alerts.rule_words import PLURALS, fires_when, plural
+from dashboard.queries.alerts.rule_words import PLURALS, Expression, expression, plural
 from dashboard.queries.wording import and_more
 
 _NAMED = 3
@@ -92,7 +92,7 @@ class Offer:
     number: int
     name: str
     why: str
-    fires: str
+    fires: Expression
     severity: AlertSeverity
     preview: Preview
     is_recommended: bool
@@ -112,7 +112,7 @@ def offers(brokers: Iterable[Broker], now_ms: int) -> list[Offer]:
         if document.name not in used:
             rule = rule_of(document)
             outlook = preview(rule, brokers, now_ms)
-            fires = fires_when(rule)
+            fires = expression(rule)
             unused.append(
                 Offer(number, document.name, template.why, fires, document.severity, outlook, template.is_problem)
             )

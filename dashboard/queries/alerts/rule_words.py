@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
@@ -19,6 +21,56 @@ PLURALS = {
     Kind.NODE: "nodes",
     Kind.BROKER: "brokers",
 }
+
+
+# Metric titles for expressions, where the chart label would be unclear without its chart.
+_TITLES = {
+    "ready": "Ready messages",
+    "unacked": "Unacked messages",
+    "growth": "Backlog growth",
+    "unroutable_rate": "Unroutable messages",
+    "connection_open_rate": "New connections",
+    "channel_open_rate": "New channels",
+    "disk_margin": "Free disk space",
+    "memory_share": "Memory usage",
+    "fd_share": "File descriptor usage",
+    "processes_share": "Erlang process usage",
+    "publish_rate": "Publish rate",
+    "deliver_rate": "Delivery rate",
+    "ack_rate": "Ack rate",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Expression:
+    """A condition as pages show it: `Consumer lag > 30 min`, and how long it must hold (empty: fires at once)."""
+
+    test: str
+    duration: str
+
+
+def expression(rule: Rule) -> Expression:
+    """Return a rule's condition as a compact expression."""
+    seconds = rule.for_ms / 1000
+    if rule.measure == STALENESS:
+        return Expression("No response from broker", formats.duration((rule.above or 0) + seconds))
+    test = _problem_title(rule) or (meets(rule) if rule.states or is_flag(rule) else _comparison(rule))
+    return Expression(f"{test[:1].upper()}{test[1:]}", formats.duration(seconds) if seconds else "")
+
+
+def _comparison(rule: Rule) -> str:
+    title = _TITLES.get(rule.measure) or words.label(rule)
+    if rule.predict_ms:
+        title += f" ({formats.duration(rule.predict_ms / 1000)} forecast)"
+    operator, threshold = (">", rule.above) if rule.above is not None else ("<", rule.below or 0)
+    value = words.value_text(rule, threshold)
+    if title.endswith(" messages"):
+        value = value.removesuffix(" messages").removesuffix(" message")
+    return f"{title} {operator} {value}{' of the disk alarm limit' if rule.measure == 'disk_margin' else ''}"
+
+
+def _problem_title(rule: Rule) -> str:
+    return PROBLEMS.get((Kind(rule.kind), rule.measure), "") if rule.below is None else ""
 
 
 def plural(kind: Kind, count: int) -> str:
@@ -60,7 +112,7 @@ def fires_when(rule: Rule) -> str:
     if rule.measure == STALENESS:
         return words.finding(rule, (rule.above or 0) + rule.for_ms / 1000)
     lasting = f" for {formats.duration(rule.for_ms / 1000)}" if rule.for_ms else ""
-    return f"{meets(rule)}{lasting}"
+    return f"{_problem_title(rule) or meets(rule)}{lasting}"
 
 
 def meets(rule: Rule) -> str:

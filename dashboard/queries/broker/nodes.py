@@ -76,7 +76,7 @@ def _disk(node: NodeFigures) -> Cell:
         text=f"{formats.size(node.disk_free)} free",
         share=share,
         state=tone,
-        exact=f"Publishers are blocked below {formats.size(node.disk_limit)}.",
+        exact=f"Publishers are blocked when free disk space falls below {formats.size(node.disk_limit)}.",
     )
 
 
@@ -133,7 +133,9 @@ def _versions(nodes: Sequence[NodeFigures]) -> HealthLine:
     if not versions:
         return HealthLine("unknown", "Version unknown", "The management API does not report the version.")
     if (3,) <= tuple(int(part) for part in versions[0].split(".")[:2] if part.isdigit()) < OLDEST_SUPPORTED:
-        return HealthLine("warning", f"RabbitMQ {versions[0]}", "This release series is out of community support.")
+        return HealthLine(
+            "warning", f"RabbitMQ {versions[0]}", "This RabbitMQ version no longer has community support."
+        )
     return HealthLine("ok", f"RabbitMQ {versions[0]}", f"Erlang {', '.join(erlang)}." if erlang else "")
 
 

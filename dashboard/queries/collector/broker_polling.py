@@ -100,7 +100,10 @@ def polled(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> Pol
             text=f"{formats.percent(health.share)} of one CPU" if tick.calls else "—",
             share=min(1.0, health.share / CPU_WARNING_SHARE) if tick.calls else None,
             state="warning" if health.share > CPU_WARNING_SHARE else "",
-            exact=f"Estimated from the number of queues. A full bar is {formats.percent(CPU_WARNING_SHARE)}.",
+            exact=(
+                "This load is estimated from the number of queues. The bar's scale ends at "
+                f"{formats.percent(CPU_WARNING_SHARE)}."
+            ),
             unknown="" if tick.calls else none,
         ),
         f"{key}.share": of_last_poll(formats.percent(health.share)),

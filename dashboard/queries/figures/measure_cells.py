@@ -16,9 +16,12 @@ SOURCES = {
     COUNTERS: "Calculated from the queue’s counters, which RabbitMQ updates every 5 s.",
     TIMESTAMP: "Based on the timestamp that the publisher set on the oldest message.",
     OFFSETS: "Calculated from the slowest consumer’s offset and the publish rate.",
-    AT_LEAST: "The actual lag may be higher. The oldest message may predate Warren’s history, have been requeued, "
-    "or have been unacked since a purge.",
-    ABOUT: "Estimated, because many messages have moved since the counters were last read.",
+    AT_LEAST: "The actual lag may be higher. Warren can’t tell the exact age of a message that arrived before "
+    "monitoring began, was requeued, or stayed unacked during a purge.",
+    ABOUT: (
+        "The lag is an estimate, because many messages have passed through the queue since Warren last read its "
+        "counters."
+    ),
 }
 _NEVER = "The backlog is not shrinking."
 

@@ -61,9 +61,9 @@ def of_consumers(queue_type: str, count: float) -> str:
     if count == 0:
         return "The queue has no consumers."
     if count == 1:
-        return "The queue's consumer will receive it."
+        return "The queue's consumer will receive the message."
     which = "The" if queue_type == "stream" else "One of the"
-    return f"{which} queue's {formats.count(count)} consumers will receive it."
+    return f"{which} queue's {formats.count(count)} consumers will receive the message."
 
 
 def outcome(published: PublishOutcome, to: str, now: dt.datetime) -> Outcome:

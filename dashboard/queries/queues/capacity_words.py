@@ -18,7 +18,7 @@ def full_text(limit: Limit | None, lost: float = 0.0) -> str:
         does = "dead-lettering its oldest messages"
     else:
         does = "dropping its oldest messages"
-    loses = f" It is losing {lost_text(lost)}." if lost > 0 else ""
+    loses = f" The full queue is discarding {lost_text(lost)}." if lost > 0 else ""
     most = formats.size(limit.size or 0) if limit.messages is None else number_of(limit.messages, "message")
     return f"The queue is full ({most}) and is {does}.{loses}"
 

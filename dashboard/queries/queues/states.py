@@ -67,7 +67,7 @@ STATE_BADGES: dict[State, Badge] = {
     State.STALE: Badge("stale", "Stale", "The broker isn’t sending new data. These are the last known values."),
     State.UNKNOWN: Badge("unknown", "Unknown", "The broker doesn’t report enough metrics for this queue."),
     State.NEW: Badge("unknown", "Waiting for data", "Consumer rates aren’t available yet."),
-    State.WAITING: Badge("queued", "Delayed", "Messages are held here until their delay expires."),
+    State.WAITING: Badge("queued", "Delayed", "This queue holds messages until their delay expires."),
     State.OK: Badge("ok", "Keeping up", "Consumers are keeping up with incoming messages."),
     State.IDLE: Badge("idle", "Idle", "The queue is empty and has no traffic."),
 }

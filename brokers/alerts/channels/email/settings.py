@@ -25,11 +25,20 @@ class Email(Settings, frozen=True, kw_only=True):
         Literal["starttls", "tls", "none"],
         Meta(
             title="Encryption",
-            description="Use starttls or tls. Choose none only on a trusted network.",
+            description=(
+                "Use “starttls” or “tls”. The option “none” sends email unencrypted, so use it only on a trusted "
+                "network."
+            ),
         ),
     ] = "starttls"
     port: Annotated[
-        int, Meta(title="Port", description="Use 0 for the default (starttls 587, tls 465, none 25).", ge=0, le=65535)
+        int,
+        Meta(
+            title="Port",
+            description="Enter 0 to use the default port: 587 for “starttls”, 465 for “tls” or 25 for “none”.",
+            ge=0,
+            le=65535,
+        ),
     ] = 0
     username: Annotated[str, Meta(title="Username", description="Optional.", max_length=255)] = ""
     password: Annotated[str, Meta(title="Password", max_length=1000, extra={"secret": True, "of": "username"})] = ""
