@@ -32,7 +32,7 @@ def test_a_secret_is_kept_but_never_rendered(client):
     url = f"/settings/notifications/{Channel.objects.get().pk}"
     page = client.get(url).text
     assert "s3cret" not in page
-    assert "leave blank to keep it" in page
+    assert "Leave blank to keep the saved value" in page
     assert 'value="ann@example.org, bob@example.org"' in page
     assert client.post(url, EMAIL | {"s-password": "", "least": "critical"}).status_code == 302
     moved = client.post(url, EMAIL | {"s-password": "", "s-host": "other.example.org"})
