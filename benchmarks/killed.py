@@ -87,7 +87,7 @@ def _broker() -> Iterator[TestBroker]:
     choose_source()
     found = versions()
     if not found:
-        sys.exit("There is no RabbitMQ to poll: see CONTRIBUTING.md on how tests find brokers, or give --without-broker.")
+        sys.exit("There is no RabbitMQ to poll: see Tests in CONTRIBUTING.md, or pass --without-broker.")
     folder = Path(tempfile.mkdtemp(prefix="warren-bench-"))
     folder.joinpath("pid").write_text(str(os.getpid()))
     before = os.environ.get(RUN_DIR)

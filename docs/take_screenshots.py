@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Retake the screenshots in docs/images from the demo: `make screenshots`.
 
 Without --url, this starts a demo and lets it collect history first. Install Roboto (Debian: fonts-roboto-unhinted), or
