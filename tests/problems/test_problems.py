@@ -15,7 +15,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import Rights, rights_of
-from dashboard.queries.problems.open_problems import open_problems, problem_count, queue_problems
+from dashboard.queries.problems.open_problems import problem_count, queue_problems, scope_problems
 from dashboard.queries.problems.page import PER_PAGE
 from tests.alerts.rows import make_rule
 from tests.support.builders import Seen, append_snapshot, make_broker, make_user, seen_queue
@@ -50,7 +50,7 @@ def test_list_overview_and_count_agree_and_leave_out_pending_and_silenced_alerts
     )
     alert(broker, "Soon", "a", "orders", AlertPhase.PENDING)
     alert(broker, "Loud", "a", "orders")
-    titles = [problem.title for problem in open_problems(viewer(), None, None, now_ms())]
+    titles = [problem.title for problem in scope_problems(viewer(), None, None, now_ms()).rows]
     assert titles == ["Loud", "No consumers", "No consumers", "Soon", "Muted"]
     assert problem_count(viewer(), None, None, now_ms()) == (3, "critical")
     assert problem_count(viewer(), broker.pk, "b", now_ms()) == (1, "warning")
@@ -67,8 +67,8 @@ def test_member_limited_to_a_vhost_gets_only_its_problems() -> None:
     broker = polled(seen_queue("a", "orders", ready=5, consumers=0), seen_queue("b", "mail", ready=5, consumers=0))
     alert(broker, "Loud", "b", "mail")
     user = make_user(None, (Role.VIEWER, broker, "a"))
-    assert [problem.object for problem in open_problems(rights_of(user), None, None, now_ms())] == ["orders"]
-    assert open_problems(rights_of(user), broker.pk, "b", now_ms()) == ()
+    assert [problem.object for problem in scope_problems(rights_of(user), None, None, now_ms()).rows] == ["orders"]
+    assert scope_problems(rights_of(user), broker.pk, "b", now_ms()).rows == ()
     assert queue_problems(rights_of(user), broker.pk, "b", "mail", now_ms()) == ()
     assert signed_in(user).get(f"/brokers/{make_broker('other').pk}/problems").status_code == 404
 
@@ -87,7 +87,7 @@ def test_queue_that_fills_up_is_listed_with_its_forecast() -> None:
     for seconds in range(60, -1, -10):
         queue = seen_queue("a", "export", detail=limited, ready=1_000 - 5 * seconds, unacked=0, consumers=0)
         append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms - 1_000 * seconds)
-    [problem] = open_problems(viewer(), None, None, at_ms)
+    [problem] = scope_problems(viewer(), None, None, at_ms).rows
     assert (problem.severity, problem.title, problem.object) == ("critical", "No consumers, full in 5 min", "export")
     assert problem.detail.startswith("1,000 of 2,500 messages, growing by 300/min.")
     assert [one.title for one in queue_problems(viewer(), broker.pk, "a", "export", at_ms)] == [problem.title]
@@ -113,7 +113,7 @@ def test_stuck_consumer_is_listed_while_its_queue_has_unacked_messages() -> None
         seen_queue("a", "charge", detail=stuck, ready=0, unacked=200, consumers=2),
         seen_queue("a", "recovered", detail=stuck, ready=0, unacked=0, consumers=2),
     )
-    [problem] = open_problems(viewer(), None, None, now_ms())
+    [problem] = scope_problems(viewer(), None, None, now_ms()).rows
     assert (problem.title, problem.object) == ("1 consumer stuck", "charge")
     assert "charge-2" in problem.detail
 

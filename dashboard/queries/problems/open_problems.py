@@ -78,11 +78,6 @@ def scope_problems(
     return problems
 
 
-def open_problems(rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int) -> tuple[OpenProblem, ...]:
-    """Return the problems of a scope: active ones by severity, then pending and silenced alerts."""
-    return scope_problems(rights, broker_id, vhost, now_ms).rows
-
-
 def problem_count(rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int) -> tuple[int, str]:
     """Return the number of active problems and their worst severity, from a short-lived cache."""
     entry = _counts[broker_id or 0].get((rights.scopes, vhost or ""))

@@ -93,13 +93,7 @@ _CONSUMER_STATES = {
     State.STALLED: ConsumerState.STALLED,
     State.STOPPED: ConsumerState.STOPPED,
 }
-_SHOWN_AS = {named: state for state, named in _CONSUMER_STATES.items()}
 _FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
-
-
-def badge_of(named: ConsumerState) -> Badge:
-    """Return how a state of consumers that needs somebody is shown."""
-    return STATE_BADGES[_SHOWN_AS[named]]
 
 
 def ranks(rows: Rows) -> Floats:

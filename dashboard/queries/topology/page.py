@@ -101,11 +101,6 @@ def vhosts_by_size(facts: BrokerFacts) -> list[str]:
     return [row.name for row in rows]
 
 
-def busiest_vhost(facts: BrokerFacts) -> str | None:
-    """Return the vhost with the most queues that the user can see, if any."""
-    return next(iter(vhosts_by_size(facts)), None)
-
-
 def suggested(topology: Topology) -> tuple[list[str], list[str]]:
     """Return the exchanges and the queues that fields suggest."""
     return sorted(filter(None, topology.exchanges))[:_SUGGESTED], sorted(topology.queues)[:_SUGGESTED]
