@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
+from unittest import mock
 
 import pytest
 
-from brokers.alerts.models import Alert, AlertPhase, Silence
+from brokers.alerts.models import Alert, AlertPhase, Rule, Silence
 from brokers.health.filling import seconds_until_full
 from brokers.health.queue_capacity import Limit
 from brokers.leases import now_ms
@@ -130,3 +131,15 @@ def test_overview_shows_five_problems_and_the_list_has_pages() -> None:
     client = signed_in(make_user(None, Role.VIEWER))
     counts = [client.get(path).content.count(b'class="what__t"') for path in ("/", "/problems", "/problems?page=2")]
     assert counts == [5, PER_PAGE, 2]
+
+
+def test_queue_page_loads_only_the_alerts_of_its_queue() -> None:
+    broker = polled(seen_queue("a", "orders", ready=0, consumers=1))
+    own = alert(broker, "Own", "a", "orders")
+    for number, (vhost, queue) in enumerate([("a", "mail"), ("b", "orders")]):
+        cause = alert(broker, f"Other {number}", vhost, queue)
+        Rule.objects.filter(pk=cause.rule_id).update(measure="consumer_state")
+        alert(broker, f"Pending {number}", vhost, queue, AlertPhase.PENDING)
+    with mock.patch.object(Alert, "from_db", wraps=Alert.from_db) as loaded:
+        assert [one.title for one in queue_problems(viewer(), broker.pk, "a", "orders", now_ms())] == ["Own"]
+    assert {call.args[2][0] for call in loaded.call_args_list} == {own.pk}

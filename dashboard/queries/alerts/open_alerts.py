@@ -6,10 +6,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
+from django.db.models import Q
+
 from brokers.alerts import silences
 from brokers.alerts.causes import Causes, may_be_causes
 from brokers.alerts.models import Alert, Rule, Silence
 from brokers.registry.models import Broker
+from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.queries.alerts.visible_alerts import FIRING, sees
 
@@ -37,14 +40,17 @@ class OpenAlert:
     silence: Silence | None = None
 
 
-def firing(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> list[OpenAlert]:
-    """Return what fires on some brokers and a person sees, judged."""
-    rows = read(Alert.objects.filter(broker_id__in=list(brokers), state__in=FIRING).order_by("pk")[:MOST], brokers)
+def firing(rights: Rights, brokers: Mapping[int, Broker], now_ms: int, only: Q | None = None) -> list[OpenAlert]:
+    """Return the firing alerts that a user can see on some brokers. `only` selects objects, by kind, vhost or name."""
+    of_brokers, only = Alert.objects.filter(broker_id__in=list(brokers)), only or Q()
+    rows = read(of_brokers.filter(only, state__in=FIRING).order_by("pk")[:MOST], brokers)
     visible = [alert for alert in rows if sees(rights, alert)]
     if not visible:
         return []
     quiet = list(silences.in_force(now_ms))
-    possible = read(Alert.objects.filter(may_be_causes(now_ms), broker_id__in=list(brokers)), brokers)
+    # A queue's alert can only explain other alerts of the same queue.
+    relevant = (only | ~Q(kind=Kind.QUEUE.value)) if only else Q()
+    possible = read(of_brokers.filter(may_be_causes(now_ms), relevant), brokers)
     # A cause that the person may not see holds nothing back for them.
     causes = Causes(cause for cause in possible if sees(rights, cause))
     return [_judge(alert, quiet, causes, now_ms) for alert in visible]

@@ -6,7 +6,7 @@ import time
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
 
-from django.db.models import Max
+from django.db.models import Max, Q
 from django.utils import timezone
 
 from brokers.alerts.models import Alert, AlertPhase, Change
@@ -41,16 +41,15 @@ def alert_rows(
     rights: Rights, brokers: Mapping[int, Broker], vhost: str | None, now_ms: int, *, queue: str | None = None
 ) -> AlertRows:
     """Return the alerts in a vhost and those of the whole broker, or with `queue` only the alerts of that queue."""
-    of_brokers = Alert.objects.filter(broker_id__in=list(brokers))
+    only = Q() if queue is None else Q(kind=Kind.QUEUE.value, vhost=vhost, object=queue)
+    of_brokers = Alert.objects.filter(only, broker_id__in=list(brokers))
     if not of_brokers.filter(state__in=(*FIRING, AlertPhase.PENDING)).exists():
         return AlertRows((), (), {})
     pending = of_brokers.filter(state=AlertPhase.PENDING).order_by("pk")[:MOST]
-    alerts = firing(rights, brokers, now_ms)
+    alerts = firing(rights, brokers, now_ms, only)
     alerts += [OpenAlert(alert, Standing.PENDING) for alert in read(pending, brokers) if sees(rights, alert)]
     if vhost:
         alerts = [entry for entry in alerts if vhost_of(entry.alert) in {"", vhost}]
-    if queue is not None:
-        alerts = [entry for entry in alerts if entry.alert.kind == Kind.QUEUE and entry.alert.object == queue]
     grouped, cells = cards(rights, alerts, timezone.get_current_timezone(), now_ms)
     rows = tuple(from_alert(card, row, cells) for card in grouped for row in card.rows)
     return AlertRows(rows, tuple(card for card in grouped if card.held), cells)
