@@ -43,7 +43,8 @@ def test_no_badge_is_green_next_to_a_concern() -> None:
 
 
 @pytest.mark.django_db
-def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client) -> None:
+@pytest.mark.parametrize("is_suppressed", [False, True])
+def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client, is_suppressed: bool) -> None:
     broker = make_broker()
     queues = [seen_queue("shop", name, ready=0, unacked=0, consumers=1, consumer_state=1) for name in ("calm", "loud")]
     append_snapshot(broker, {Kind.QUEUE: queues})
@@ -53,11 +54,15 @@ def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client) -> N
     )
     place = {"broker": broker, "kind": "queue", "slot": slot, "vhost": "shop", "object": "loud"}
     Alert.objects.create(rule=rule, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **place)
+    if is_suppressed:
+        down = Rule.objects.create(name="Node stopped", kind="node", measure="running", below=1, changed_ms=1)
+        node = {"broker": broker, "kind": "node", "slot": 0, "object": "rabbit@a"}
+        Alert.objects.create(rule=down, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **node)
     client.force_login(make_user("v", Role.VIEWER))
 
     page = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud").content.decode()
     assert "Alert firing" in page
-    assert "<b>Too few consumers</b>" in page
+    assert ("<b>Alert suppressed</b>" if is_suppressed else "<b>Too few consumers</b>") in page
     assert "Keeping up" not in page
 
     listed = client.get(f"/brokers/{broker.pk}/queues").content.decode().partition("<tbody")[2]

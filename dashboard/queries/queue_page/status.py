@@ -18,7 +18,7 @@ from dashboard.queries.queue_page.consumer_rows import ConsumerRow, at_fault
 from dashboard.queries.queue_page.read_consumers_and_bindings import cached_details, for_person
 from dashboard.queries.queue_page.state import QueueStanding
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.badges import Concerns, badges_of, is_behind, weight_of
+from dashboard.queries.queues.badges import Concerns, alert_weights, badges_of, is_behind, weight_of
 from dashboard.queries.queues.states import Badge
 from dashboard.queries.wording import number_of
 
@@ -60,13 +60,17 @@ def queue_status(
     problems = queue_problems(rights, queue.facts.id, queue.vhost, queue.name, now_ms)
     consumers = () if queue.stale else for_person(cached_details(queue), queue).consumers or ()
     stuck = at_fault(consumers)
-    concerns = _concerns(queue, problems, len(stuck))
+    concerns = _concerns(queue, len(stuck))
     badges = (plain,) if standing.state is None else badges_of(standing.state, concerns)
     lines, cells = _consumer_lines(stuck, [consumer for consumer in consumers if consumer.is_warren])
     # The lines about single consumers replace the problem that only counts them.
     listed = [problem for problem in problems if not (stuck and ".stuck." in problem.key)]
     lines = [*(_problem_line(problem, zone) for problem in listed), *lines]
     cells |= {problem.detail_key: Cell(text=problem.detail) for problem in listed}
+    if concerns.alert and not any(problem.alert and not problem.pending for problem in problems):
+        lines.append(StatusLine("notice", "notice", "Alert suppressed", "page.suppressed", is_alert=True))
+        text = "An alert is firing for this queue. Another alert explains it, so no notification is sent."
+        cells["page.suppressed"] = Cell(text=text)
     # Stale data is reported above every page, and a health problem already describes the state.
     if not queue.stale and all(problem.alert or ".stuck." in problem.key for problem in problems):
         own = plain if standing.state is None else badges_of(standing.state, _backlog_only(concerns))[0]
@@ -75,15 +79,14 @@ def queue_status(
     return QueueStatus(badges, tuple(sorted(lines, key=lambda line: -weight_of(line.tone))), cells)
 
 
-def _concerns(queue: VisibleQueue, problems: tuple[OpenProblem, ...], stuck_now: int) -> Concerns:
+def _concerns(queue: VisibleQueue, stuck_now: int) -> Concerns:
     analysis = analyse(queue.facts.snapshot) if queue.facts.snapshot else None
-    firing = [problem for problem in problems if problem.alert and not problem.pending]
     return Concerns(
         is_behind=bool(is_behind(np.array([queue.figure("ready")]), np.array([queue.figure("time_lag")]))[0]),
         growth=queue.figure("growth"),
         full_in_s=analysis.filling.get(queue.slot, math.nan) if analysis else math.nan,
         stuck=stuck_now or (analysis.stuck.get(queue.slot, 0) if analysis else 0),
-        alert=max((weight_of(problem.severity.value) for problem in firing), default=0),
+        alert=alert_weights([queue.facts.id], queue.name).get(queue.facts.id, {}).get(queue.slot, 0),
     )
 
 

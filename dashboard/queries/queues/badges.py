@@ -118,7 +118,7 @@ def _by_slot(rows: Rows, name: str) -> Floats:
     def build(_: Rows) -> Floats:
         live = [(part, part.snapshot) for part in rows.parts if part.snapshot is not None and part.fresh]
         if name == "alerts":
-            values = _firing([part.broker_id for part, _ in live])
+            values = alert_weights([part.broker_id for part, _ in live])
         else:
             values = {part.broker_id: getattr(analyse(snapshot), name) for part, snapshot in live}
         columns = [_spread(part, values.get(part.broker_id, {})) for part in rows.parts]
@@ -135,10 +135,12 @@ def _spread(part: BrokerPart, by_slot: Mapping[int, float]) -> Floats:
     return column[part.visible]
 
 
-def _firing(broker_ids: list[int]) -> dict[int, dict[int, int]]:
-    """Return the weight of the worst firing alert, by broker and queue slot."""
+def alert_weights(broker_ids: list[int], queue_name: str | None = None) -> dict[int, dict[int, int]]:
+    """Return the weight of the worst firing alert, by broker and queue slot. Silenced and suppressed alerts count."""
     phases = (AlertPhase.FIRING, AlertPhase.RECOVERING)
     alerts = Alert.objects.filter(broker_id__in=broker_ids, kind=Kind.QUEUE.value, state__in=phases)
+    if queue_name is not None:
+        alerts = alerts.filter(object=queue_name)
     worst: dict[int, dict[int, int]] = {}
     for broker_id, slot, severity in alerts.values_list("broker_id", "slot", "severity"):
         by_slot = worst.setdefault(broker_id, {})
