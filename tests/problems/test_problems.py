@@ -10,6 +10,7 @@ import pytest
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence
 from brokers.health.filling import seconds_until_full
 from brokers.health.queue_capacity import Limit
+from brokers.lag.state import ConsumerState
 from brokers.leases import now_ms
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
@@ -143,3 +144,14 @@ def test_queue_page_loads_only_the_alerts_of_its_queue() -> None:
     with mock.patch.object(Alert, "from_db", wraps=Alert.from_db) as loaded:
         assert [one.title for one in queue_problems(viewer(), broker.pk, "a", "orders", now_ms())] == ["Own"]
     assert {call.args[2][0] for call in loaded.call_args_list} == {own.pk}
+
+
+def test_forecast_does_not_hide_a_stall() -> None:
+    broker, limited = make_broker("shop"), QueueDetail(type="classic", arguments={"x-max-length": 2_500})
+    at_ms, stalled = now_ms(), {"unacked": 10, "consumers": 1, "consumer_state": ConsumerState.STALLED}
+    for seconds in range(60, -1, -10):
+        queue = seen_queue("a", "export", detail=limited, ready=1_000 - 5 * seconds, **stalled)
+        append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms - 1_000 * seconds)
+    [problem] = scope_problems(viewer(), None, None, at_ms).rows
+    assert problem.title == "Full in 5 min"
+    assert "not acking" in problem.detail

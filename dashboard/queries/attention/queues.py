@@ -103,6 +103,8 @@ def _filling(group: QueueGroup) -> _Wording:
     detail = (
         f"{ready}{of} messages, growing by {formats.count(group.seen.growth)}/min. When full, the queue {overflow}."
     )
+    if group.seen.consumers != 0 and group.state in TROUBLES:
+        detail += f" {evidence(_state(group), group.seen)}"
     return _Wording("filling", title, detail, pick="First to fill up")
 
 
