@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from brokers.collect.frame.events import reachability
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.pacing.reasons import incomplete_totals
 from brokers.collect.state import Condition
@@ -235,13 +236,18 @@ def test_it_tells_events_only_of_brokers_seen_whole() -> None:
 def test_the_timeline_calls_a_renamed_broker_by_its_new_name() -> None:
     broker = polled("new")
     for kind, sentence in (
-        ("unreachable", "old is unreachable. It refused."),
+        ("unreachable", reachability("old", 1, 2, "It refused.", 0)[0].sentence),
+        ("back", reachability("old", 2, 0, "", 7_000)[0].sentence),
         ("back", "old answers again after 9 s."),
     ):
         BrokerEvent.objects.create(broker=broker, at_ms=now(), kind=kind, severity="ok", sentence=sentence)
     made = fleet(rights_of(make_user("v", Role.VIEWER)), ZONE, now())
     rest = {one.sentence for day in made.days for one in day.happenings}
-    assert rest == {"new is unreachable. It refused.", "new answers again after 9 s."}
+    assert rest == {
+        "new is unreachable. It refused.",
+        "new is reachable again after 7 s.",
+        "new is reachable again after 9 s.",
+    }
 
 
 def test_it_says_how_many_queues_the_letters_are_in() -> None:

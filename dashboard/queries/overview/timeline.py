@@ -14,8 +14,12 @@ from dashboard.accounts.rights import Rights
 from dashboard.queries.wording import day_name
 
 SHOWN = 12
-# How the sentence goes on after the broker's name, by the kind of event.
-_AFTER_NAME: dict[str, str] = {EventKind.UNREACHABLE: " is unreachable.", EventKind.BACK: " answers again after "}
+# How the sentence goes on after the broker's name, by the kind of event. The current wording is first, followed by
+# those that earlier versions stored.
+_AFTER_NAME: dict[str, tuple[str, ...]] = {
+    EventKind.UNREACHABLE: (" is unreachable.",),
+    EventKind.BACK: (" is reachable again after ", " answers again after "),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +80,9 @@ def recent_events(rights: Rights, broker_ids: Iterable[int], zone: dt.tzinfo, no
 
 def renamed(kind: str, sentence: str, broker: str) -> str:
     """Return an event's message with the broker's current name."""
-    after = _AFTER_NAME.get(kind, "")
-    return f"{broker}{after}{sentence.partition(after)[2]}" if after and after in sentence else sentence
+    wordings = _AFTER_NAME.get(kind, ())
+    after = next((wording for wording in wordings if wording in sentence), None)
+    return sentence if after is None else f"{broker}{wordings[0]}{sentence.partition(after)[2]}"
 
 
 def by_day(happenings: Sequence[TimelineEvent], today: dt.date) -> tuple[Day, ...]:
