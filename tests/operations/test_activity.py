@@ -69,3 +69,11 @@ def test_a_result_waits_for_the_page_that_the_user_opens(client: Client) -> None
     for header in ("Warren-Refresh", "Warren-Dialog", "HX-Request"):
         assert "nothing to undo" not in client.get("/settings/audit", headers={header: "true"}).text
     assert "nothing to undo" in client.get("/settings/audit").text
+
+
+def test_publish_is_listed_for_the_queue_or_the_exchange_of_the_same_name() -> None:
+    broker, rights = make_broker("main"), rights_of(make_user("root", Role.ADMINISTRATOR))
+    to_queue = record(broker, "letters.publish", "orders", intent={"key": "orders"})
+    to_exchange = record(broker, "letters.publish", "orders", intent={"exchange": "orders", "key": "orders"})
+    for kind, entry in (("queue", to_queue), ("exchange", to_exchange)):
+        assert [one.entry for one in recent_activity(rights, broker.pk, "shop", kind, "orders")] == [entry]

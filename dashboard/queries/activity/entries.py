@@ -100,6 +100,9 @@ def _may_undo(rights: Rights, entry: AuditEntry) -> bool:
 
 def _concerns(kind: str, name: str) -> Q:
     own_actions = Q(*(Q(action__startswith=area) for area in _AREAS[kind]), _connector=Q.OR)
+    # The subject of a publish is its exchange or, with the default exchange, the queue.
+    to_exchange = Q(intent__has_key="exchange")
+    own_actions &= ~Q(action="letters.publish") | (to_exchange if kind == "exchange" else ~to_exchange)
     # A bulk action names its objects in its steps.
     in_steps = Exists(AuditStep.objects.filter(entry=OuterRef("pk"), subject=name))
     condition = own_actions & (Q(subject=name) | Q(in_steps))
