@@ -169,6 +169,10 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
         kind=str | None,
         css="p3",
     ),
+    _rate("publish_rate", "Published", "Messages published to the exchange"),
+    _rate("confirm_rate", "Confirmed", "Messages that RabbitMQ confirmed to publishers", "m0"),
+    _rate("return_rate", "Returned", "Unroutable messages returned to the publisher", "p2"),
+    _rate("drop_rate", "Dropped", "Unroutable messages that were dropped", "m0"),
     Column(
         key="messages_delayed",
         head="Delayed",
@@ -186,10 +190,6 @@ COLUMNS: tuple[Column[Lines, ExchangeLine], ...] = (
         value=lambda line: line.delayed_complete,
         kind=bool | None,
     ),
-    _rate("publish_rate", "Published", "Messages published to the exchange"),
-    _rate("confirm_rate", "Confirmed", "Messages that RabbitMQ confirmed to publishers", "m0"),
-    _rate("return_rate", "Returned", "Unroutable messages returned to the publisher", "p2"),
-    _rate("drop_rate", "Dropped", "Unroutable messages that were dropped", "m0"),
 )
 
 

@@ -37,7 +37,12 @@ def test_the_list_the_api_and_the_page_show_delayed_messages(
     [item] = api_of(user).get(f"/brokers/{broker.pk}/exchanges")["items"]
     assert (item["messages_delayed"], item["messages_delayed_complete"]) == (count, complete)
     client = signed_in(user)
-    assert f"x-delayed-message {shown or '—'}" in Page.open(client, f"/brokers/{broker.pk}/exchanges").text
+    assert f"x-delayed-message — {shown or '—'}" in Page.open(client, f"/brokers/{broker.pk}/exchanges").text
+    header = b"".join(client.get(f"/brokers/{broker.pk}/exchanges?format=csv")).decode("utf-8-sig").splitlines()[0]
+    assert header == (
+        "at,broker,name,vhost,type,policy,publish_rate,confirm_rate,return_rate,drop_rate,"
+        "messages_delayed,messages_delayed_complete"
+    )
     with mock.patch.object(OperationCalls, "read", side_effect=[answer, [], []]):
         page = Page.open(client, f"/brokers/{broker.pk}/exchange", vhost="/", name="later")
     assert f"Delayed messages {shown or '—'}" in page.text
