@@ -6,6 +6,7 @@ import math
 from unittest import mock
 
 import pytest
+from django.template.loader import render_to_string
 
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence
 from brokers.health.filling import seconds_until_full
@@ -155,3 +156,11 @@ def test_forecast_does_not_hide_a_stall() -> None:
     [problem] = scope_problems(viewer(), None, None, at_ms).rows
     assert problem.title == "Full in 5 min"
     assert "not acking" in problem.detail
+
+
+def test_commands_can_be_copied() -> None:
+    append_snapshot(make_broker("shop"), {Kind.VHOST: [Seen("", "shut", {}, VhostDetail(readable=False))]})
+    problems = signed_in(make_user(None, Role.ADMINISTRATOR)).get("/problems").content.decode()
+    assert 'data-copy="rabbitmqctl set_permissions -p shut' in problems
+    down = render_to_string("cluster/node.html", {"page": {"node": {"running": False}}})
+    assert 'data-copy="rabbitmqctl start_app"' in down

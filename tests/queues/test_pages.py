@@ -291,7 +291,7 @@ def test_it_says_which_vhosts_are_closed_to_it_and_how_to_open_them() -> None:
     broker = polled(queues=[], vhosts=vhosts)
     page = text(signed_in(make_user("v", Role.VIEWER)), queues_url(broker.pk))
     assert "A vhost on shop is not accessible" in plain(page)
-    assert "rabbitmqctl set_permissions -p shut watch" in page
+    assert 'data-copy="rabbitmqctl set_permissions -p shut watch' in page
     limited = text(signed_in(make_user("w", (Role.VIEWER, broker, "shut"))), queues_url(broker.pk))
     assert "is not accessible" in plain(limited)
     assert "rabbitmqctl" not in limited
