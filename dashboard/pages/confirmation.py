@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Final
+from urllib.parse import urlencode
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
@@ -53,10 +54,17 @@ def confirmation_page(
     asked: Preview | ConfirmationRequiredError,
     cancel_url: str,
     fields: Mapping[str, str] | None = None,
+    *,
+    offers_back: bool = False,
 ) -> HttpResponse:
-    """Show a confirmation dialog that posts to the same URL: `fields`, or else the fields of this request again."""
+    """Show a confirmation dialog that posts to the same URL: `fields`, or else the fields of this request again.
+
+    With `offers_back`, a Back link returns to the form. The view must accept the form's fields in a GET.
+    """
     prompt = prompt_for(request, asked)
     posted = [(name, value) for name, values in request.POST.lists() if name not in _OWN_FIELDS for value in values]
     context = {"prompt": prompt, "cancel_url": cancel_url, "posted": posted if fields is None else fields.items()}
+    if offers_back:
+        context["back_url"] = f"{request.path}?{urlencode(posted)}"
     status = HTTPStatus.UNPROCESSABLE_ENTITY if prompt.reason else HTTPStatus.OK
     return render(request, "confirmations/page.html", context, status=status)

@@ -147,7 +147,7 @@ def policy_edit(request: HttpRequest, broker_id: int) -> HttpResponse:
             if allowed:
                 context["preview"] = acting.preview(actor, broker, operation, values_of(policy), patient=False)
     except ConfirmationRequiredError as error:
-        return confirmation_page(request, error, back)
+        return confirmation_page(request, error, back, offers_back=True)
     except (InvalidValuesError, ActRefusedError) as error:
         if request.method == "POST":
             form.add_problems(error.errors if isinstance(error, InvalidValuesError) else {"": str(error)})

@@ -95,3 +95,15 @@ def test_a_failed_read_is_not_shown_as_no_policies(admin):
     assert "Could not read the current policies." in refused.text
     assert "Could not read the policies." in page.text
     assert "No policies" not in page.text
+
+
+def test_back_from_the_confirmation_keeps_the_draft(shop, admin, any_broker, vhost):
+    message = {"properties": {}, "routing_key": "mails", "payload": "x", "payload_encoding": "string"}
+    any_broker.api("POST", f"exchanges/{vhost}/amq.default/publish", message)
+    form = Page.open(admin, f"/brokers/{shop.pk}/policy/edit", vhost=vhost)
+    draft = {"name": "cap", "pattern": "^mails$", "key": ["max-length", "expires"], "value": ["0", "900000"]}
+    confirmation = form.press("Save and drop messages…", **draft)
+    assert "csrf" not in confirmation.links["Back"]
+    back = admin.get(confirmation.links["Back"])
+    assert back.context["form"].entered().keys == {"max-length": 0, "expires": 900000}
+    assert Page(back).fields("Save").items() >= {"vhost": vhost, "name": "cap", "pattern": "^mails$"}.items()
