@@ -12,6 +12,7 @@ from brokers.registry.slots import UNDEFINED
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
+from dashboard.accounts.trail import NO_CHANGE
 from dashboard.queries.figures.cell_keys import queue_key
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
 from dashboard.queries.queue_page.fetch_queue import FetchedQueue, detail_with, fetch_queue
@@ -41,7 +42,7 @@ class VisibleQueue:
     closed: bool
     # The queue was declared just now, so it may have no metrics yet.
     is_new: bool = False
-    # Identifies the last action on the broker. Cached reads from before that action are not reused.
+    # Identifies the last change in the vhost. Cached reads from before that change are not reused.
     last_change: tuple[int, str] = (0, "")
 
     @property
@@ -74,13 +75,13 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
     if lookup != {"vhost": vhost, "name": name} or not all_facts or not rights.sees_vhost(broker_id, vhost):
         return None
     [facts] = all_facts
-    change = AuditEntry.objects.filter(broker_id=broker_id).only("at", "outcome").first()
+    change = _last_change(broker_id, vhost)
     last_change = (change.pk, change.outcome) if change else (0, "")
     changed_ms = round(change.at.timestamp() * 1000) if change else 0
     detail, gone_ms = (detail_of(bytes(row.detail)), _gone_ms(facts, row)) if row else (QueueDetail(), None)
     may_differ = detail.type is None or gone_ms is not None or now_ms - changed_ms < _CATCH_UP_MS
-    # Without a version, the broker has never answered.
-    can_fetch = facts.fresh and facts.version and vhost and name
+    # Without a version, the broker has never answered. After a failed poll, this request would fail too.
+    can_fetch = facts.fresh and not facts.failures and facts.version and vhost and name
     fetched = fetch_queue(broker_id, vhost, name, last_change) if may_differ and can_fetch else FetchedQueue()
     if row is None and fetched.queue is None:
         return None
@@ -102,6 +103,13 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
         is_new=is_new or (now_ms - first_seen_ms < _NEW_MS and detail.state not in DOWN),
         last_change=last_change,
     )
+
+
+def _last_change(broker_id: int, vhost: str) -> AuditEntry | None:
+    """Return the last action that may have changed a vhost. Actions on several vhosts are recorded without one."""
+    entries = AuditEntry.objects.filter(broker_id=broker_id, vhost__in=("", vhost))
+    # Refused and failed actions count, because some stop halfway.
+    return entries.exclude(NO_CHANGE).only("at", "outcome").first()
 
 
 def _gone_ms(facts: BrokerFacts, row: BrokerObject) -> int | None:

@@ -1,0 +1,44 @@
+"""When a queue's page waits for RabbitMQ instead of using the last poll."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from unittest import mock
+
+import pytest
+
+from brokers.leases import now_ms
+from brokers.registry.details import QueueDetail
+from brokers.series.metrics import Kind
+from dashboard.accounts.models import AuditEntry, Role
+from dashboard.accounts.rights import rights_of
+from dashboard.queries.figures.facts import facts_of
+from dashboard.queries.queue_page import visible_queue
+from dashboard.queries.queue_page.fetch_queue import FetchedQueue
+from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
+
+
+@pytest.mark.django_db
+def test_broker_is_queried_only_after_a_change_in_the_vhost_and_while_it_responds() -> None:
+    broker, rights = make_broker(), rights_of(make_user("v", Role.VIEWER))
+    queue = seen_queue("shop", "orders", detail=QueueDetail(type="classic"), ready=0)
+    append_snapshot(broker, {Kind.QUEUE: [queue]}, cadence_ms=600_000)
+    [facts] = facts_of(rights, now_ms())
+
+    def fetches(action: str, vhost: str, outcome: str = "done", failures: int = 0) -> bool:
+        AuditEntry.objects.all().delete()
+        AuditEntry.objects.create(broker=broker, action=action, vhost=vhost, outcome=outcome)
+        known = [replace(facts, version="4.3.0", failures=failures)]
+        with (
+            mock.patch.object(visible_queue, "facts_of", return_value=known),
+            mock.patch.object(visible_queue, "fetch_queue", return_value=FetchedQueue()) as fetch,
+        ):
+            assert visible_queue.find_queue(rights, broker.pk, "shop", "orders", now_ms())
+        return fetch.called
+
+    assert fetches("policy.set", "shop")
+    assert fetches("queue.delete", "")
+    assert fetches("queue.delete", "shop", "failed")
+    assert not fetches("letters.look", "shop")
+    assert not fetches("queue.delete", "other")
+    assert not fetches("queue.delete", "shop", failures=1)
