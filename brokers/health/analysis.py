@@ -16,6 +16,7 @@ from brokers.health.filling import filling_queues
 from brokers.health.message_loss import loss_rates
 from brokers.health.models import NewestOnly
 from brokers.health.nodes import FIGURES, NodeFigures, short_names
+from brokers.health.own_reads import held_by_warren
 from brokers.health.queues import QueueGroup, groups, in_trouble, stuck_rows
 from brokers.lag.state import ConsumerState
 from brokers.measures.current_values import column
@@ -59,6 +60,7 @@ class Analysis:
 
     `totals` has the broker's own gauges and rates by name; `lost` how many messages a second full queues lose, by slot.
     `filling` has the seconds until a queue is full, and `stuck` the number of its stuck consumers, also by slot.
+    `held` has the slots of the queues that only seem stalled or stuck because Warren is reading them.
     """
 
     nodes: tuple[NodeFigures, ...] = ()
@@ -69,6 +71,7 @@ class Analysis:
     lost: Mapping[int, float] = field(default_factory=dict)
     filling: Mapping[int, float] = field(default_factory=dict)
     stuck: Mapping[int, int] = field(default_factory=dict)
+    held: frozenset[int] = frozenset()
 
 
 # By broker: the present that was worked on, and what came of it.
@@ -83,7 +86,8 @@ def analyse(snapshot: LatestSnapshot) -> Analysis:
     intended, slots = _newest_only(snapshot.broker_id), snapshot.table(Kind.QUEUE).slots
     lost = loss_rates(snapshot, intended, {} if cached is None else cached[1].lost)
     filling = {row: seconds for row, seconds in filling_queues(snapshot, intended).items() if row not in lost}
-    troubles = groups(snapshot, in_trouble(snapshot), lost, filling)
+    held = held_by_warren(snapshot)
+    troubles = groups(snapshot, in_trouble(snapshot), lost, filling, held)
     vhosts = snapshot.table(Kind.VHOST)
     analysis = Analysis(
         nodes=_nodes(snapshot.table(Kind.NODE)),
@@ -91,7 +95,8 @@ def analyse(snapshot: LatestSnapshot) -> Analysis:
         queues=troubles,
         lost={int(slots[row]): rate for row, rate in lost.items()},
         filling={int(slots[row]): seconds for row, seconds in filling.items()},
-        stuck={int(slots[row]): len(names) for row, names in stuck_rows(snapshot).items()},
+        stuck={int(slots[row]): len(names) for row, names in stuck_rows(snapshot).items() if row not in held},
+        held=frozenset(int(slots[row]) for row in held),
         dead_letters=dead_letters(snapshot),
         totals={name: float(values[0]) for name, values in snapshot.table(Kind.BROKER).columns.items() if len(values)},
     )

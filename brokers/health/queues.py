@@ -92,12 +92,13 @@ def groups(
     states: Mapping[ConsumerState, NDArray[np.intp]],
     lost: Mapping[int, float],
     filling: Mapping[int, float],
+    held: frozenset[int],
 ) -> tuple[QueueGroup, ...]:
     """Return the queues of a broker that are in trouble, a group for each kind of trouble and vhost.
 
     `states` comes from `in_trouble`, `lost` from `loss_rates`, `filling` from `filling_queues`. A queue is only in the
     first group that applies: down, losing messages, filling up, its consumer state. Stuck consumers are reported in
-    addition, unless the whole queue is stalled.
+    addition, unless the whole queue is stalled. Rows in `held` (see `held_by_warren`) are neither stalled nor stuck.
     """
     objects = snapshot.table(Kind.QUEUE).objects
     broken = {row for row, queue in enumerate(objects) if traits(queue).broken}
@@ -108,11 +109,11 @@ def groups(
     troubles += [_group(snapshot, vhost, rows, lost=lost) for vhost, rows in by_vhost(snapshot, lost).items()]
     filling = {row: seconds for row, seconds in filling.items() if row not in broken and row not in lost}
     troubles += [_filling(snapshot, vhost, rows, filling) for vhost, rows in _singly(snapshot, filling)]
-    reported = {*broken, *lost, *filling}
+    reported = {*broken, *lost, *filling, *held}
     for state, rows in states.items():
         others = by_vhost(snapshot, (row for row in rows.tolist() if row not in reported))
         troubles += [_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
-    stuck = stuck_rows(snapshot).keys() - broken - set(states[ConsumerState.STALLED].tolist())
+    stuck = stuck_rows(snapshot).keys() - broken - held - set(states[ConsumerState.STALLED].tolist())
     troubles += [_stuck(snapshot, vhost, rows) for vhost, rows in _singly(snapshot, sorted(stuck))]
     return tuple(troubles)
 

@@ -13,6 +13,7 @@ from brokers.health.filling import seconds_until_full
 from brokers.health.queue_capacity import Limit
 from brokers.lag.state import ConsumerState
 from brokers.leases import now_ms
+from brokers.messages.models import QueueHold
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
@@ -164,3 +165,23 @@ def test_commands_can_be_copied() -> None:
     assert 'data-copy="rabbitmqctl set_permissions -p shut' in problems
     down = render_to_string("cluster/node.html", {"page": {"node": {"running": False}}})
     assert 'data-copy="rabbitmqctl start_app"' in down
+
+
+def test_queue_that_only_warren_is_reading_is_not_stalled() -> None:
+    stalled = {"ready": 5, "unacked": 100, "consumer_state": ConsumerState.STALLED}
+    broker, stuck = make_broker("shop"), QueueDetail(type="classic", stuck_consumers=("Warren",))
+    consumers = {"peeked": 1, "shared": 2, "released": 1}
+    for name in consumers:
+        until_ms = 0 if name == "released" else now_ms() + 600_000
+        QueueHold.objects.create(broker=broker, vhost="a", queue=name, claimed_until_ms=until_ms)
+    queues = [seen_queue("a", name, detail=stuck, consumers=count, **stalled) for name, count in consumers.items()]
+    append_snapshot(broker, {Kind.QUEUE: queues}, cadence_ms=600_000)
+    [problem] = scope_problems(viewer(), None, None, now_ms()).rows
+    assert (problem.title, problem.object) == ("Stalled", "2 queues")
+    client = signed_in(make_user(None, Role.VIEWER))
+    for path in ("queues", "queue"):
+        text = client.get(f"/brokers/{broker.pk}/{path}", {"vhost": "a", "name": "peeked"}).content.decode()
+        assert "Waiting for data" in text
+        assert "not acking" not in text
+    listed = Page.open(client, f"/brokers/{broker.pk}/queues", state="stalled").text
+    assert [name for name in consumers if name in listed] == ["shared", "released"]

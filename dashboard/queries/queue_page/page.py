@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import math
 from dataclasses import dataclass
 
 import numpy as np
@@ -182,7 +183,7 @@ def _full(queue: VisibleQueue, figures: FiguresNow) -> str:
 
 
 def _lasts(queue: VisibleQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: int) -> str:
-    if queue.stale:
+    if queue.stale or queue.is_held:
         return ""
     start = state_starts(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(queue.slot)
     if start is None:
@@ -191,7 +192,7 @@ def _lasts(queue: VisibleQueue, figures: FiguresNow, zone: dt.tzinfo, now_ms: in
 
 
 def _judged(queue: VisibleQueue, figures: FiguresNow) -> StateEvidence:
-    now = figures.now
+    now = {**figures.now, "consumer_state": math.nan} if queue.is_held else figures.now
     signs = QueueSigns(**{name: now[name] for name in QueueSigns.__dataclass_fields__})
     state = queue_state_of(queue.detail, now, losing=queue.slot in queue.facts.lost)
     return StateEvidence(state, now["consumer_state"], signs)

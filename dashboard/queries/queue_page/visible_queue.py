@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from brokers.health.analysis import analyse
 from brokers.measures.current_values import value
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
@@ -54,6 +55,11 @@ class VisibleQueue:
     def stale(self) -> bool:
         """Its broker gives no figures of now."""
         return not self.facts.fresh
+
+    @property
+    def is_held(self) -> bool:
+        """The queue only seems stalled or stuck because Warren is reading it."""
+        return self.facts.snapshot is not None and self.slot in analyse(self.facts.snapshot).held
 
     def figure(self, metric: str) -> float:
         """Return one of its figures now, NaN for *unknown*."""

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 import numpy as np
 
+from brokers.health.analysis import analyse
 from brokers.lag.consumer_evidence import QueueSigns
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import Uncounted
@@ -106,7 +107,7 @@ def in_state(rows: Rows, state: str) -> Flags:
     matches: Flags = ranks(rows) == (rank_of(state) or 0)
     consumer_state = _CONSUMER_STATES.get(State(state)) if state in set(State) else None
     if consumer_state is not None:
-        named = rows.figure("consumer_state") == consumer_state
+        named = _named(rows) == consumer_state
         alone = (rows.figure("consumers") == 0) & (consumer_state == ConsumerState.STOPPED)
         matches |= (ranks(rows) == _RANKS[State.LOSING]) & (named | alone)
     return matches
@@ -120,7 +121,7 @@ def _ranks(rows: Rows) -> Floats:
             unacked=rows.figure("unacked"),
             held_back=rows.figure("held_back"),
             consumers=rows.figure("consumers"),
-            named=rows.figure("consumer_state"),
+            named=_named(rows),
             still=_still(rows),
             uncounted=rows.figure("uncounted") >= Uncounted.LEAVING,
             defined=rows.text("type").where(bool),
@@ -244,6 +245,16 @@ def state_at(rank: int) -> State:
 def rank_of(name: str) -> int | None:
     """Return the rank of a state by its name in the address, None where there is no such state."""
     return _RANKS[State(name)] if name in set(State) else None
+
+
+def _named(rows: Rows) -> Floats:
+    """Return each queue's ConsumerState, or NaN while the state only reflects Warren's own reading."""
+    flags = [
+        np.isin(part.table.slots[part.visible], list(analyse(part.snapshot).held) if part.snapshot else [])
+        for part in rows.parts
+    ]
+    named = rows.figure("consumer_state")
+    return np.where(np.concatenate(flags), np.nan, named) if flags else named
 
 
 def _losing(rows: Rows) -> Flags:
