@@ -417,7 +417,7 @@ def test_where_no_websocket_gets_through_the_page_is_drawn_anew_by_plain_request
     page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
     expect(page.locator("#live-state")).to_have_text("Updated every 10 s", timeout=20_000)
     expect(page.locator("main > p")).to_have_text("New")
-    expect(page.get_by_role("status")).to_contain_text("passes no websockets")
+    expect(page.get_by_role("status")).to_contain_text("blocking WebSockets")
 
     server = FakeServer(page)
     page.evaluate("dispatchEvent(new Event('online'))")

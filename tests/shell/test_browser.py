@@ -103,7 +103,7 @@ def test_it_shows_a_reason_under_the_pointer_within_the_window(
     page.goto(server.url + "/components")
     page.locator(".foot__zone").hover()
     tip = page.get_by_role("tooltip")
-    expect(tip).to_contain_text("time zone of your browser")
+    expect(tip).to_contain_text("your browser’s time zone")
     box = tip.bounding_box()
     assert box is not None
     assert box["x"] >= 0
