@@ -149,7 +149,7 @@ def test_a_full_queue_that_drops_messages_is_critical_until_somebody_says_that_i
         "short",
         "Full and losing messages",
     )
-    assert need.detail.startswith("Losing 9 messages/s. ")
+    assert need.detail.startswith("Message loss: 9 messages/s. ")
     listed = list_page(QUEUES, rights, QUEUES.query(), ZONE, at_ms)
     assert listed is not None
     [state] = [cell for key, cell in listed.cells.items() if key.endswith(".state")]

@@ -47,7 +47,7 @@ def added_twice(all_facts: Sequence[BrokerFacts]) -> list[ProblemNotice]:
             Problem(Code.ADDED_TWICE, Severity.WARNING, weight=30),
             "Duplicate broker",
             f"This is the same cluster as {by_id[first].name}, so totals count it once. "
-            "Remove one of the two in Settings › Brokers.",
+            "Remove the duplicate broker in Settings › Brokers.",
             url=reverse("pages:broker", args=[second]),
         )
         for second, first in duplicates.items()

@@ -82,7 +82,7 @@ def _wording(code: Code, group: QueueGroup) -> _Wording:
 
 
 def _losing(group: QueueGroup) -> _Wording:
-    detail = f"Losing {lost_text(group.lost_rate)}{' in total' if group.queues > 1 else ''}."
+    detail = f"Message loss: {lost_text(group.lost_rate)}{' in total' if group.queues > 1 else ''}."
     if group.queues > 1:
         detail += f" {formats.isolated(group.largest)} is losing the most."
     detail += f" {full_text(group.full)}"

@@ -56,7 +56,7 @@ def state_cell(facts: BrokerFacts, problems: ScopeProblems) -> Cell:
     if facts.condition is Condition.NEW and not facts.failures:
         return Cell(text="Waiting for data", state="unknown")
     if facts.condition in {Condition.UNREACHABLE, Condition.NEW} and not facts.no_room:
-        return Cell(text="Unreachable", state="critical")
+        return Cell(text="Unreachable", state="stale")
     if not own:
         return Cell(text="No problems", state="ok")
     return Cell(text=own[0].title if len(own) == 1 else count_by_severity(own), state=own[0].severity.value)
