@@ -99,7 +99,7 @@ def words(plan: WayToLook, facts: QueueFacts, queue: str) -> Words:
 
 
 def _return(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[str], str]:
-    title = "Peeking sets the “redelivered” flag. Nothing else changes."
+    title = "Peeking sets the “redelivered” flag and leaves the messages in the queue."
     label = SAFE
     if plan.changes.delivery_count and plan.returns_left is not None:
         title = f"Peeking sets the “redelivered” flag and uses {_one_of(plan.returns_left, plan.returns_known)}."

@@ -134,7 +134,9 @@ def _where(rights: Rights, broker: Broker | None, vhost: str) -> str:
         return "on all brokers"
     if not (rights.sees_vhost(broker.pk, vhost) if vhost else rights.sees_broker(broker.pk)):
         return "on a broker or vhost that you can't access"
-    return f"on vhost {vhost} of {broker.name}" if vhost else f"on {broker.name}"
+    if vhost:
+        return f"on vhost {vhost} of {broker.name}"
+    return f"on {broker.name}" if rights.sees_whole(broker.pk) else f"on all vhosts of {broker.name}"
 
 
 def _have(rights: Rights, broker: Broker | None, vhost: str) -> str:

@@ -37,8 +37,7 @@ from dashboard.shell.scope import (
 )
 
 _SEPARATORS = str.maketrans("@.-_+", "     ")
-# The warning about stale data belongs on these pages, although they have no scope, and not on these forms.
-_SHOW_ALL_BROKERS = frozenset({"charts", "collector"})
+# These forms show no polled data, so they get no warning about stale data.
 _FORMS = frozenset({"operation", "new_queue", "publish", "new_replay", "access_edit", "new_load_test", "retry"})
 
 
@@ -91,7 +90,7 @@ class Navigation:
 
     @property
     def _is_scoped(self) -> bool:
-        return self._is_menu_page and self.page is not None and bool(self.page.of_broker)
+        return self._is_menu_page and self.page is not None and bool(self.page.of_broker or self.page.scope_in_query)
 
     @property
     def _broker_ids(self) -> list[int]:
@@ -219,6 +218,11 @@ class Navigation:
         return next((choice for choice in self.brokers if choice.id == broker_id), None)
 
     @property
+    def vhost_exists(self) -> bool:
+        """Whether the selected vhost exists on a selected broker."""
+        return bool(self.scope.vhost) and not brokers_with_vhost(self.scope.vhost).isdisjoint(self._broker_ids)
+
+    @property
     def all_brokers_url(self) -> str:
         """The current page for all brokers."""
         return self.url_in(Scope(None, self.scope.vhost))
@@ -244,7 +248,7 @@ class Navigation:
     def late(self) -> LateFigures | None:
         """The brokers on this page whose data is stale; None if the page shows no polled data."""
         broker_id = self._in_url.broker_id
-        shown = self._is_scoped or broker_id is not None or self._url_name in _SHOW_ALL_BROKERS
+        shown = self._is_scoped or broker_id is not None or self._url_name == "collector"
         if not shown or self._url_name in _FORMS:
             return None
         return late_figures(self.rights, self._rows.values(), self._now_ms, broker_id)

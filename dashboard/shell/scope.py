@@ -16,6 +16,7 @@ from django.http import HttpRequest
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
+from dashboard.charts.address import read_address
 from dashboard.ids import id_of
 
 COOKIE = "warren_scope"
@@ -47,8 +48,17 @@ def scope_in_url(request: HttpRequest) -> Scope:
     match = request.resolver_match
     broker_id = match.kwargs.get("broker_id") if match and match.route.startswith("brokers/") else None
     if match and match.url_name == "charts":
-        broker_id = id_of(request.GET.get("broker", "")) or None
+        return _charted_scope(request)
     return Scope(broker_id, request.GET.get("vhost", "")[:_LONGEST_VHOST])
+
+
+def _charted_scope(request: HttpRequest) -> Scope:
+    """Return the narrowest scope that contains every series of a chart."""
+    address = read_address(dict(request.GET.lists()))
+    places = [(source.broker_id, source.vhost) for source in address.sources]
+    places += [(top.broker_id, top.vhost or "") for top in address.tops]
+    broker_ids, vhosts = {broker_id for broker_id, _ in places}, {vhost for _, vhost in places}
+    return Scope(broker_ids.pop() if len(broker_ids) == 1 else None, vhosts.pop() if len(vhosts) == 1 else "")
 
 
 def remembered_scope(request: HttpRequest) -> Scope | None:

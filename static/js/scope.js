@@ -22,5 +22,6 @@ function keepFilters(event) {
 if (scope) {
   if (!document.hidden) remember();
   for (const type of ["focus", "pageshow", "pointerdown"]) addEventListener(type, () => document.hidden || remember());
+  addEventListener("beforeunload", remember);
   scope.addEventListener("click", keepFilters);
 }

@@ -39,7 +39,7 @@ def test_it_hides_vhosts_and_names_missing_roles() -> None:
     require(rights, Role.VIEWER, shop, "tenant-a")
     with pytest.raises(RefusedError, match=r"operator role on vhost tenant-a of shop\. Your role is viewer"):
         require(rights, Role.OPERATOR, shop, "tenant-a")
-    with pytest.raises(RefusedError, match=r"viewer role on shop\. You don't have this role"):
+    with pytest.raises(RefusedError, match=r"viewer role on all vhosts of shop\. You don't have this role"):
         require(rights, Role.VIEWER, shop)
     with pytest.raises(RefusedError, match=r"administrator role on all brokers\. You don't have"):
         require(rights, Role.ADMINISTRATOR)

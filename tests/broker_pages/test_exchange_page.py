@@ -36,7 +36,7 @@ def test_it_shows_the_bindings_at_both_ends_and_the_settings(shop: Broker, vhost
     assert "Destination Binding key Arguments mails paid.# region: eu" in page.text
     assert "Source Binding key Arguments amq.topic exchange shop.# none" in page.text
     assert "Type topic Features durable Policy none alternate-exchange unrouted" in page.text
-    assert not page.links.keys() & {"Add binding…", "Unbind…", "Delete…", "Publish message…"}
+    assert not page.links.keys() & {"Bind…", "Unbind…", "Delete…", "Publish message…"}
     assert "orders exchange shop.#" in page.follow("amq.topic").text
 
 
@@ -53,9 +53,9 @@ def test_unbind_deletes_the_binding_of_its_row_alone(shop: Broker, any_broker: T
 
 
 def test_the_exchanges_of_rabbitmq_cannot_be_deleted(shop: Broker, vhost: str) -> None:
-    offers = {"Add binding…", "Delete…"}
+    offers = {"Bind…", "Delete…"}
     assert exchange(shop, vhost, "orders").links.keys() & offers == offers
-    assert exchange(shop, vhost, "amq.topic").links.keys() & offers == {"Add binding…"}
+    assert exchange(shop, vhost, "amq.topic").links.keys() & offers == {"Bind…"}
     default = exchange(shop, vhost, "")
     assert "(default exchange) direct" in default.text
     assert not default.links.keys() & offers

@@ -125,7 +125,7 @@ def test_a_broker_that_does_not_answer_has_unknown_connections_and_not_none() ->
     client.force_login(make_user("looks", Role.VIEWER))
     page = client.get(f"/brokers/{broker.pk}/connections").content.decode()
     assert "Connections unavailable" in page
-    assert "has no connections" not in page
+    assert "Nothing to show" not in page
     limited = Client()
     limited.force_login(make_user("limited", (Role.VIEWER, broker, "one")))
     assert "127.0.0.1" not in limited.get(f"/brokers/{broker.pk}/connections").content.decode()

@@ -37,7 +37,7 @@ def test_opening_the_page_reads_no_letter(here: Broker, vhost: str, shop: Shop) 
     shop.channel.basic_publish("", "dead", b"published to it")
     page = client_of(make_user("a", Role.ADMINISTRATOR)).get(address(here, vhost)).content.decode()
     assert "10 messages" in page
-    assert "Peeking sets the “redelivered” flag. Nothing else changes." in page
+    assert "Peeking sets the “redelivered” flag and leaves the messages in the queue." in page
     assert "Peek at 10" in page
     assert "ProviderTimeout" not in page
     assert not shop.take("dead")[-1][0].redelivered

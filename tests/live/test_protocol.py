@@ -235,7 +235,7 @@ async def test_it_turns_a_broker_unreachable_that_writes_no_snapshot() -> None:
     await fail()
     change = await socket.hear()
     assert change["cells"][state]["state"] == "stale"
-    assert change["cells"]["page.answered"]["text"] == "Broker unreachable."
+    assert change["cells"]["page.answered"]["text"] == f"{broker.name} is unreachable."
     assert change["shape"]
     await socket.leave()
 

@@ -34,7 +34,7 @@ def admin() -> Client:
 
 def test_a_new_policy_is_previewed_saved_and_listed_with_all_vhosts(shop, admin, any_broker, vhost):
     base = f"/brokers/{shop.pk}"
-    form = Page.open(admin, f"{base}/policies").follow("New policy…")
+    form = Page.open(admin, f"{base}/policies").follow("Add policy…")
     entered = {"vhost": vhost, "name": "limits", "pattern": "^orders[.]", "key": "max-length", "value": "5,000"}
     assert "1 queue without a policy will get limits" in Page.open(admin, f"{base}/policy/edit", **entered).text
     for wrong, message in (
@@ -75,7 +75,7 @@ def test_a_member_sees_only_the_policies_of_their_vhosts(shop, any_broker, vhost
     viewer = signed_in(make_user("ada", (Role.VIEWER, shop, vhost)))
     page = Page.open(viewer, f"{base}/policies")
     assert "dead-letter-exchange: dlx" in page.text
-    assert not page.links.keys() & {"New policy…", "Edit dead"}
+    assert not page.links.keys() & {"Add policy…", "Edit dead"}
     entered = {"vhost": vhost, "name": "cap", "key": "expires", "value": "100000"}
     assert viewer.post(f"{base}/policy/edit", entered).status_code == 403
     other = signed_in(make_user("bob", (Role.ADMINISTRATOR, shop, f"not-{vhost}")))

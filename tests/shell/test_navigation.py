@@ -122,6 +122,21 @@ def test_menu_page_url_decides_the_scope_and_other_pages_keep_it():
         assert shell(admin, url_name, in_url, remembered).scope == expected, (url_name, in_url, remembered)
 
 
+def test_chart_url_decides_the_scope():
+    shop, other = broker_with("shop", "a"), broker_with("other", "b")
+    client = signed_in(make_user("mara", Role.VIEWER))
+    client.cookies[COOKIE] = Scope(shop.pk, "a").cookie
+    tops = [f"5:ready:max:queue:{other.pk}:b", f"5:ready:max:queue:{shop.pk}:a"]
+    assert client.get("/charts", {"top": tops[:1]}).context["nav"].scope == Scope(other.pk, "b")
+    assert client.get("/charts", {"top": tops}).context["nav"].scope == Scope()
+
+
+def test_empty_list_says_if_the_vhost_is_unknown():
+    shop = broker_with("shop", "a")
+    client = signed_in(make_user("mara", Role.VIEWER))
+    assert "seen a vhost with this name" in client.get(f"/brokers/{shop.pk}/queues?vhost=typo").content.decode()
+
+
 def test_switching_broker_stays_on_the_page_and_keeps_a_vhost_that_exists_there():
     shop, twin, other = broker_with("a-shop", "a"), broker_with("b-twin", "a"), broker_with("c-other", "c")
     admin = make_user("mara", Role.ADMINISTRATOR)

@@ -75,8 +75,9 @@ def _confirms(fresh: Sequence[BrokerFacts], why: str) -> Cells:
         share, detail = Cell(text="Idle", zero=True), "no messages are being published"
     else:
         # The two rates are read a moment apart, so their ratio can exceed 1.
-        share = cell_of.percent(float(np.minimum(confirmed / published, 1.0)), why)
-        opted_out = 1 - total(fresh, "received_confirm_rate") / published
+        ratio = float(np.minimum(confirmed / published, 1.0))
+        share = cell_of.percent(ratio, why)
+        opted_out = float(np.minimum(1 - total(fresh, "received_confirm_rate") / published, 1 - ratio))
         detail = "of published messages confirmed"
         if unroutable > 0:
             detail = f"confirmed, {formats.per_second(unroutable)} unroutable"

@@ -41,7 +41,7 @@ def reachability(all_facts: Sequence[BrokerFacts]) -> str:
     live = by_state.pop("", [])
     if live and not by_state:
         several = "Both brokers" if len(live) == 2 else f"All {formats.count(len(live))} brokers"
-        return f"{live[0]} is reachable." if len(live) == 1 else f"{several} are reachable."
+        return f"{live[0]} is reporting data." if len(live) == 1 else f"{several} are reporting data."
     return " ".join(
         f"{names[0]} is {state}." if len(names) == 1 else f"{formats.count(len(names))} brokers are {state}."
         for state, names in by_state.items()
