@@ -337,6 +337,7 @@ def test_figures_of_a_broker_that_is_late_by_some_seconds_still_count() -> None:
 
 def test_it_says_how_entering_and_leaving_compare() -> None:
     assert balance(100, 100.4) == "Matches publish rate"
+    assert balance(0.2, 0) == "0.2/s below publish rate"
     assert balance(100, 174).startswith("74")
     assert balance(100, 174).endswith("above publish rate")
     assert balance(float("nan"), 3) == ""

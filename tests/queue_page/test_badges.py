@@ -5,13 +5,14 @@ from __future__ import annotations
 import itertools
 import math
 
+import numpy as np
 import pytest
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
-from dashboard.queries.queues.badges import Concerns, badges_of
+from dashboard.queries.queues.badges import Attendance, Concerns, attendance, badges_of
 from dashboard.queries.queues.states import State
 from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
 from tests.support.cases import all_cases
@@ -25,6 +26,9 @@ from tests.support.cases import all_cases
         (State.OK, Concerns(is_behind=True, growth=0), ["Lagging"]),
         (State.OK, Concerns(is_behind=True, growth=-286, stuck=1), ["1 consumer stuck", "Catching up"]),
         (State.OK, Concerns(stuck=2, alert=3), ["Alert firing", "2 consumers stuck"]),
+        (State.OK, Concerns(is_behind=True, attendance=Attendance.UNATTENDED), ["No consumers"]),
+        (State.OK, Concerns(attendance=Attendance.POLLED), ["Polled"]),
+        (State.HOLDING, Concerns(attendance=Attendance.UNATTENDED), ["Has dead letters"]),
         (State.STOPPED, Concerns(full_in_s=290), ["Full in 5 min", "No consumers"]),
         (State.DOWN, Concerns(alert=3), ["Down", "Alert firing"]),
         (State.STALE, Concerns(stuck=1), ["Stale"]),
@@ -68,3 +72,33 @@ def test_firing_alert_shows_on_the_page_and_sorts_first_in_the_list(client, is_s
     listed = client.get(f"/brokers/{broker.pk}/queues").content.decode().partition("<tbody")[2]
     assert listed.index("name=loud") < listed.index("Alert firing") < listed.index("name=calm")
     assert "Keeping up" in listed.partition("name=calm")[2]
+
+
+@all_cases(
+    ("metrics", "is_stream", "expected"),
+    [
+        ({"deliver_rate": 0.2, "growth": 0}, False, Attendance.UNATTENDED),
+        ({"deliver_rate": 5, "growth": -300}, False, Attendance.POLLED),
+        ({"ack_rate": 5}, False, Attendance.POLLED),
+        ({"consumers": math.nan}, False, Attendance.SUBSCRIBED),
+        ({}, True, Attendance.SUBSCRIBED),
+    ],
+)
+def test_peek_is_not_polling(metrics: dict[str, float], is_stream: bool, expected: Attendance) -> None:
+    known = {"ready": 2, "consumers": 0, **metrics}
+    assert attendance(lambda name: np.array([known.get(name, math.nan)]), np.array([is_stream]))[0] == expected
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize("ready", [0, 2])
+def test_queue_without_consumers_is_never_keeping_up(client, ready: int) -> None:
+    broker = make_broker()
+    queue = seen_queue("shop", "work", ready=ready, unacked=0, consumers=0, consumer_state=1)
+    append_snapshot(broker, {Kind.QUEUE: [queue]}, cadence_ms=600_000)
+    client.force_login(make_user("v", Role.VIEWER))
+
+    page = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=work").text
+    listed = client.get(f"/brokers/{broker.pk}/queues").text.partition("<tbody")[2]
+    assert "<b>No consumers</b>" in page
+    assert "No consumers" in listed
+    assert "Keeping up" not in page + listed

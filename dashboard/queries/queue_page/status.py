@@ -18,7 +18,15 @@ from dashboard.queries.queue_page.consumer_rows import ConsumerRow, at_fault
 from dashboard.queries.queue_page.read_consumers_and_bindings import cached_details, for_person
 from dashboard.queries.queue_page.state import QueueStanding
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.badges import Concerns, alert_weights, badges_of, is_behind, weight_of
+from dashboard.queries.queues.badges import (
+    Attendance,
+    Concerns,
+    alert_weights,
+    attendance,
+    badges_of,
+    is_behind,
+    weight_of,
+)
 from dashboard.queries.queues.states import Badge
 from dashboard.queries.wording import number_of
 
@@ -81,17 +89,19 @@ def queue_status(
 
 def _concerns(queue: VisibleQueue, stuck_now: int) -> Concerns:
     analysis = analyse(queue.facts.snapshot) if queue.facts.snapshot else None
+    [attended] = attendance(lambda name: np.array([queue.figure(name)]), np.array([queue.detail.type == "stream"]))
     return Concerns(
         is_behind=bool(is_behind(np.array([queue.figure("ready")]), np.array([queue.figure("time_lag")]))[0]),
         growth=queue.figure("growth"),
         full_in_s=analysis.filling.get(queue.slot, math.nan) if analysis else math.nan,
         stuck=stuck_now or (analysis.stuck.get(queue.slot, 0) if analysis else 0),
         alert=alert_weights([queue.facts.id], queue.name).get(queue.facts.id, {}).get(queue.slot, 0),
+        attendance=Attendance(int(attended)),
     )
 
 
 def _backlog_only(concerns: Concerns) -> Concerns:
-    return Concerns(is_behind=concerns.is_behind, growth=concerns.growth)
+    return Concerns(is_behind=concerns.is_behind, growth=concerns.growth, attendance=concerns.attendance)
 
 
 def _summary(badge: Badge) -> StatusLine:

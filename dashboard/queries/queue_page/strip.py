@@ -158,6 +158,6 @@ def balance(entered: float, left: float) -> str:
     if math.isnan(entered) or math.isnan(left) or entered == left == 0:
         return ""
     difference = left - entered
-    if abs(difference) < max(0.5, 0.02 * max(entered, left)):
+    if entered > 0 and left > 0 and abs(difference) < max(0.5, 0.02 * max(entered, left)):
         return "Matches publish rate"
     return f"{formats.rate(abs(difference))}/s {'above' if difference > 0 else 'below'} publish rate"

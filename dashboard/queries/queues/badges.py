@@ -6,8 +6,9 @@ The API reports only the state. A badge may be more specific, and is never green
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from enum import IntEnum
 
 import numpy as np
 
@@ -15,7 +16,7 @@ from brokers.alerts.models import Alert, AlertPhase
 from brokers.health.analysis import analyse
 from brokers.health.filling import CRITICAL_S
 from brokers.series.metrics import Kind
-from dashboard.queries.queues.arrays import BrokerPart, Floats, Rows
+from dashboard.queries.queues.arrays import BrokerPart, Flags, Floats, Rows
 from dashboard.queries.queues.states import STATE_BADGES, Badge, State, rank_of, ranks, state_at
 from dashboard.queries.wording import number_of
 
@@ -25,11 +26,22 @@ _WEIGHTS = {"critical": 3, "warning": 2, "notice": 1}
 _HEALTHY = frozenset({State.OK, State.IDLE, State.NEW})
 _CATCHING_UP = Badge("catching", "Catching up", "The backlog is shrinking.")
 _LAGGING = Badge("behind", "Lagging", "Consumers are behind, and the backlog is not shrinking.")
+_POLLED = Badge("notice", "Polled", "The queue has no consumers, but clients are fetching messages.")
+_UNUSED = Badge("idle", "No consumers", "The queue has no consumers and no backlog.")
 _ALERTS = {
     1: Badge("notice", "Alert firing", "An alert is firing for this queue."),
     2: Badge("warning", "Alert firing", "A warning alert is firing for this queue.", "warning"),
     3: Badge("critical", "Alert firing", "A critical alert is firing for this queue.", "critical"),
 }
+
+
+class Attendance(IntEnum):
+    """Who takes a queue's messages. All but the first value describe a queue without consumers."""
+
+    SUBSCRIBED = 0
+    EMPTY = 1
+    POLLED = 2
+    UNATTENDED = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +53,7 @@ class Concerns:
     full_in_s: float = math.nan
     stuck: int = 0
     alert: int = 0
+    attendance: Attendance = Attendance.SUBSCRIBED
 
 
 def weight_of(severity: str) -> int:
@@ -51,6 +64,16 @@ def weight_of(severity: str) -> int:
 def is_behind(ready: Floats, lag_s: Floats) -> Floats:
     """Return 1 for each queue with a backlog that is old enough to matter, and 0 for the others."""
     return ((ready > 0) & (lag_s >= _BEHIND_S)).astype(np.float64)
+
+
+def attendance(metric: Callable[[str], Floats], is_stream: Flags) -> Floats:
+    """Return each queue's Attendance. Streams need no consumers."""
+    # A peek counts as a delivery, so deliveries without acks only prove polling if the backlog is shrinking.
+    is_polled = (metric("ack_rate") > 0) | ((metric("deliver_rate") > 0) & (metric("growth") <= -1))
+    without = np.where(
+        metric("ready") > 0, np.where(is_polled, Attendance.POLLED, Attendance.UNATTENDED), Attendance.EMPTY
+    )
+    return np.where((metric("consumers") == 0) & ~is_stream, without, Attendance.SUBSCRIBED).astype(np.float64)
 
 
 def badges_of(state: State, concerns: Concerns) -> tuple[Badge, ...]:
@@ -66,10 +89,14 @@ def badges_of(state: State, concerns: Concerns) -> tuple[Badge, ...]:
         word = f"{number_of(concerns.stuck, 'consumer')} stuck"
         extra.append(Badge("warning", word, "A consumer has reached its prefetch limit and is not acking.", "warning"))
     own = [STATE_BADGES[state]]
-    if state is State.OK and concerns.is_behind:
+    if state is State.OK and concerns.attendance is Attendance.UNATTENDED:
+        own = [STATE_BADGES[State.STOPPED]]
+    elif state is State.OK and concerns.is_behind:
         own = [_CATCHING_UP if concerns.growth <= -1 else _LAGGING]
     elif state in _HEALTHY and (extra or concerns.alert):
         own = []
+    elif state is State.OK and concerns.attendance is not Attendance.SUBSCRIBED:
+        own = [_POLLED if concerns.attendance is Attendance.POLLED else _UNUSED]
     alerts = [_ALERTS[concerns.alert]] if concerns.alert else []
     # Among equals, the more specific badge comes first.
     ordered = [*own, *extra, *alerts] if state in {State.DOWN, State.MINORITY} else [*extra, *own, *alerts]
@@ -84,6 +111,7 @@ def row_badges(rows: Rows, row: int) -> tuple[Badge, ...]:
         full_in_s=float(_by_slot(rows, "filling")[row]),
         stuck=int(np.nan_to_num(_by_slot(rows, "stuck")[row])),
         alert=int(np.nan_to_num(_by_slot(rows, "alerts")[row])),
+        attendance=Attendance(int(_attendance(rows)[row])),
     )
     return badges_of(state_at(int(ranks(rows)[row])), concerns)
 
@@ -102,10 +130,15 @@ def urgency(rows: Rows) -> Floats:
             (_by_slot(rows, "stuck") > 0) * weight_of("warning"),
             _by_slot(rows, "alerts"),
             _behind(rows) * (rank == rank_of(State.OK)),
+            ((_attendance(rows) == Attendance.UNATTENDED) & (rank == rank_of(State.OK))) * weight_of("warning"),
         ]
     )
     weight: Floats = np.maximum(by_rank[rank.astype(np.intp)], concern * rows.flag("fresh"))
     return weight * len(by_rank) + rank
+
+
+def _attendance(rows: Rows) -> Floats:
+    return rows.kept("attendance", lambda _: attendance(rows.figure, rows.text("type").where("stream".__eq__)))
 
 
 def _behind(rows: Rows) -> Floats:
