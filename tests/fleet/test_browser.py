@@ -66,7 +66,7 @@ def test_two_steps_by_keyboard_lead_to_the_consumer_that_stalls_a_queue(
     expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=SLOW_MS)
     tab_to(page, "Stalled")
     page.keyboard.press("Enter")
-    says = "nightly-mailer is stuck. The consumer on 127.0.0.1 has 20 unacked messages and is not acking."
+    says = "nightly-mailer on 127.0.0.1 has 20 unacked messages and is not acking."
     expect(page.locator("#status")).to_contain_text(says, timeout=SLOW_MS)
     row = page.locator("tr").filter(has_text="nightly-mailer")
     expect(row).to_be_in_viewport()

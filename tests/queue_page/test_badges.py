@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -12,6 +13,7 @@ from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
+from dashboard.queries.queue_page import status
 from dashboard.queries.queues.badges import Attendance, Concerns, attendance, badges_of
 from dashboard.queries.queues.states import State
 from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
@@ -102,3 +104,21 @@ def test_queue_without_consumers_is_never_keeping_up(client, ready: int) -> None
     assert "<b>No consumers</b>" in page
     assert "No consumers" in listed
     assert "Keeping up" not in page + listed
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize("count", [1, 3])
+def test_stall_with_stuck_consumers_has_one_badge_and_one_line(client, count: int) -> None:
+    broker = make_broker()
+    queue = seen_queue("shop", "work", ready=35, unacked=5, consumers=count, consumer_state=4)
+    append_snapshot(broker, {Kind.QUEUE: [queue]}, cadence_ms=600_000)
+    client.force_login(make_user("v", Role.VIEWER))
+    consumer = mock.Mock(handle="h", says="has 5 unacked messages and is not acking.")
+    consumer.name = "mailer"
+
+    with mock.patch.object(status, "at_fault", return_value=(consumer,) * count):
+        shown = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=work").context["page"].status
+
+    title = "1 consumer stuck" if count == 1 else "3 consumers stuck"
+    assert [(badge.word, badge.tone) for badge in shown.badges] == [(title, "critical")]
+    assert [(line.title, line.handle) for line in shown.lines] == [(title, "h" if count == 1 else "")]

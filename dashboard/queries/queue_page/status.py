@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import datetime as dt
 import math
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -27,7 +28,7 @@ from dashboard.queries.queues.badges import (
     is_behind,
     weight_of,
 )
-from dashboard.queries.queues.states import Badge
+from dashboard.queries.queues.states import Badge, State
 from dashboard.queries.wording import number_of
 
 # The table of consumers lists the others.
@@ -70,9 +71,16 @@ def queue_status(
     stuck = at_fault(consumers)
     concerns = _concerns(queue, len(stuck))
     badges = (plain,) if standing.state is None else badges_of(standing.state, concerns)
-    lines, cells = _consumer_lines(stuck, [consumer for consumer in consumers if consumer.is_warren])
-    # The lines about single consumers replace the problem that only counts them.
-    listed = [problem for problem in problems if not (stuck and ".stuck." in problem.key)]
+    is_stall_explained = standing.state is State.STALLED and concerns.stuck > 0
+    warren = [consumer for consumer in consumers if consumer.is_warren]
+    lines, cells = _consumer_lines(() if is_stall_explained else stuck, warren)
+    # The lines about stuck consumers replace the problems that describe the same thing.
+    replaced = (".stuck.", ".stalled.") if is_stall_explained else (".stuck.",) if stuck else ()
+    listed = [problem for problem in problems if not any(part in problem.key for part in replaced)]
+    if is_stall_explained:
+        line, text = _stall_line(concerns.stuck, stuck, problems, standing, zone)
+        lines.insert(0, line)
+        cells[line.key] = Cell(text=text)
     lines = [*(_problem_line(problem, zone) for problem in listed), *lines]
     cells |= {problem.detail_key: Cell(text=problem.detail) for problem in listed}
     if concerns.alert and not any(problem.alert and not problem.pending for problem in problems):
@@ -80,7 +88,8 @@ def queue_status(
         text = "An alert is firing for this queue. Another alert explains it, so no notification is sent."
         cells["page.suppressed"] = Cell(text=text)
     # Stale data is reported above every page, and a health problem already describes the state.
-    if not queue.stale and all(problem.alert or ".stuck." in problem.key for problem in problems):
+    is_described = is_stall_explained or not all(problem.alert or ".stuck." in problem.key for problem in problems)
+    if not queue.stale and not is_described:
         own = plain if standing.state is None else badges_of(standing.state, _backlog_only(concerns))[0]
         if own.tone not in {"ok", "idle"} or not lines:
             lines.append(_summary(own))
@@ -108,10 +117,30 @@ def _summary(badge: Badge) -> StatusLine:
     return StatusLine(badge.icon, badge.tone, badge.word, "page.says")
 
 
+def _stall_line(
+    count: int,
+    stuck: tuple[ConsumerRow, ...],
+    problems: Sequence[OpenProblem],
+    standing: QueueStanding,
+    zone: dt.tzinfo,
+) -> tuple[StatusLine, str]:
+    """Return the line and text for a queue that is stalled by `count` consumers. `stuck` may not be read yet."""
+    [badge] = badges_of(State.STALLED, Concerns(stuck=count))
+    since = next((_since(problem, zone) for problem in problems if ".stalled." in problem.key), "")
+    line = StatusLine(badge.icon, badge.tone, badge.word, "page.stuck.0", since)
+    if len(stuck) != 1:
+        return line, standing.sentence
+    return replace(line, handle=stuck[0].handle), f"{formats.isolated(stuck[0].name)} {stuck[0].says}"
+
+
+def _since(problem: OpenProblem, zone: dt.tzinfo) -> str:
+    if not problem.since_ms:
+        return ""
+    return f"since {'before ' if problem.since_before else ''}{formats.time_of_day(problem.since_ms, zone)}"
+
+
 def _problem_line(problem: OpenProblem, zone: dt.tzinfo) -> StatusLine:
-    since = ""
-    if problem.since_ms:
-        since = f"since {'before ' if problem.since_before else ''}{formats.time_of_day(problem.since_ms, zone)}"
+    since = _since(problem, zone)
     tone = problem.severity.value if problem.active else "idle"
     icon = "silenced" if problem.silenced else "queued" if problem.pending else tone
     note = "Silenced" if problem.silenced else "Pending" if problem.pending else ""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
 
 import numpy as np
@@ -81,14 +81,18 @@ def badges_of(state: State, concerns: Concerns) -> tuple[Badge, ...]:
     if state is State.STALE:
         return (STATE_BADGES[state],)
     extra = []
+    own = [STATE_BADGES[state]]
     if not math.isnan(concerns.full_in_s):
         tone = "critical" if concerns.full_in_s <= CRITICAL_S else "warning"
         minutes = max(1, round(concerns.full_in_s / 60))
         extra.append(Badge(tone, f"Full in {minutes} min", "The queue is about to reach its length limit.", tone))
     if concerns.stuck:
         word = f"{number_of(concerns.stuck, 'consumer')} stuck"
-        extra.append(Badge("warning", word, "A consumer has reached its prefetch limit and is not acking.", "warning"))
-    own = [STATE_BADGES[state]]
+        if state is State.STALLED:
+            own = [replace(own[0], word=word)]
+        else:
+            says = "A consumer has reached its prefetch limit and is not acking."
+            extra.append(Badge("warning", word, says, "warning"))
     if state is State.OK and concerns.attendance is Attendance.UNATTENDED:
         own = [STATE_BADGES[State.STOPPED]]
     elif state is State.OK and concerns.is_behind:
