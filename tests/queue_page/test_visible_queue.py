@@ -8,12 +8,13 @@ from unittest import mock
 import pytest
 
 from brokers.leases import now_ms
+from brokers.rabbitmq.structs import Policy, Queue
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import rights_of
 from dashboard.queries.figures.facts import facts_of
-from dashboard.queries.queue_page import visible_queue
+from dashboard.queries.queue_page import fetch_queue, visible_queue
 from dashboard.queries.queue_page.fetch_queue import FetchedQueue
 from tests.support.builders import append_snapshot, make_broker, make_user, seen_queue
 
@@ -42,3 +43,25 @@ def test_broker_is_queried_only_after_a_change_in_the_vhost_and_while_it_respond
     assert not fetches("letters.look", "shop")
     assert not fetches("queue.delete", "other")
     assert not fetches("queue.delete", "shop", failures=1)
+
+
+@pytest.mark.django_db
+def test_new_policy_shows_before_the_broker_reports_it_on_the_queue() -> None:
+    broker, rights = make_broker(), rights_of(make_user("v", Role.VIEWER))
+    append_snapshot(broker, {Kind.QUEUE: [seen_queue("shop", "orders", ready=0)]}, cadence_ms=600_000)
+    entry = AuditEntry.objects.create(broker=broker, action="policy.set", vhost="shop", outcome="done")
+    [facts] = facts_of(rights, now_ms())
+    management = mock.Mock()
+    management.queue.return_value = Queue(vhost="shop", name="orders", type="classic")
+    management.policies.return_value = [Policy(vhost="shop", name="cap", pattern="^o", definition={"max-length": 9})]
+    management.operator_policies.return_value = []
+
+    with (
+        mock.patch.object(visible_queue, "facts_of", return_value=[replace(facts, version="4.3.0")]),
+        mock.patch.object(fetch_queue, "http_clients"),
+        mock.patch.object(fetch_queue, "Management", return_value=management),
+    ):
+        queue = visible_queue.find_queue(rights, broker.pk, "shop", "orders", round(entry.at.timestamp() * 1000))
+
+    assert queue
+    assert (queue.detail.policy, queue.detail.effective_policy) == ("cap", {"max-length": 9})

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from brokers.messages.vhost_policies import VhostPolicies
 from brokers.rabbitmq.errors import BrokerError, NoPermissionRowError, NotFoundError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Queue
@@ -29,21 +30,35 @@ class FetchedQueue:
 _cache = ReadCache[FetchedQueue](fresh_s=lambda entry: 0.0 if entry.value.is_absent else 4.0, max_size=64)
 
 
-def fetch_queue(broker_id: int, vhost: str, name: str, last_change: Hashable) -> FetchedQueue:
-    """Request a queue from the broker. Answers are shared for a few seconds, until `last_change` differs."""
+def fetch_queue(
+    broker_id: int, vhost: str, name: str, last_change: Hashable, *, match_policies: bool = False, version: str = ""
+) -> FetchedQueue:
+    """Request a queue from the broker. Answers are shared for a few seconds, until `last_change` differs.
+
+    RabbitMQ reports a queue's old policy for a few seconds after a change. `match_policies` reads the policies instead.
+    """
     broker = Broker.objects.filter(pk=broker_id, paused=False).first()
     if broker is None:
         return FetchedQueue()
-    return _cache.get(broker, lambda: _fetch(broker, vhost, name), (vhost, name, last_change)).value
+    key = (vhost, name, last_change)
+    return _cache.get(broker, lambda: _fetch(broker, vhost, name, match_policies, version), key).value
 
 
-def _fetch(broker: Broker, vhost: str, name: str) -> FetchedQueue:
+def _fetch(broker: Broker, vhost: str, name: str, match_policies: bool, version: str) -> FetchedQueue:
     try:
         pool = http_clients(broker)
-        return FetchedQueue(Management(pool.endpoint, client=pool.management).queue(vhost, name))
+        management = Management(pool.endpoint, client=pool.management)
+        queue = management.queue(vhost, name)
     except (BrokerError, SealedError) as error:
         # The caller falls back to the last poll. Collection problems are reported on every page.
         return FetchedQueue(is_absent=isinstance(error, NotFoundError) and not isinstance(error, NoPermissionRowError))
+    if not match_policies:
+        return FetchedQueue(queue)
+    try:
+        return FetchedQueue(VhostPolicies.read(management, vhost, version).applied(queue))
+    except BrokerError:
+        # The policy that the broker reports is at most a few seconds old.
+        return FetchedQueue(queue)
 
 
 def detail_with(detail: QueueDetail, queue: Queue | None) -> QueueDetail:

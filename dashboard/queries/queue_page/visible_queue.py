@@ -23,7 +23,7 @@ from dashboard.queries.queues.arrays import detail_of
 _NO_SLOT = 2**31 - 1
 # For this long after a change, the stored definitions may not reflect it.
 _CATCH_UP_MS = 120_000
-# RabbitMQ reports a new queue's metrics within this time.
+# RabbitMQ reports a new queue's metrics, and a changed policy, within this time.
 _NEW_MS = 30_000
 
 
@@ -88,7 +88,10 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
     may_differ = detail.type is None or gone_ms is not None or now_ms - changed_ms < _CATCH_UP_MS
     # Without a version, the broker has never answered. After a failed poll, this request would fail too.
     can_fetch = facts.fresh and not facts.failures and facts.version and vhost and name
-    fetched = fetch_queue(broker_id, vhost, name, last_change) if may_differ and can_fetch else FetchedQueue()
+    fetched = FetchedQueue()
+    if may_differ and can_fetch:
+        match_policies = change is not None and "policy." in change.action and now_ms - changed_ms < _NEW_MS
+        fetched = fetch_queue(broker_id, vhost, name, last_change, match_policies=match_policies, version=facts.version)
     if row is None and fetched.queue is None:
         return None
     first_seen_ms = row.first_seen_ms if row else now_ms
@@ -115,7 +118,7 @@ def _last_change(broker_id: int, vhost: str) -> AuditEntry | None:
     """Return the last action that may have changed a vhost. Actions on several vhosts are recorded without one."""
     entries = AuditEntry.objects.filter(broker_id=broker_id, vhost__in=("", vhost))
     # Refused and failed actions count, because some stop halfway.
-    return entries.exclude(NO_CHANGE).only("at", "outcome").first()
+    return entries.exclude(NO_CHANGE).only("at", "action", "outcome").first()
 
 
 def _gone_ms(facts: BrokerFacts, row: BrokerObject) -> int | None:
