@@ -12,7 +12,7 @@ import pytest
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
-from dashboard.accounts.models import Role
+from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.queries.queue_page import status
 from dashboard.queries.queues.badges import Attendance, Concerns, attendance, badges_of
 from dashboard.queries.queues.states import State
@@ -122,3 +122,41 @@ def test_stall_with_stuck_consumers_has_one_badge_and_one_line(client, count: in
     title = "1 consumer stuck" if count == 1 else "3 consumers stuck"
     assert [(badge.word, badge.tone) for badge in shown.badges] == [(title, "critical")]
     assert [(line.title, line.handle) for line in shown.lines] == [(title, "h" if count == 1 else "")]
+
+
+def record(broker, action: str) -> int:
+    """Record a finished step on the queue `work`, and return its time."""
+    entry = AuditEntry.objects.create(broker=broker, action=action, vhost="shop", outcome="done")
+    step = AuditStep.objects.create(entry=entry, position=0, subject="work", state=AuditStep.State.DONE)
+    return round(step.created_at.timestamp() * 1000)
+
+
+@pytest.mark.django_db
+def test_count_from_before_a_purge_is_not_shown(client) -> None:
+    broker = make_broker()
+    purged_ms = record(broker, "queue.purge")
+    client.force_login(make_user("v", Role.VIEWER))
+
+    def page_after_poll(ready: int, at_ms: int) -> str:
+        queue = seen_queue("shop", "work", ready=ready, unacked=0, consumers=0, consumer_state=5)
+        append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms, cadence_ms=600_000)
+        return client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=work").text
+
+    page = page_after_poll(2, purged_ms - 1000)
+    assert "<b>Waiting for data</b>" in page
+    assert "2 messages waiting" not in page
+    assert "3 messages waiting" in page_after_poll(3, purged_ms + 6000)
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_deleted_queue_is_listed_as_deleted(client, is_undone: bool) -> None:
+    broker = make_broker()
+    append_snapshot(broker, {Kind.QUEUE: [seen_queue("shop", "work", published=1)]}, cadence_ms=600_000)
+    record(broker, "queue.delete")
+    if is_undone:
+        record(broker, "queue.delete.undo")
+    client.force_login(make_user("v", Role.VIEWER))
+
+    listed = client.get(f"/brokers/{broker.pk}/queues").text.partition("<tbody")[2]
+    assert ("Deleted" in listed) != is_undone

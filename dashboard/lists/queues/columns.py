@@ -16,7 +16,7 @@ from dashboard.queries.figures import cell_of
 from dashboard.queries.figures.measure_cells import drain_cell, growth_cell, lag_cell
 from dashboard.queries.queues.addresses import queues_url
 from dashboard.queries.queues.arrays import features
-from dashboard.queries.queues.badges import row_badges, urgency
+from dashboard.queries.queues.badges import DELETED, row_badges, urgency
 from dashboard.queries.queues.capacity_words import full_text
 from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, seen_from
 
@@ -30,6 +30,8 @@ _FEATURES = {
 
 def _state(line: QueueLine) -> Cell:
     worst, *others = row_badges(line.rows, line.row)
+    if worst is DELETED:
+        return Cell(text=worst.word, state=worst.icon, exact=worst.says)
     reported = line.detail.state
     judged = line.state in WITH_EVIDENCE or (line.state is State.UNKNOWN and not np.isnan(line.figure("ready")))
     tip = _evidence(line) if judged else STATE_BADGES[line.state].says

@@ -17,6 +17,7 @@ from dashboard.queries.queues.why_unknown import why_queue
 
 CLOSED = "The monitoring user has no permissions in this vhost."
 _GONE = "The queue no longer exists."
+_PURGED = "Waiting for the first poll after the purge."
 _NEW = "Waiting for the first poll of this queue."
 
 
@@ -43,6 +44,8 @@ def figures_of(queue: VisibleQueue, metrics: tuple[str, ...]) -> FiguresNow:
     read = {name: read_ms(queue.facts.snapshot, Kind.QUEUE, name) for name in metrics}
     if queue.gone_ms is not None:
         return FiguresNow(now, dict.fromkeys(metrics, _GONE), read)
+    if queue.is_purged:
+        return FiguresNow(now, dict.fromkeys(metrics, _PURGED), read)
     if queue.is_new and math.isnan(now["ready"]):
         return FiguresNow(now, dict.fromkeys(metrics, _NEW), read)
     facts = queue.facts

@@ -108,6 +108,7 @@ def queue_page(
         no_figures=figures.no_figures,
         lasts=_lasts(queue, figures, zone, now_ms),
         is_new=queue.is_new,
+        is_purged=queue.is_purged,
     )
     times = lately.times_ms[~np.isnan(lately.values["ready"])]
     begun = formats.clock(int(times[0]), zone) if len(times) else ""

@@ -56,6 +56,7 @@ class QueueContext:
     lasts: str = ""
     no_figures: str = ""
     is_new: bool = False
+    is_purged: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +129,8 @@ def _broken(detail: QueueDetail, broker: str) -> tuple[str, str, str] | None:
 def _without_metrics(around: QueueContext) -> tuple[str, str]:
     if around.closed:
         return "No access", "The monitoring user has no permissions in this vhost, so the metrics are unknown."
+    if around.is_purged:
+        return "Waiting for data", "The queue was purged. Its message count will appear after the next poll."
     if around.is_new:
         return "Waiting for data", "This queue is new. Its metrics will appear in a few seconds."
     return "Unknown", around.no_figures or f"{around.broker} is not reporting metrics for this queue."

@@ -64,7 +64,7 @@ def queue_status(
 ) -> QueueStatus:
     """Combine a queue's state with its problems and alerts. This sends no request to the broker."""
     plain = Badge(standing.icon, standing.word, standing.sentence)
-    if queue.gone_ms is not None:
+    if queue.gone_ms is not None or queue.is_purged:
         return QueueStatus((plain,), (_summary(plain),), {})
     problems = queue_problems(rights, queue.facts.id, queue.vhost, queue.name, now_ms)
     consumers = () if queue.stale else for_person(cached_details(queue), queue).consumers or ()

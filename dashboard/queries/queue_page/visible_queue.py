@@ -18,13 +18,18 @@ from dashboard.queries.figures.cell_keys import queue_key
 from dashboard.queries.figures.facts import BrokerFacts, facts_of
 from dashboard.queries.queue_page.fetch_queue import FetchedQueue, detail_with, fetch_queue
 from dashboard.queries.queues.arrays import detail_of
+from dashboard.queries.queues.recent_steps import CATCH_UP_MS, recent_steps
 
 # The slot of a queue that has not been polled yet. No snapshot has a row for it.
 _NO_SLOT = 2**31 - 1
-# For this long after a change, the stored definitions may not reflect it.
-_CATCH_UP_MS = 120_000
 # RabbitMQ reports a new queue's metrics, and a changed policy, within this time.
 _NEW_MS = 30_000
+# RabbitMQ updates a queue's metrics at this interval by default.
+_STATISTICS_MS = 5_000
+# The metrics that a purge invalidates.
+_BACKLOG_METRICS = frozenset(
+    {"ready", "message_bytes", "time_lag", "lag_source", "growth", "drain_time", "drain_time_recent", "consumer_state"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +50,8 @@ class VisibleQueue:
     is_new: bool = False
     # Identifies the last change in the vhost. Cached reads from before that change are not reused.
     last_change: tuple[int, str] = (0, "")
+    # The last poll still counts messages that have since been purged.
+    is_purged: bool = False
 
     @property
     def key(self) -> str:
@@ -63,7 +70,7 @@ class VisibleQueue:
 
     def figure(self, metric: str) -> float:
         """Return one of its figures now, NaN for *unknown*."""
-        if self.facts.snapshot is None or self.gone_ms is not None:
+        if self.facts.snapshot is None or self.gone_ms is not None or (self.is_purged and metric in _BACKLOG_METRICS):
             return math.nan
         return value(self.facts.snapshot, Kind.QUEUE, self.slot, metric)
 
@@ -85,7 +92,7 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
     last_change = (change.pk, change.outcome) if change else (0, "")
     changed_ms = round(change.at.timestamp() * 1000) if change else 0
     detail, gone_ms = (detail_of(bytes(row.detail)), _gone_ms(facts, row)) if row else (QueueDetail(), None)
-    may_differ = detail.type is None or gone_ms is not None or now_ms - changed_ms < _CATCH_UP_MS
+    may_differ = detail.type is None or gone_ms is not None or now_ms - changed_ms < CATCH_UP_MS
     # Without a version, the broker has never answered. After a failed poll, this request would fail too.
     can_fetch = facts.fresh and not facts.failures and facts.version and vhost and name
     fetched = FetchedQueue()
@@ -111,7 +118,16 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
         closed=any(other.name == vhost and other.readable is False for other in facts.vhosts),
         is_new=is_new or (now_ms - first_seen_ms < _NEW_MS and detail.state not in DOWN),
         last_change=last_change,
+        is_purged=row is not None and now_ms - changed_ms < CATCH_UP_MS and _predates_purge(facts, row, now_ms),
     )
+
+
+def _predates_purge(facts: BrokerFacts, row: BrokerObject, now_ms: int) -> bool:
+    snapshot = facts.snapshot
+    if snapshot is None or not facts.fresh or not value(snapshot, Kind.QUEUE, row.slot, "ready") > 0:
+        return False
+    purged_ms = recent_steps(facts.id, "queue.purge", now_ms, row.name).get((row.vhost, row.name))
+    return purged_ms is not None and snapshot.at_ms < purged_ms + _STATISTICS_MS
 
 
 def _last_change(broker_id: int, vhost: str) -> AuditEntry | None:

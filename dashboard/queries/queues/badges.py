@@ -17,6 +17,7 @@ from brokers.health.analysis import analyse
 from brokers.health.filling import CRITICAL_S
 from brokers.series.metrics import Kind
 from dashboard.queries.queues.arrays import BrokerPart, Flags, Floats, Rows
+from dashboard.queries.queues.recent_steps import recent_steps
 from dashboard.queries.queues.states import STATE_BADGES, Badge, State, rank_of, ranks, state_at
 from dashboard.queries.wording import number_of
 
@@ -26,6 +27,7 @@ _WEIGHTS = {"critical": 3, "warning": 2, "notice": 1}
 _HEALTHY = frozenset({State.OK, State.IDLE, State.NEW})
 _CATCHING_UP = Badge("catching", "Catching up", "The backlog is shrinking.")
 _LAGGING = Badge("behind", "Lagging", "Consumers are behind, and the backlog is not shrinking.")
+DELETED = Badge("unknown", "Deleted", "The queue was just deleted. It will leave this list shortly.")
 _POLLED = Badge("notice", "Polled", "The queue has no consumers, but clients are fetching messages.")
 _UNUSED = Badge("idle", "No consumers", "The queue has no consumers and no backlog.")
 _ALERTS = {
@@ -109,6 +111,8 @@ def badges_of(state: State, concerns: Concerns) -> tuple[Badge, ...]:
 
 def row_badges(rows: Rows, row: int) -> tuple[Badge, ...]:
     """Return the badges of one queue in a list."""
+    if math.isnan(rows.figure("ready")[row]) and _deleted(rows)[row] == 1:
+        return (DELETED,)
     concerns = Concerns(
         is_behind=bool(_behind(rows)[row]),
         growth=float(rows.figure("growth")[row]),
@@ -143,6 +147,17 @@ def urgency(rows: Rows) -> Floats:
 
 def _attendance(rows: Rows) -> Floats:
     return rows.kept("attendance", lambda _: attendance(rows.figure, rows.text("type").where("stream".__eq__)))
+
+
+def _deleted(rows: Rows) -> Floats:
+    """Return 1 for each queue that Warren has just deleted, and NaN for the others."""
+
+    def of_broker(part: BrokerPart) -> Floats:
+        names = recent_steps(part.broker_id, "queue.delete", part.snapshot.at_ms) if part.snapshot else {}
+        objects = zip(part.table.slots.tolist(), part.table.objects, strict=True) if names else ()
+        return _spread(part, {slot: 1 for slot, queue in objects if (queue.vhost, queue.name) in names})
+
+    return rows.kept("deleted", lambda _: np.concatenate([of_broker(part) for part in rows.parts]))
 
 
 def _behind(rows: Rows) -> Floats:

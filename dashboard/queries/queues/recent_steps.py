@@ -1,0 +1,21 @@
+"""Purges and deletions by Warren that the last poll may not reflect yet."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+from dashboard.accounts.models import AuditStep
+
+# The stored definitions reflect a change within this time.
+CATCH_UP_MS = 120_000
+
+
+def recent_steps(broker_id: int, action: str, now_ms: int, name: str | None = None) -> dict[tuple[str, str], int]:
+    """Return when `action` was done, by vhost and queue name. Any later step on the name, such as Undo, hides it."""
+    since = dt.datetime.fromtimestamp((now_ms - CATCH_UP_MS) / 1000, dt.UTC)
+    steps = AuditStep.objects.filter(entry__broker_id=broker_id, created_at__gte=since, state=AuditStep.State.DONE)
+    if name is not None:
+        steps = steps.filter(subject=name)
+    rows = steps.order_by("pk").values_list("entry__vhost", "subject", "entry__action", "created_at")
+    last = {(vhost, subject): (done, at) for vhost, subject, done, at in rows}
+    return {queue: round(at.timestamp() * 1000) for queue, (done, at) in last.items() if done == action}
