@@ -177,11 +177,12 @@ def test_it_answers_htmx_with_the_table_and_what_depends_on_it() -> None:
     assert "<html" not in page
     assert page.lstrip().startswith('<div class="fill" id="queues-table"')
     beside = set(re.findall(r'id="([a-z-]+)"[^>]* hx-swap-oob="true"', page))
-    parts = {"queues-said", "queues-error", "queues-unread", "queues-chips", "queues-foot", "queues-columns-count"}
+    parts = {"queues-said", "queues-error", "queues-unread", "queues-chips", "queues-foot"}
     assert beside == parts
     whole = text(client, queues_url(broker.pk))
     assert all(f'id="{one}"' in whole for one in beside)
     assert "hx-swap-oob" not in whole
+    assert "Keeping up, catching up or lagging" in whole
     # What goes into the address bar is the shortest that says the same.
     assert answer["HX-Push-Url"] == queues_url(broker.pk, name="mail")
     assert "HX-Target" in answer["Vary"]

@@ -82,8 +82,9 @@ class Queues(Listing[QueuesQuery, Rows, QueueLine]):
     def options(self, rows: Rows) -> Mapping[str, Mapping[str, str]]:
         """Return the types in use, and all states."""
         states = {state.value: STATE_BADGES[state].word for state in State}
-        # This state also covers queues that are catching up or have a stuck consumer.
-        return {"type": {value: value for value in _present(rows, "type")}, "state": states | {State.OK: "Consuming"}}
+        # The State column refines this state by the backlog.
+        states[State.OK.value] = "Keeping up, catching up or lagging"
+        return {"type": {value: value for value in _present(rows, "type")}, "state": states}
 
     def sentences(self, rows: Rows, selection: Selection, query: QueuesQuery, broker: BrokerFacts | None) -> Cells:
         """Say how many queues match, what they hold, and how many wait."""
