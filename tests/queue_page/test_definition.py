@@ -32,7 +32,7 @@ def text(detail: QueueDetail, *, whole: bool = True) -> dict[str, str]:
 
 
 def test_it_names_members_to_those_who_see_the_whole_broker() -> None:
-    assert text(QUORUM)["Leader"] == "one"
+    assert text(QUORUM)["Leader"] == "rabbit@one"
     assert text(QUORUM)["Replicas"] == "2 of 3 online (offline: three)"
 
 
@@ -41,9 +41,7 @@ def test_it_names_nodes_of_one_host_in_full() -> None:
     queue = QueueDetail(type="quorum", node=nodes[0], members=nodes, online=nodes)
     assert text(queue)["Replicas"] == "3 of 3 online (rabbit-1@localhost, rabbit-2@localhost, far)"
     classic = QueueDetail(type="classic", node=nodes[0])
-    assert text(classic)["Node"] == "localhost"
-    [_, row, _] = rows(classic, sees_all_vhosts=True, why="", nodes=nodes)
-    assert row.text == "rabbit-1@localhost"
+    assert text(classic)["Node"] == "rabbit-1@localhost"
 
 
 def test_it_names_no_node_to_others() -> None:

@@ -200,7 +200,7 @@ _ALL: tuple[QueueColumn, ...] = (
     ),
     _measured(
         "capacity",
-        "Capacity",
+        "Consumer capacity",
         "Percentage of time that the queue could deliver to consumers immediately",
         _share,
         usual=False,

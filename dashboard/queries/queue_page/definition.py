@@ -54,7 +54,7 @@ def rows(
 ) -> tuple[DefinitionRow, ...]:
     """Return the definition line by line. Names of nodes are for people who see the whole broker.
 
-    `nodes` are the cluster's: where two are on one host, the host does not report which is meant.
+    Replicas are listed by host, unless one of the cluster's `nodes` shares that host.
     """
     short = short_names([*nodes, *detail.members, *([detail.node] if detail.node else [])])
     if detail.type is None and detail.durable is None:
@@ -62,7 +62,7 @@ def rows(
     lines = [DefinitionRow("Type", _type(detail), _type_note(detail))]
     if sees_all_vhosts:
         label = "Leader" if detail.type in {"quorum", "stream"} else "Node"
-        lines.append(DefinitionRow(label, short(detail.node)) if detail.node else DefinitionRow(label, unknown=why))
+        lines.append(DefinitionRow(label, detail.node) if detail.node else DefinitionRow(label, unknown=why))
     lines += _members(detail, sees_all_vhosts, short)
     lines.append(DefinitionRow("Policy", detail.policy or "none"))
     if detail.operator_policy:

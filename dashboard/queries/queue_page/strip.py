@@ -54,7 +54,8 @@ def _strip(key: str, figures: FiguresNow, hour: Series, *, at: str, stream: bool
     details = {
         "ready": at or ("Kept after consuming" if stream else _trend(now) or peak(hour, now["ready"], zone)),
         "unacked": at or _subscribed(now),
-        "consumers": at or ("" if np.isnan(now["capacity"]) else f"Capacity {formats.percent(now['capacity'])}"),
+        "consumers": at
+        or ("" if np.isnan(now["capacity"]) else f"Consumer capacity {formats.percent(now['capacity'])}"),
         "publish": "" if at or np.isnan(delivered) else f"{formats.per_second(delivered)} delivered",
         "deliver": "",
         "ack": "" if stream else acknowledged,
