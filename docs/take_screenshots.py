@@ -59,7 +59,7 @@ def save(page: Page, name: str, wait_for: str) -> None:
 
 def take_all(page: Page) -> None:
     """Follow the steps of docs/tour.md. Nothing here changes the broker's configuration or removes a message."""
-    page.goto(f"{BROKER}?vhost=shop&range=15m")
+    page.goto(f"{BROKER}?range=15m")
     save(page, "overview", ".js-plotly-plot")
     page.goto(QUEUE)
     save(page, "queue", ".js-plotly-plot")
@@ -71,9 +71,9 @@ def take_all(page: Page) -> None:
     page.goto(f"{BROKER}/topology?vhost=shop")
     save(page, "topology", "main svg text >> text=orders.export")
     page.goto("/alerts/rules/new")
-    save(page, "alert-rule", ".js-plotly-plot")
+    save(page, "alert-rule", "h2:text-is('Backtest')")
     page.emulate_media(color_scheme="light")
-    page.goto(f"{BROKER}/access?vhost=shop")
+    page.goto(f"{BROKER}/access")
     save(page, "access", "main table")
 
 

@@ -37,13 +37,13 @@ def fixes(broker_id: int, vhost: str, topology: Topology, advised: AdviceItem) -
         case Advice.ENDLESS:
             yield "Limit the retries", page("retry", queue=queue)
         case Advice.IDLE_POLICY | Advice.MIRRORED:
-            yield "Edit the policy", page("policies", policy=advised.name)
+            yield "Edit the policy", page("policy_edit", policy=advised.name)
         case Advice.UNBOUNDED if _limit_is_safe(topology, queue):
             limit = {"max-length": int(advised.figure) * 2, "overflow": "reject-publish"}
             policy = queue_policy(topology, queue, "limit", limit)
             keys = policy.pop("definition")
             values = [value if isinstance(value, str) else json.dumps(value) for value in keys.values()]
-            yield "Set a length limit", page("policies", **policy, key=list(keys), value=values)
+            yield "Set a length limit", page("policy_edit", **policy, key=list(keys), value=values)
         case Advice.DROPPED | Advice.UNLIMITED_PREFETCH:
             yield "View client", page("broker_connections", client=advised.name)
         case Advice.CONNECTION_CHURN:

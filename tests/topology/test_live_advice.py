@@ -63,7 +63,7 @@ def test_the_fix_of_an_unbounded_queue_is_previewed_and_applied(any_broker: Test
     row, browser = register(any_broker), _administrator()
     advised = AdviceItem(Advice.UNBOUNDED, ("work",), figure=10_000)
     _, address = next(fixes(row.pk, vhost, read_topology(row, vhost), advised))
-    assert browser.get(address).context["usable"]
+    assert browser.get(address).context["preview"] is not None
     assert any_broker.api("GET", f"policies/{vhost}") == []
     path, _, fields = address.partition("?")
     browser.post(path, fields, content_type="application/x-www-form-urlencoded")

@@ -83,6 +83,8 @@ def _confirms(fresh: Sequence[BrokerFacts], why: str) -> Cells:
             detail = f"confirmed, {formats.per_second(unroutable)} unroutable"
         elif opted_out >= _NOTABLE_SHARE:
             detail = f"confirmed, {formats.percent(opted_out)} sent without confirms"
+        elif np.isnan(opted_out) and 1 - ratio >= _NOTABLE_SHARE:
+            detail = "confirmed; some publishers may not use confirms"
     return {
         "page.confirms": share,
         "page.confirms.detail": Cell(text=detail),
