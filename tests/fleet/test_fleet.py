@@ -153,6 +153,7 @@ def test_a_full_queue_that_drops_messages_is_critical_until_somebody_says_that_i
     listed = list_page(QUEUES, rights, QUEUES.query(), ZONE, at_ms)
     assert listed is not None
     [state] = [cell for key, cell in listed.cells.items() if key.endswith(".state")]
+    assert state.text == "Losing messages"
 
     mark(Actor(rights, Via.PAGE, "v"), broker, "mine", "short", newest_only=True)
     [need] = fleet(rights, ZONE, at_ms).top_problems
