@@ -69,7 +69,7 @@ TEMPLATES: tuple[Template, ...] = (
         **{"above": 0, "for": "1m"},
     ),
     _template(
-        "Consumers are holding a large number of unacked messages.",
+        "Consumers have a large number of unacked messages.",
         name="Many unacknowledged messages",
         note="Check that the consumers acknowledge messages, and set a prefetch limit.",
         measure="unacked",

@@ -25,7 +25,7 @@ _REFUSALS: Final = {
     ),
     Refusal.EXCLUSIVE_CONSUMER: (
         "{queue} has an exclusive consumer.",
-        "The consumer would miss the messages that Warren holds, and get them out of order. Stop it, then peek again.",
+        "The consumer would miss the messages that Warren reads, and get them out of order. Stop it, then peek again.",
     ),
     Refusal.SINGLE_ACTIVE_CONSUMER: (
         "{queue} has a single active consumer.",
@@ -45,10 +45,10 @@ _NOTES: Final = {
         "Warren has not been tested with {broker}, so it assumes the worst behavior of the closest tested versions."
     ),
     Note.CONSUMERS: (
-        "The queue has consumers. While Warren holds messages, consumers can't receive those messages and may "
-        "receive newer ones first."
+        "The queue has consumers. They can't receive the messages that Warren is reading, and may receive "
+        "newer ones first."
     ),
-    Note.EXPIRES: "Messages in this queue expire after {expires}, even while Warren is holding them.",
+    Note.EXPIRES: "Messages in this queue expire after {expires}, even while Warren is reading them.",
     Note.DELAYED: "The queue uses delayed retry, so requeued messages come back after a delay, behind other messages.",
     Note.AT_LIMIT_TAKEN: "Any message found to be at its delivery limit is archived instead of requeued.",
     Note.FEWER: "This method reads at most {count} messages.",
@@ -112,7 +112,8 @@ def _return(plan: WayToLook, facts: QueueFacts, queue: str) -> tuple[str, list[s
         label = f"Untested on {_release(facts)}"
     letters, order = _letters(plan, facts), " in order" if plan.changes.order else ""
     detail = (
-        f"Warren reads {letters} from {queue}, holds them for up to {HELD_AT_MOST_S} seconds, and requeues them{order}."
+        f"Warren reads {letters} from {queue} and requeues them{order}. "
+        f"The messages stay unacked for up to {HELD_AT_MOST_S} seconds."
     )
     return title, [detail], label
 

@@ -144,7 +144,7 @@ def _preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[Undo
     _refuse_later_changes(counter.calls, entry, undo_steps)
     later = _describe_later_additions(counter.calls, steps)
     losses = count_with(counter, steps)
-    change = f"Change to undo: {entry.sentence}" if entry.outcome == ActOutcome.DONE else ""
+    change = f"You are undoing this change: {entry.sentence}" if entry.outcome == ActOutcome.DONE else ""
     # An action records this if its undo has consequences that the steps don't show.
     consequences = entry.intent.get("after_undo", "")
     return Preview(

@@ -51,7 +51,7 @@ class AccessEditForm(Form):
     user = Name("User", attrs={"list": "access-users"})
     vhost = Name("Vhost", attrs={"list": "access-vhosts"})
     exchange = Name("Exchange", "Must be a topic exchange.", example="amq.topic")
-    only = Choice("Permissions to change", "Permissions that you don't select keep their current value in each vhost.")
+    only = Choice("Permissions to change", "Only the selected permissions are changed in each vhost.")
     configure = Name("Configure", _EXPRESSION)
     write = Name("Write", _EXPRESSION)
     read = Name("Read", _EXPRESSION)

@@ -45,11 +45,11 @@ class BrokerForm(Form):
 
     name = Name("Display name", mono=False, attrs={"maxlength": 80})
     production = Checkbox(
-        "Production", "Shows a “Production” label next to this broker's name. Load tests require a typed confirmation."
+        "Production", "Show a “Production” label next to this broker's name. Load tests require a typed confirmation."
     )
     management_url = _Urls(
         "Management URL",
-        "The management API of any node, or a load balancer in front of the nodes.",
+        "Enter the management URL of any node, or of a load balancer in front of the nodes.",
         example="http://rabbit.example:15672",
         mono=True,
         attrs={"maxlength": 500},
@@ -100,7 +100,7 @@ class BrokerForm(Form):
     )
     budget_kb_s = WholeNumber(
         "Traffic budget (kB/s)",
-        "The limit for polling traffic from all nodes combined.",
+        "This limit applies to the total polling traffic from all nodes.",
         error_messages={"invalid": "Enter the traffic budget as a whole number."},
     )
     prometheus_urls = _Urls(

@@ -170,4 +170,4 @@ def test_it_asks_at_the_path_that_a_person_entered(tick: Tick, path: str) -> Non
         entered = cluster.url() + path.removesuffix("/metrics")
         row = make_broker(management_url=cluster.url(), prometheus_urls=entered)
         steady(tick, row, {"parcels": 6, "all": 6}, 2)
-        assert "Queue depth: Prometheus" in said(row)
+        assert "Queue depth is read from Prometheus" in said(row)

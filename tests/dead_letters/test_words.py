@@ -65,7 +65,9 @@ def test_it_says_what_is_wrong_with_a_dead_letter_queue() -> None:
 
 def test_it_names_two_sources_and_counts_the_rest() -> None:
     detail = QueueDetail(dead_letters_of=("a", "b", "c"), dead_letter_sources=5)
-    assert words.sources(detail) == words.Wording("a, b +3", "Receives dead letters from a, b, c and 2 more.")
+    assert words.sources(detail) == words.Wording(
+        "a, b +3", "This queue receives dead letters from a, b, c and 2 more."
+    )
     assert words.sources(QueueDetail(named_like_dlq=True)).short == "name match only"
     assert words.sources(QueueDetail(named_like_dlq=True, waits=True)).short == "delay queue"
 

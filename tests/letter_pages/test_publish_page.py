@@ -39,7 +39,7 @@ def empty(any_broker: TestBroker, vhost: str) -> Iterator[Shop]:
 def test_it_publishes_to_a_queue(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
     page = client.get(address(here, vhost, queue="dead")).content.decode()
-    assert "Publishes 1 message to <bdi>dead</bdi>." in page
+    assert "This publishes 1 message to <bdi>dead</bdi>." in page
     assert f'/brokers/{here.pk}/queue?vhost={vhost}&amp;name=dead">Cancel<' in page
     given = {
         "to": "queue",
@@ -67,7 +67,7 @@ def test_it_publishes_to_a_queue(here: Broker, vhost: str, empty: Shop) -> None:
 def test_it_publishes_to_an_exchange(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
     page = client.get(address(here, vhost, exchange="orders")).content.decode()
-    assert "Publishes 1 message to the exchange <bdi>orders</bdi>" in page
+    assert "This publishes 1 message to the exchange <bdi>orders</bdi>" in page
     given = {"to": "exchange", "exchange": "orders", "key": "order.created", "body": "{}"}
     assert "Published and routed." in client.post(address(here, vhost), given).content.decode()
     [(method, properties, _)] = empty.take("work")
@@ -150,7 +150,7 @@ def test_who_sees_one_vhost_is_not_told_the_brokers_own_sentence(here: Broker, v
 def test_the_default_exchange_sends_to_the_queue_named_by_the_key(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
     page = client.get(address(here, vhost, exchange="", key="dead")).content.decode()
-    assert "Publishes 1 message to <bdi>dead</bdi>." in page
+    assert "This publishes 1 message to <bdi>dead</bdi>." in page
     client.post(address(here, vhost), {"to": "exchange", "exchange": "", "key": "dead"})
     assert empty.bodies("dead") == [b""]
 

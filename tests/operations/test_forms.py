@@ -91,7 +91,7 @@ def test_an_exchange_is_declared_as_entered_and_undone(
     assert (made["type"], made["durable"], made["auto_delete"], made["internal"]) == ("direct", True, False, True)
     assert made["arguments"] == {"alternate-exchange": "orders"}
     preview = Page.open(admin, "/settings/audit").follow("Undo: Declare exchange refunds")
-    assert "Change to undo: Exchange refunds was declared." in preview.text
+    assert "You are undoing this change: Exchange refunds was declared." in preview.text
     undone = page.press("Undo")
     assert "Removed exchange refunds." in undone.text
     assert undone.path == f"/brokers/{shop.pk}/exchanges"
@@ -157,9 +157,10 @@ def test_bind_suggests_exchanges_and_corrects_a_typo(shop: Broker, any_broker: T
     assert suggested["source"][0] == "orders"
     page = form(client, shop, "binding.add", **given)
     assert f"Broker shop Vhost {vhost} To queue mails" in page.text
-    assert f'There is no exchange "order" in {vhost}. Did you mean "orders"?' in page.press("Bind", source="order").text
+    misspelled = page.press("Bind", source="order")
+    assert f'There is no exchange "order" in vhost "{vhost}". Did you mean "orders"?' in misspelled.text
     gone = page.press("Bind", source="orders", destination="xyz")
-    assert f'There is no queue "xyz" in {vhost}. Check the name' in gone.text
+    assert f'There is no queue "xyz" in vhost "{vhost}". Check the name' in gone.text
     assert keys(any_broker, vhost) == []
 
 
@@ -188,7 +189,10 @@ def test_a_delete_names_what_is_lost_and_undo_brings_the_bindings_back(
         channel.queue_bind("mails", "orders", key)
     fill(amqp, 1)
     question = form(admin, shop, "queue.delete", vhost=vhost, name="mails")
-    assert "1 ready, no consumers. 1 This also deletes 6 bindings: orders (key" in question.text
+    assert (
+        "1 ready, no consumers. 1 This also deletes 6 bindings: from exchange “orders” (routing key “key"
+        in question.text
+    )
     assert ") and 2 more. Undo restores the queue and its bindings, but not its messages." in question.text
     done = question.press("Delete mails", typed="mails")
     assert "Queue mails was deleted." in done.text
@@ -203,7 +207,7 @@ def test_an_exchange_is_deleted_after_its_bindings_were_named(
 ) -> None:
     any_broker.api("POST", f"bindings/{vhost}/e/orders/q/mails", {"routing_key": "paid.#"})
     question = form(admin, shop, "exchange.delete", vhost=vhost, name="orders")
-    assert "1 binding: mails (paid.#)." in question.text
+    assert "1 binding: to queue “mails” (routing key “paid.#”)." in question.text
     done = question.press("Delete orders")
     assert "Exchange orders was deleted." in done.text
     assert done.path == f"/brokers/{shop.pk}/exchanges"

@@ -139,7 +139,7 @@ def _destroyed(steps: Iterable[PlannedChange], deleted: Mapping[str, Objects]) -
         parts = [_counted(queues, "queue") + " with all messages"] if queues else []
         parts += [_counted(rest, "exchange")] if rest else []
         what = " and ".join(parts)
-        effect = f"Deleting vhost {vhost} deletes {what}" if parts else f"Vhost {vhost} has no queues"
+        effect = f"Deleting vhost “{vhost}” also deletes {what}" if parts else f"Vhost “{vhost}” has no queues"
         says = f"{effect}. Undo recreates the vhost, but not its contents."
         yield PlanWarning("vhost_deleted", FindingSeverity.CRITICAL, says)
     users = [step.key.user for step in steps if step.key.kind is RecordKind.USER and step.change.after is None]

@@ -59,7 +59,8 @@ def explained(chosen: PollPlan, abilities: Abilities, *, streams: bool | None = 
         *(abilities.unexposed.values() if chosen.unexposed else ()),
         *abilities.remarks,
     ]
-    sentences.append(f"Definitions, policies and bindings: management API, every {_span(chosen.definitions_every_ms)}.")
+    every = _span(chosen.definitions_every_ms)
+    sentences.append(f"Definitions, policies and bindings are read from the management API every {every}.")
     return replace(chosen, sentences=tuple(sentence for sentence in sentences if sentence), unknown=unknown)
 
 
@@ -123,22 +124,26 @@ def _sentences(chosen: PollPlan, abilities: Abilities) -> Iterable[str]:
     if chosen.prometheus:
         nodes = len(chosen.prometheus)
         where = "Prometheus" if nodes == 1 else f"Prometheus on {nodes} nodes"
-        yield f"Queue depth: {where}, {depth}."
+        yield f"Queue depth is read from {where} {depth}."
         by_queue = chosen.source is CountedBy.PROMETHEUS
         what = "Broker, node, queue and exchange" if by_queue else "Broker and node"
-        yield f"{what} counters: Prometheus, {_often(chosen, Tier.COUNTERS)}."
-        yield f"Consumer counts: Prometheus, {_often(chosen, Tier.CONSUMERS)}."
-        yield f"Queue capacity, bytes and memory: Prometheus, {_often(chosen, Tier.DETAILS)}."
-        yield f"Channels and stream consumers: Prometheus, {_often(chosen, Tier.CHANNELS)}."
+        yield f"{what} counters are read from Prometheus {_often(chosen, Tier.COUNTERS)}."
+        yield f"Consumer counts are read from Prometheus {_often(chosen, Tier.CONSUMERS)}."
+        yield f"Queue capacity, bytes and memory are read from Prometheus {_often(chosen, Tier.DETAILS)}."
+        yield f"Channels and stream consumers are read from Prometheus {_often(chosen, Tier.CHANNELS)}."
     else:
-        how = depth if chosen.queues else "but access is denied"
-        yield f"Queue depth, consumers and counters: management API, {how}."
+        yield _from_management("Queue depth, consumers and counters", depth if chosen.queues else None)
         yield abilities.prometheus_missing
     if chosen.nodes:
-        yield f"Nodes, alarms and partitions: management API, {depth}."
+        yield _from_management("Nodes, alarms and partitions", depth)
     if chosen.source is CountedBy.MIXED:
-        how = _often(chosen, Tier.LISTS) if chosen.queues else "but access is denied"
-        yield f"Per-queue counters: management API, {how}."
+        yield _from_management("Per-queue counters", _often(chosen, Tier.LISTS) if chosen.queues else None)
+
+
+def _from_management(what: str, often: str | None) -> str:
+    if often is None:
+        return f"{what} can't be read from the management API, because access is denied."
+    return f"{what} are read from the management API {often}."
 
 
 def _often(chosen: PollPlan, tier: Tier) -> str:

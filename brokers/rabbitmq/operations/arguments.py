@@ -82,7 +82,7 @@ ARGUMENTS: Final = (
         name="x-dead-letter-strategy",
         label="Dead-letter guarantee",
         says=(
-            "With “at-least-once”, no dead letters are lost if a node stops. “at-least-once” uses more memory and "
+            "With “at-least-once”, no dead letters are lost if a node stops. This option uses more memory and "
             "requires the overflow setting “reject-publish”."
         ),
         group=_FAILS,
@@ -137,7 +137,7 @@ ARGUMENTS: Final = (
     Argument(
         name="x-single-active-consumer",
         label="Single active consumer",
-        says="Delivers to one consumer at a time, which preserves message order.",
+        says="The queue delivers to one consumer at a time, which preserves message order.",
         group=_READS,
         choices=("true", "false"),
     ),

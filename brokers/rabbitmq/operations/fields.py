@@ -126,8 +126,8 @@ UPSTREAM = (
         name="exchange",
         label="Upstream exchange",
         says=(
-            "If you leave this blank, anyone who can set policies in this vhost can receive messages from any "
-            "exchange on the upstream broker."
+            "If blank, a federated exchange uses the upstream exchange with the same name. Users who manage policies "
+            "in this vhost could then read from any upstream exchange."
         ),
         key="value.exchange",
         default=None,
@@ -160,7 +160,12 @@ PARAMETER = (
     VHOST,
     Field(name="component", label="Component", says="For example, `operator_policy`, `shovel` or `vhost-limits`."),
     NAME,
-    Field(name="value", label="Value", says="JSON in the component's format.", kind=FieldKind.JSON),
+    Field(
+        name="value",
+        label="Value",
+        says="Enter the value as JSON. The format depends on the component.",
+        kind=FieldKind.JSON,
+    ),
 )
 GLOBAL_PARAMETER = (NAME, Field(name="value", label="Value", says="Any JSON.", kind=FieldKind.JSON))
 ONE_VHOST = (
@@ -178,7 +183,7 @@ ONE_VHOST = (
     Field(
         name="tracing",
         label="Tracing",
-        says="Copies every message to the `amq.rabbitmq.trace` exchange. Tracing slows the broker down.",
+        says="Tracing copies every message to the `amq.rabbitmq.trace` exchange and slows the broker down.",
         kind=FieldKind.FLAG,
         default=None,
     ),

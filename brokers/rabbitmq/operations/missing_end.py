@@ -25,5 +25,5 @@ def find_missing_end(read: Read, binding: Values) -> MissingEndError | None:
             names = [row["name"] for row in read(f"{kind}s", vhost, columns="name", disable_stats="true") or ()]
             similar = get_close_matches(name, names, n=1)
             remedy = f'Did you mean "{similar[0]}"?' if similar else f"Check the name, or declare the {kind} first."
-            return MissingEndError(field, f'There is no {kind} "{name}" in {vhost}.', remedy)
+            return MissingEndError(field, f'There is no {kind} "{name}" in vhost "{vhost}".', remedy)
     return None

@@ -53,7 +53,7 @@ def sources(detail: QueueDetail) -> Wording:
     if names:
         first = ", ".join(names[:_SOURCES_NAMED])
         short = f"{first} +{formats.count(number - _SOURCES_NAMED)}" if number > _SOURCES_NAMED else first
-        return Wording(short, f"Receives dead letters from {and_more(names, number)}.")
+        return Wording(short, f"This queue receives dead letters from {and_more(names, number)}.")
     if detail.waits:
         return Wording(
             "delay queue", "Messages stay here until their TTL expires, then move on through the dead-letter exchange."
@@ -65,8 +65,8 @@ def of_dead_letter_queue(fault: Fault) -> Wording:
     """Say what is wrong with a dead-letter queue."""
     if fault.code is Code.EVAPORATES:
         time = _after(fault.ttl_ms)
-        why = "this queue has a message TTL, and its expired messages are not routed to another queue"
-        return Wording(f"Messages are lost after {time}", f"Messages are lost after {time}, because {why}.")
+        why = "This queue has a message TTL, and expired messages are not routed to another queue."
+        return Wording(f"Messages are lost after {time}", f"Messages are lost after {time}. {why}")
     if fault.code is Code.CAUGHT:
         name = fault.policy if len(fault.policy) <= _SHORT else f"{fault.policy[: _SHORT - 1]}…"
         return Wording(

@@ -106,7 +106,7 @@ def _running(nodes: Sequence[NodeFigures]) -> HealthLine:
     if down:
         return HealthLine("critical", f"{running} of {len(nodes)} nodes running", f"Down: {', '.join(down)}.")
     if len(nodes) == 1:
-        return HealthLine("ok", "Node running", "Single node, so there is no failover.")
+        return HealthLine("ok", "Node running", "This broker has one node, so there is no failover.")
     if running < len(nodes):
         return HealthLine(
             "unknown", f"{running} of {len(nodes)} nodes running", "The other nodes are not reporting their state."

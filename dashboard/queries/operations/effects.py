@@ -27,7 +27,7 @@ def describe_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> I
     kind, values = change.operation.kind, change.values
     bindings = list(plan.cascade.bindings.values())
     if bindings and kind != "binding":
-        ends = [_other_end(binding, values["name"]) for binding in bindings]
+        ends = [_other_end(binding, kind, values["name"]) for binding in bindings]
         yield f"This also deletes {count_of(len(bindings), 'binding')}: {list_some(ends)}."
     if exchanges := list(plan.cascade.exchanges):
         yield f"RabbitMQ will also delete {count_of(len(exchanges), 'auto-delete exchange')}: {list_some(exchanges)}."
@@ -61,9 +61,12 @@ def count_of(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
-def _other_end(binding: Record, name: str) -> str:
-    other = binding["source"] if binding["destination"] == name else binding["destination"]
-    return f"{other} ({binding['routing_key']})" if binding["routing_key"] else str(other)
+def _other_end(binding: Record, kind: str, name: str) -> str:
+    if (binding["destination_type"], binding["destination"]) == (kind, name):
+        other = f"from exchange “{binding['source']}”"
+    else:
+        other = f"to {binding['destination_type']} “{binding['destination']}”"
+    return f"{other} (routing key “{binding['routing_key']}”)" if binding["routing_key"] else other
 
 
 def list_some(names: Sequence[str]) -> str:

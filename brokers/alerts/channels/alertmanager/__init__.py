@@ -7,7 +7,7 @@ from brokers.alerts.channels.base import ChannelKind
 KIND = ChannelKind(
     "alertmanager",
     "Alertmanager",
-    "Sends one alert per object to Prometheus Alertmanager, with labels for routing.",
+    "Send one alert per object to Prometheus Alertmanager, with labels for routing.",
     Alertmanager,
     problems,
     place,

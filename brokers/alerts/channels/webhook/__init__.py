@@ -4,6 +4,4 @@ from brokers.alerts.channels.base import ChannelKind
 from brokers.alerts.channels.webhook.settings import Webhook, describe, place, problems
 from brokers.alerts.channels.webhook.transport import send
 
-KIND = ChannelKind(
-    "webhook", "Webhook", "Sends JSON to a URL with HTTP POST.", Webhook, problems, place, describe, send
-)
+KIND = ChannelKind("webhook", "Webhook", "Send JSON to a URL with HTTP POST.", Webhook, problems, place, describe, send)

@@ -47,7 +47,7 @@ class Webhook(Settings, frozen=True, kw_only=True):
         str,
         Meta(
             title="Signing secret",
-            description="Optional. Adds a Warren-Signature header with an HMAC-SHA256 of each request.",
+            description="Optional. Warren signs each request with HMAC-SHA256 in the Warren-Signature header.",
             max_length=1000,
             extra={"secret": True},
         ),
