@@ -27,7 +27,7 @@ from benchmarks.ten_thousand_queues import QUEUES, wait_for_queues
 from tests.support.dashboard_server import sign_in, start_dashboard
 from tests.support.own_broker import OwnBroker
 
-LIMIT_MS, ROUNDS, PAUSE_S = 200, 7, 12
+LIMIT_MS, ROUNDS, PAUSE_S = 200, 8, 12
 _LINK = re.compile(r'<a\s[^>]*?href="([^"#]+)')
 
 
@@ -95,10 +95,11 @@ def _measure(versions: list[Version]) -> list[Version]:
         version.crawl()
     for path in versions[-1].took.keys() - ours.took.keys():
         ours.fetch(path)
-    for _ in range(ROUNDS):
+    for number in range(ROUNDS):
         time.sleep(PAUSE_S)
         for path in ours.took:
-            for version in versions:
+            # Alternate which version goes first.
+            for version in versions[:: -1 if number % 2 else 1]:
                 if path in version.took:
                     version.fetch(path)
     return versions

@@ -16,6 +16,12 @@ from dashboard.queries.alerts.visible_alerts import reads_rules
 from dashboard.shell.scope import Scope
 
 
+@lru_cache(maxsize=4096)
+def _path(url_name: str, *args: int | str) -> str:
+    """Every page renders dozens of menu links, and `reverse` is slow."""
+    return reverse(f"pages:{url_name}", args=args)
+
+
 @dataclass(frozen=True, slots=True)
 class Page:
     """A menu page, by its URL names: `everywhere` for all brokers, `of_broker` for one.
@@ -42,13 +48,13 @@ class Page:
             params = {name: value for name, value in (("broker", scope.broker_id), ("vhost", scope.vhost)) if value}
             return f"{self.url(Scope())}?{urlencode(params)}"
         if not self.of_broker:
-            return reverse(f"pages:{self.everywhere}")
+            return _path(self.everywhere)
         if scope.broker_id is not None:
-            path = reverse(f"pages:{self.of_broker}", args=[scope.broker_id])
+            path = _path(self.of_broker, scope.broker_id)
         elif self.everywhere:
-            path = reverse(f"pages:{self.everywhere}")
+            path = _path(self.everywhere)
         else:
-            path = reverse("pages:choose_broker", args=[self.of_broker])
+            path = _path("choose_broker", self.of_broker)
         return f"{path}?{urlencode({'vhost': scope.vhost})}" if scope.vhost else path
 
 

@@ -51,7 +51,7 @@ def test_it_finds_a_queue_without_a_consumer(ask, amqp, vhost):
     channel.queue_declare(name, durable=True)
     for _ in range(5):
         channel.basic_publish("", name, b"x")
-    assert "no consumer" in wait_until(lambda: named(text(ask(("attention", {}))[0]), vhost), 150, "the problem")
+    assert "No consumers" in wait_until(lambda: named(text(ask(("attention", {}))[0]), vhost), 150, "the problem")
     found, queue, who, missing, purge = ask(
         ("find_by_name", {"text": name}),
         ("queue", {"broker": "shop", "vhost": vhost, "name": name}),

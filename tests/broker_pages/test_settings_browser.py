@@ -24,7 +24,7 @@ def fill(page: Page, server: DashboardServer, broker: TestBroker, password: str)
 
 def steps(page: Page) -> list[str]:
     expect(page.locator("#steps .note").first).to_be_visible(timeout=40_000)
-    return page.locator("#steps .note b").all_inner_texts()
+    return [name.removesuffix(":") for name in page.locator("#steps .note b").all_inner_texts()]
 
 
 def test_it_tests_a_connection_before_saving(

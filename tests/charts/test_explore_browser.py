@@ -145,7 +145,7 @@ def test_it_adds_series_as_one_types_and_compares(
     page.get_by_role("link", name="Yesterday").click()
     page.wait_for_url("**compare=day**")
     page.wait_for_selector(f"{PLOT} .main-svg")
-    expect(page.get_by_text("the same time yesterday", exact=True)).to_be_visible()
+    expect(page.get_by_text("Same time yesterday", exact=True)).to_be_visible()
     page.wait_for_function(
         "() => document.querySelector('[data-chart=explore]').data?.some((one) => one.name.endsWith(', yesterday'))"
     )
@@ -230,7 +230,7 @@ def test_notes_are_written_and_read_on_the_charts(
     expect(page.locator("[data-marks-of=waiting] .plot-mark")).to_have_count(1)
     other = page.context.new_page()
     other.goto(page.url)
-    other.locator("[data-chart-explore]").first.click()
+    other.get_by_role("link", name="Explore").click()
     other.wait_for_selector(f"{PLOT} .main-svg")
     other.get_by_role("button", name="Remove note").first.click()
     expect(other.locator("#notes")).not_to_contain_text(note)
