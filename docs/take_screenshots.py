@@ -53,6 +53,8 @@ def save(page: Page, name: str, wait_for: str) -> None:
     page.wait_for_selector(wait_for)
     page.mouse.move(0, 899)
     page.wait_for_timeout(2000)
+    # A problem that has just been resolved shows as unknown until the page refreshes.
+    page.wait_for_selector(".tops .unknown", state="detached")
     page.screenshot(path=IMAGES / f"{name}.png", animations="disabled")
     print(f"Saved {name}.png")  # noqa: T201
 

@@ -54,7 +54,7 @@ def test_it_filters_while_one_types(
     expect(page.locator(NAMES)).to_have_text(["alpha", "beta", "delta", "gamma"])
     page.locator("#queues-name").press_sequentially("ta", delay=40)
     expect(page.locator(NAMES)).to_have_text(["beta", "delta"])
-    expect(page).to_have_url(f"{server.url}/queues?name=ta&vhost={vhost}&sort=name")
+    expect(page).to_have_url(f"{server.url}/queues?vhost={vhost}&name=ta&sort=name")
     # The field that is typed in stays as it is, with the hand on it.
     expect(page.locator("#queues-name")).to_be_focused()
     expect(page.locator("#queues-name")).to_have_value("ta")
@@ -83,7 +83,7 @@ def test_it_says_what_of_an_address_it_did_not_understand_until_the_question_is_
     page.locator("#queues-name").fill("ta")
     expect(page.locator(NAMES)).to_have_text(["beta", "delta"])
     expect(said).to_be_hidden()
-    expect(page).to_have_url(f"{server.url}/queues?name=ta&vhost={vhost}&sort=name")
+    expect(page).to_have_url(f"{server.url}/queues?vhost={vhost}&name=ta&sort=name")
 
 
 def test_it_orders_by_a_click_both_ways_and_by_quick_filters(
@@ -102,7 +102,7 @@ def test_it_orders_by_a_click_both_ways_and_by_quick_filters(
     expect(page.locator(".chip[aria-current]")).to_contain_text("With messages")
     # What was clicked is still asked for when somebody types.
     page.locator("#queues-name").press_sequentially("a", delay=20)
-    expect(page).to_have_url(re.compile(r"name=a&vhost=[^&]+&backlog=1&sort=ready"))
+    expect(page).to_have_url(re.compile(r"vhost=[^&]+&name=a&backlog=1&sort=ready"))
     expect(page.locator(NAMES)).to_have_text(["beta", "gamma", "delta"])
 
 
