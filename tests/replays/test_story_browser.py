@@ -135,7 +135,7 @@ def test_somebody_on_call_puts_dead_letters_back_to_work(
     away = groups.filter(has_text="ProviderUnavailable")
     expect(away).to_contain_text("10")
     expect(groups.filter(has_text="UnsupportedCurrency")).to_contain_text(NO_RATE)
-    expect(groups.filter(has_text="Rejected by a consumer")).to_have_count(1)
+    expect(groups.filter(has_text=re.compile("Rejected by a consumer"))).to_have_count(1)
 
     # The provider is back. A dry run says where the letters would go, and sends nothing.
     payer.start()
