@@ -142,20 +142,21 @@ def test_quorum_rounds_reuse_names_without_sharing_a_queue(broker, vhost, monkey
     address, names, reserve = amqp_address(watched(broker), vhost), [], flow._reserve_name
     monkeypatch.setattr(flow, "_reserve_name", lambda *args: names.append(reserve(*args)) or names[-1])
     for protocol in protocols(broker) * 2:
-        assert flow.run(address, "quorum", 60, protocol=protocol).sentence == ""
+        assert flow.run(address, "quorum", protocol=protocol).sentence == ""
     ((queue, lock),) = set(names)
 
     with broker.connect(vhost) as other_round:
         channel = other_round.channel()
         channel.queue_declare(lock, exclusive=True)
         channel.queue_declare(queue, durable=True)
-        for protocol in protocols(broker):
-            assert flow.run(address, "quorum", 60, protocol=protocol).sentence == ""
+        # Several times: over AMQP 1.0, the refused lock ends a session, and the next one races with its cleanup.
+        for protocol in protocols(broker) * 5:
+            assert flow.run(address, "quorum", protocol=protocol).sentence == ""
             assert names[-1][0] != queue
         channel.queue_declare(queue, passive=True)
         channel.queue_delete(lock)
     # The other round's queue is a leftover now.
-    assert flow.run(address, "quorum", 60).sentence == ""
+    assert flow.run(address, "quorum").sentence == ""
     assert names[-1][0] == queue
 
 

@@ -31,6 +31,8 @@ _FRAME = struct.Struct(">IBBH")
 _FRAME_MAX = 131_072
 # More than a session here ever transfers, so that neither window nor credit has to be renewed.
 _WINDOW = 100
+# Sessions rotate through this many channel numbers. RabbitMQ allows 64 per connection by default.
+_CHANNELS = 32
 
 
 class Session:
@@ -40,7 +42,7 @@ class Session:
         self._address, self._timeout = address, timeout
         self._socket = open_socket(address, timeout)
         self._deadline = 0.0
-        self._sent = self._first_incoming = 0
+        self._sent = self._first_incoming = self._channel = 0
         self._credited: set[int] = set()
         self._active = False
         self.blocked = ""
@@ -80,6 +82,8 @@ class Session:
         # The broker may have ended the session first.
         if self._active:
             self._expect(_END)
+        # RabbitMQ 4.0 routes a channel's frames to its old session for a moment, and would never answer a new begin.
+        self._channel = (self._channel + 1) % _CHANNELS
 
     def _handshake(self, name: str, nonce: str) -> None:
         address = self._address
@@ -178,7 +182,8 @@ class Session:
 
     def _send(self, code: int, fields: list[Any], *sections: Described) -> None:
         body = b"".join(map(encode, (Described(code, fields), *sections)))
-        self._write(_FRAME.pack(_FRAME.size + len(body), 2, code == _SASL_INIT, 0) + body)
+        channel = 0 if code == _CLOSE else self._channel
+        self._write(_FRAME.pack(_FRAME.size + len(body), 2, code == _SASL_INIT, channel) + body)
 
     def _expect(self, code: int) -> list[Described]:
         """Read up to a performative; return it with the sections of its message."""
