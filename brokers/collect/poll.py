@@ -8,7 +8,7 @@ import time
 from django.db import DatabaseError
 
 from brokers import by_broker
-from brokers.collect import clock, previous_snapshots
+from brokers.collect import clock_reset, previous_snapshots
 from brokers.collect.claims import POLL_SPAN_MS, extend_claim, release_claim_after_storage_error
 from brokers.collect.disk import record_disk_full_error
 from brokers.collect.outcome import PollFailure, PollOutcome, store_failure, store_snapshot
@@ -44,10 +44,12 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
     poll = PollContext(broker, token, began_ms, time.thread_time(), began_ms)
     try:
         responses = fetch_metrics(poll)
-        if reason := clock.explain_polling_pause_after_clock_reset(
+        if reason := clock_reset.explain_polling_pause_after_clock_reset(
             broker.poll_state, responses.answers.at_ms, poll.effective_interval_ms
         ):
-            release_claim_after_storage_error(broker_id, token, now_ms(), clock.ERROR_KIND, reason, clock.REMEDY)
+            release_claim_after_storage_error(
+                broker_id, token, now_ms(), clock_reset.ERROR_KIND, reason, clock_reset.REMEDY
+            )
             return PollOutcome.FAILED
         record_capabilities(poll, responses)
         poll.renew_claim_if_needed()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from brokers.collect import clock
+from brokers.collect import clock_reset
 from brokers.collect.disk import REMEDY, get_disk_space
 from brokers.collect.models import PollState
 from brokers.collect.pacing.poll_schedule import compute_retry_delay_ms
@@ -102,7 +102,7 @@ def determine_broker_state(facts: PollStatusInputs, now_ms: int) -> BrokerState:
         return BrokerState(Condition.LATE, facts.last_tick_ms, stopped, remedy, True, full)
     if facts.failures:
         full = facts.error_kind == "storage"
-        ours = full or facts.error_kind == clock.ERROR_KIND
+        ours = full or facts.error_kind == clock_reset.ERROR_KIND
         return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_sentence, facts.error_remedy, ours, full)
     if facts.last_ok_ms is not None and is_data_late(facts.last_ok_ms, facts.cadence_ms, now_ms):
         return BrokerState(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.core.management import call_command
 
-from brokers.collect import clock
+from brokers.collect import clock_reset
 from brokers.collect.models import PollState
 from brokers.collect.state import BrokerState, Condition
 from brokers.leases import now_ms
@@ -33,5 +33,5 @@ def test_deleting_future_history_requires_confirmation(capsys: pytest.CaptureFix
 
 
 def test_collector_status_suggests_the_drop_future_history_command() -> None:
-    waiting = BrokerState(Condition.LATE, 1, "Polling waits.", clock.REMEDY, collector_stopped=True)
+    waiting = BrokerState(Condition.LATE, 1, "Polling waits.", clock_reset.REMEDY, collector_stopped=True)
     assert "drop_future_history" in describe_collector_status([waiting], 1)[1]

@@ -9,7 +9,7 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from brokers.collect import clock
+from brokers.collect import clock_reset
 from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import act, get_command_line_actor
@@ -36,7 +36,7 @@ class Command(WarrenCommand):
         """List the brokers that have history in the future, and delete that history if `--yes` is given."""
         at_ms = now_ms()
         brokers = list(Broker.objects.filter(poll_state__last_ok_ms__gt=at_ms).order_by("name"))
-        what = f"history after {clock.format_utc_datetime(at_ms)}"
+        what = f"history after {clock_reset.format_utc_datetime(at_ms)}"
         if not brokers:
             self.stdout.write(f"No broker has {what}.")
         elif not options["yes"]:
@@ -47,7 +47,7 @@ class Command(WarrenCommand):
         else:
             for broker in brokers:
                 with act(get_command_line_actor(), "broker.drop_future_history", needs=None, broker=broker) as running:
-                    if not clock.delete_future_dated_history(broker.pk, at_ms):
+                    if not clock_reset.delete_future_dated_history(broker.pk, at_ms):
                         raise CommandError(f"The history of {broker.name} is being compacted. Try again in a minute.")
                     running.sentence = f"Deleted the {what} of {broker.name}."
                 self.stdout.write(running.sentence)

@@ -131,5 +131,5 @@ def _format_time_labels(start_ms: int, end_ms: int, zone: dt.tzinfo) -> tuple[st
     count = 7 if not short else 6
     moments = [start_ms + (end_ms - start_ms) * place // count for place in range(count + 1)]
     at = [dt.datetime.fromtimestamp(at_ms / 1000, zone) for at_ms in moments]
-    clock = "%H:%M" if end_ms - start_ms >= count * 60_000 else "%H:%M:%S"
-    return tuple(f"{moment:{clock}}" if short else f"{moment:%a} {moment.day}" for moment in at)
+    time_format = "%H:%M" if end_ms - start_ms >= count * 60_000 else "%H:%M:%S"
+    return tuple(f"{moment:{time_format}}" if short else f"{moment:%a} {moment.day}" for moment in at)

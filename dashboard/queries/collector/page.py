@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from brokers.collect import clock
+from brokers.collect import clock_reset
 from brokers.collect.models import PollState
 from brokers.collect.state import BrokerState, Condition, get_broker_state
 from brokers.registry.models import Broker
@@ -105,7 +105,7 @@ def describe_collector_status(states: Sequence[BrokerState], last_ms: int) -> tu
     full = next((state for state in active if state.no_room), None)
     if full is not None:
         return Cell(text="Disk full", state="critical"), f"{full.reason} {full.remedy}"
-    ahead = next((state for state in states if state.remedy == clock.REMEDY), None)
+    ahead = next((state for state in states if state.remedy == clock_reset.REMEDY), None)
     if ahead is not None:
         return Cell(text="Clock set back", state="critical"), f"{ahead.reason} {ahead.remedy}"
     if stopped == len(active):

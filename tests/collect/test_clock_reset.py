@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.collect import clock
+from brokers.collect import clock_reset
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.state import BrokerState, Condition, get_broker_state
@@ -40,7 +40,7 @@ def test_polling_stops_while_history_has_future_timestamps(any_broker: TestBroke
     assert "drop_future_history" in state().remedy
     assert not BrokerEvent.objects.filter(kind="unreachable").exists()
 
-    assert clock.delete_future_dated_history(broker.id, now_ms())
+    assert clock_reset.delete_future_dated_history(broker.id, now_ms())
     assert StoredSnapshot.objects.get() == first
     wait_until(lambda: tick(broker) is PollOutcome.STORED, 30, "polling goes on")
     assert state().condition is Condition.LIVE
@@ -52,4 +52,4 @@ def test_polling_stops_while_history_has_future_timestamps(any_broker: TestBroke
 )
 def test_polling_pauses_temporarily_after_a_clock_change(later_ms: int, error_kind: str, waits: bool) -> None:
     poll_state = PollState(last_ok_ms=YEAR_MS, error_kind=error_kind)
-    assert bool(clock.explain_polling_pause_after_clock_reset(poll_state, YEAR_MS + later_ms, 5000)) is waits
+    assert bool(clock_reset.explain_polling_pause_after_clock_reset(poll_state, YEAR_MS + later_ms, 5000)) is waits
