@@ -19,6 +19,7 @@ from unittest.mock import patch
 import django
 
 from benchmarks.baseline import BEFORE, ROOT, check_out, run_module
+from brokers.clock import now_ms
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.incremental_parser import IncrementalParser
 from tests.support.played_cluster import SimulatedCluster, SimulatedNode
@@ -112,7 +113,7 @@ def _measure_polls(folder: Path, queues: int, polls: int) -> list[float]:
                     queue.acked[queue.node] += chance.randrange(1, 50)
                 cluster.prepare()
                 PollState.objects.update(next_due_ms=0, claimed_until_ms=0, pace=b"")
-                claim = claims.claim_poll(broker.id, poll.now_ms())
+                claim = claims.claim_poll(broker.id, now_ms())
                 assert claim is not None
                 began = time.process_time()
                 outcome = poll.poll_broker(broker.id, claim.token)

@@ -35,7 +35,7 @@ def _slow_disk(cluster: LocalCluster) -> Iterator[None]:
 
 
 def _print_diagnosis(title: str, row: Any, queue_type: str) -> None:
-    from brokers.leases import now_ms
+    from brokers.clock import now_ms
     from brokers.probe.services import ProbeSettings, probe_broker
     from dashboard.accounts.audit import get_command_line_actor
     from dashboard.queries.probe.page import build_latest_probe_diagrams

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks.apart import set_up_django, working_folder
+from brokers.clock import now_ms
 from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
 
 if TYPE_CHECKING:
@@ -99,7 +100,7 @@ def _poll_once(broker_id: int) -> None:
     from brokers.collect.models import PollState
 
     PollState.objects.filter(broker_id=broker_id).update(next_due_ms=0)
-    claimed = claims.claim_poll(broker_id, poll.now_ms())
+    claimed = claims.claim_poll(broker_id, now_ms())
     if claimed is not None:
         poll.poll_broker_and_log_errors(broker_id, claimed.token)
 

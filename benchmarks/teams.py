@@ -48,7 +48,7 @@ def _measure_ms(step: Callable[[], object], prepare: Callable[[], object] = lamb
 def _compare_with_and_without_teams(queues: int, teams: int, rules: int) -> None:
     from brokers.alerts.evaluate import evaluate_rules
     from brokers.alerts.models import Alert, Channel, Notification, Rule
-    from brokers.leases import now_ms
+    from brokers.clock import now_ms
     from brokers.registry import slots
     from brokers.registry.models import Broker
     from brokers.series import store

@@ -46,9 +46,9 @@ def _measure_cpu_ms(run: Callable[[], object]) -> float:
 
 
 def _measure_recording(broker: Broker, count: int) -> None:
+    from brokers.clock import now_ms
     from brokers.collect.definitions.fetch import BrokerDefinitions
     from brokers.collect.definitions.object_details import convert_definitions_to_object_details
-    from brokers.leases import now_ms
     from brokers.rabbitmq.structs import Binding, Consumer, Exchange, Queue, QueueRef, Vhost
     from dashboard.timeline.recorder import record_changes
 
@@ -71,7 +71,7 @@ def _measure_recording(broker: Broker, count: int) -> None:
 
 
 def _measure_reading(broker: Broker, queues: int, count: int) -> None:
-    from brokers.leases import now_ms
+    from brokers.clock import now_ms
     from brokers.series.metrics import Kind
     from dashboard.accounts.models import AuditEntry
     from dashboard.accounts.rights import Rights, Role, Scope

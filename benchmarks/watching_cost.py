@@ -75,13 +75,13 @@ def _measure_broker_cpu(broker: TestBroker, queues: int) -> None:
 
 def _get_call_intervals(broker: TestBroker, queues: int) -> dict[str, int]:
     """Return the interval in milliseconds of each of Warren's requests, by path and query."""
+    from brokers.clock import now_ms
     from brokers.collect.definitions.fetch import fetch_definitions
     from brokers.collect.fetching.capabilities import get_or_detect_capabilities
     from brokers.collect.fetching.scrape import scrape_broker
     from brokers.collect.models import PollState
     from brokers.collect.pacing.plan import build_poll_plan
     from brokers.collect.pacing.poll_schedule import Tier
-    from brokers.leases import now_ms
     from brokers.registry.connections import get_http_clients
     from brokers.registry.credentials import Secrets, encrypt_secrets
     from brokers.registry.models import Broker

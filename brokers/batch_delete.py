@@ -6,7 +6,8 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-DAY_MS = 86_400_000
+from brokers.clock import DAY_MS
+
 # By default, event records are kept as long as metrics.
 KEEPS_MS = 400 * DAY_MS
 

@@ -7,11 +7,12 @@ the expiry time. Every change to a lease is a conditional UPDATE, so two process
 from __future__ import annotations
 
 import secrets
-import time
 from dataclasses import dataclass
 from typing import Any
 
 from django.db.models import Q, QuerySet
+
+from brokers import clock
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +29,7 @@ class Lease:
         Even an expired lease can be renewed if no other process has acquired it. This lets work continue after a
         machine wakes from sleep.
         """
-        return bool(self.row.filter(claim=self.token).update(claimed_until_ms=now_ms() + self.span_ms, **changes))
+        return bool(self.row.filter(claim=self.token).update(claimed_until_ms=clock.now_ms() + self.span_ms, **changes))
 
     def release(self, **changes: Any) -> bool:
         """Release the lease and update the row with the field values in `changes`.
@@ -45,7 +46,7 @@ def acquire_lease(row: QuerySet[Any], span_ms: int, *, where: Q | None = None, *
     must meet. It must not refer to related tables, because PostgreSQL does not recheck those after waiting for a row
     lock.
     """
-    now, token = now_ms(), secrets.token_hex(8)
+    now, token = clock.now_ms(), secrets.token_hex(8)
     rows = row.filter(build_available_lease_filter(now, span_ms), where or Q())
     return Lease(row, token, span_ms) if rows.update(claim=token, claimed_until_ms=now + span_ms, **changes) else None
 
@@ -57,8 +58,3 @@ def build_available_lease_filter(now: int, span_ms: int) -> Q:
     have been set back. The factor of two allows for clock differences between machines.
     """
     return Q(claimed_until_ms__lte=now) | Q(claimed_until_ms__gt=now + 2 * span_ms)
-
-
-def now_ms() -> int:
-    """Return the current Unix time in milliseconds."""
-    return time.time_ns() // 1_000_000

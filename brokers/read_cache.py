@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 from django.db import connections
 
-from brokers import leases
+from brokers import clock
 from brokers.by_broker import BrokerCache
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -42,7 +42,7 @@ class Entry(Generic[V]):
     @property
     def age_seconds(self) -> float:
         """Seconds since the value was fetched. The result is never negative, even if the clock is set back."""
-        return abs(leases.now_ms() - self.ended_ms) / 1000
+        return abs(clock.now_ms() - self.ended_ms) / 1000
 
 
 MaxAge = Callable[[Entry[V]], float]
@@ -137,8 +137,8 @@ class ReadCache(Generic[V]):
             entries = cache.entries
             if entry := _get_if_fresh(entries.get(key), fresh_s):
                 return entry
-            began_ms = leases.now_ms()
-            entry = Entry(read(), began_ms, leases.now_ms())
+            began_ms = clock.now_ms()
+            entry = Entry(read(), began_ms, clock.now_ms())
             with self._lock:
                 entries.pop(key, None)
                 self._evict_entries(self.max_size - self.size_of(entry.value))

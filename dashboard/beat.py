@@ -13,6 +13,8 @@ from typing import Any
 import django
 from celery import beat
 
+from brokers import clock
+
 django.setup()
 
 from django.db import DatabaseError, close_old_connections  # noqa: E402 - settings come first
@@ -20,7 +22,6 @@ from django.db import DatabaseError, close_old_connections  # noqa: E402 - setti
 from brokers.alerts.due_check import has_due_notifications, has_unresponsive_brokers  # noqa: E402 - as above
 from brokers.collect.due_check import is_anything_due  # noqa: E402 - as above
 from brokers.jobs.due_check import has_waiting_jobs  # noqa: E402 - as above
-from brokers.leases import now_ms  # noqa: E402 - as above
 from brokers.probe.due_check import has_due_probes  # noqa: E402 - as above
 from brokers.usage.due_check import has_listeners_to_start  # noqa: E402 - as above
 from dashboard.audit_log.due_check import has_entries_ready_to_forward  # noqa: E402 - as above
@@ -54,7 +55,7 @@ class Scheduler(beat.Scheduler):
 def _should_send_task(has_work: Callable[[int], bool]) -> bool:
     close_old_connections()
     try:
-        return has_work(now_ms())
+        return has_work(clock.now_ms())
     except DatabaseError as error:
         # Send the task anyway, so that the worker reports the database problem.
         logger.debug("Could not check for due work: %s", error)

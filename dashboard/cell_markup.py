@@ -10,7 +10,7 @@ import datetime as dt
 from functools import lru_cache
 from html import escape
 
-from brokers import leases
+from brokers import clock
 from dashboard import formats
 from dashboard.cells import Cell, SparklinePaths
 
@@ -127,7 +127,7 @@ def _get_icon_and_color(cell: Cell) -> tuple[str, str]:
 def _render_text(cell: Cell) -> str:
     if cell.since_ms is not None:
         moment = dt.datetime.fromtimestamp(cell.since_ms / 1000, dt.UTC)
-        ago = formats.format_duration(max(0, leases.now_ms() - cell.since_ms) / 1000)
+        ago = formats.format_duration(max(0, clock.now_ms() - cell.since_ms) / 1000)
         return f'<time datetime="{moment:%Y-%m-%dT%H:%M:%SZ}" data-since="{cell.since_ms}">{escape(ago)}</time>'
     if cell.url:
         return f'<a href="{escape(cell.url)}">{escape(formats.escape_bidi_controls(cell.text))}</a>'

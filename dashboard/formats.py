@@ -12,6 +12,8 @@ import unicodedata
 
 from django.utils import timezone
 
+from brokers import clock
+
 UNKNOWN = "—"
 
 # Bidirectional embeddings and overrides. Isolates are safe, because they affect only their own content.
@@ -224,7 +226,7 @@ def _format_time(at_ms: int | None, zone: dt.tzinfo | None, now_ms: int | None, 
         return UNKNOWN
     zone = zone or timezone.get_current_timezone()
     at = dt.datetime.fromtimestamp(at_ms / 1000, zone)
-    now = dt.datetime.fromtimestamp(now_ms / 1000, zone) if now_ms is not None else dt.datetime.now(zone)
+    now = dt.datetime.fromtimestamp(now_ms / 1000, zone) if now_ms is not None else clock.now().astimezone(zone)
     if at.date() == now.date():
         return f"{at:{shape}}"
     year = "" if at.year == now.year else f" {at.year}"

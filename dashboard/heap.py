@@ -6,7 +6,8 @@ On its own, glibc does this only for memory at the top of its heap.
 from __future__ import annotations
 
 import ctypes
-import time
+
+from brokers import clock
 
 # Trimming takes a few milliseconds, and the next poll has to fault the pages in again.
 _INTERVAL_S = 5.0
@@ -21,6 +22,6 @@ def release_unused_memory(**_: object) -> None:
     Keyword arguments are ignored, so that this function can be used as a signal receiver.
     """
     global _next_trim  # noqa: PLW0603 - the heap belongs to the process
-    if _malloc_trim is not None and time.monotonic() >= _next_trim:
-        _next_trim = time.monotonic() + _INTERVAL_S
+    if _malloc_trim is not None and clock.monotonic() >= _next_trim:
+        _next_trim = clock.monotonic() + _INTERVAL_S
         _malloc_trim(0)

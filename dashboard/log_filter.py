@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import re
 import threading
-import time
+
+from brokers import clock
 
 EVERY_S = 60.0
 _INVITATION_SECRET = re.compile(r"(?<=/account/invitation/)[\w-]+")
@@ -44,7 +45,7 @@ class RepeatedErrorFilter(logging.Filter):
         if not record.exc_info or record.exc_info[0] is None:
             return True
         kind = (record.name, str(record.msg), record.exc_info[0].__name__)
-        now = time.monotonic()
+        now = clock.monotonic()
         with self._lock:
             written, left_out = self._seen.get(kind, (None, 0))
             if written is not None and now - written < EVERY_S:

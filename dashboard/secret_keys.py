@@ -9,12 +9,12 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
-import time
 from pathlib import Path
 
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 
+from brokers import clock
 from dashboard.data_folder import COMMAND, describe_unusable_folder
 
 
@@ -72,7 +72,7 @@ def _read_or_create_key_file(path: Path) -> str:
 
 def _read_key_file(path: Path) -> str:
     """Read the key file, waiting up to a second in case another process has created it but not yet written it."""
-    end = time.monotonic() + 1
-    while not (text := path.read_text()) and time.monotonic() < end:
-        time.sleep(0.01)
+    end = clock.monotonic() + 1
+    while not (text := path.read_text()) and clock.monotonic() < end:
+        clock.sleep(0.01)
     return text

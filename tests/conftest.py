@@ -32,6 +32,7 @@ hypothesis.settings.load_profile("patient")
 pytest_plugins = [
     "tests.support.dashboard_server",
     "tests.support.browser",
+    "tests.support.clock",
     "tests.support.local_cluster",
     "tests.support.own_broker",
     "tests.support.postgres",

@@ -2,11 +2,10 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from queue import Empty, SimpleQueue
-from types import SimpleNamespace
 
 import pytest
 
-from brokers import by_broker, leases
+from brokers import by_broker
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.read_cache import ReadCache
 from brokers.registry.models import Broker
@@ -39,9 +38,8 @@ def failing_read():
 
 
 @pytest.fixture(autouse=True)
-def clock(monkeypatch):
-    clock = SimpleNamespace(seconds=1000)
-    monkeypatch.setattr(leases, "now_ms", lambda: clock.seconds * 1000)
+def clock(clock):
+    clock.freeze(1_000_000)
     return clock
 
 
@@ -64,16 +62,16 @@ def test_concurrent_threads_load_each_key_once(cache):
 
 def test_cache_entry_becomes_stale_and_then_expires(cache, clock):
     cache.get(BROKER, lambda: "old")
-    clock.seconds += 10
+    clock.advance(10)
     assert cache.get(BROKER, failing_read).value == "old"
     assert cache.refresh(BROKER, failing_read) is None
-    clock.seconds += 1
+    clock.advance(1)
     assert cache.get(BROKER, failing_read, fresh_s=lambda _: 30).value == "old"
     with pytest.raises(BrokerError):
         cache.get(BROKER, failing_read)
     cache.refresh(BROKER, failing_read).join(TIMEOUT_S)
     assert cache.peek(BROKER).value == "old"
-    clock.seconds += 50
+    clock.advance(50)
     assert cache.peek(BROKER) is None
     assert cache.get(BROKER, lambda: "new").value == "new"
 
@@ -136,7 +134,7 @@ def test_oldest_entries_are_evicted_but_never_the_newest(clock):
     keys = [(BROKER, "aa"), (OTHER, "bb"), (BROKER, "ccc"), (OTHER, "too large")]
     cached = []
     for broker, key in keys:
-        clock.seconds += 1
+        clock.advance(1)
         cache.get(broker, key.upper, key)
         cached.append([entry.value for pair in keys if (entry := cache.peek(*pair))])
     assert cached == [["AA"], ["AA", "BB"], ["BB", "CCC"], ["TOO LARGE"]]
@@ -144,6 +142,6 @@ def test_oldest_entries_are_evicted_but_never_the_newest(clock):
 
 def test_storing_an_entry_evicts_expired_ones(cache, clock):
     cache.get(OTHER, lambda: "expired")
-    clock.seconds += 61
+    clock.advance(61)
     cache.get(BROKER, lambda: "new")
     assert cache.get(OTHER, lambda: "read again", fresh_s=lambda _: 1000).value == "read again"

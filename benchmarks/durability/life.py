@@ -19,6 +19,7 @@ from django.db import DatabaseError, InterfaceError, connection
 
 from benchmarks.durability import figures
 from benchmarks.durability.ledger import send_to_parent
+from brokers.clock import now_ms
 from brokers.collect import poll
 from brokers.collect.claims import claim_poll
 from brokers.collect.models import PollState
@@ -154,9 +155,9 @@ class KillableWorker:
     def _poll_real_broker(self) -> None:
         """Poll the real broker once, with the production code."""
         assert self._real is not None
-        now_ms = poll.now_ms()
-        PollState.objects.filter(broker_id=self._real).update(next_due_ms=now_ms)
-        claimed = claim_poll(self._real, now_ms)
+        current_ms = now_ms()
+        PollState.objects.filter(broker_id=self._real).update(next_due_ms=current_ms)
+        claimed = claim_poll(self._real, current_ms)
         if claimed is None:
             return
         with self._track_phase("poll"):

@@ -6,16 +6,16 @@ The check is skipped if the last one was too recent, to keep the load on the bro
 from __future__ import annotations
 
 import logging
-import time
 from typing import Any, Final
 
 from django.db import DatabaseError
 
-from brokers import leases
+from brokers import clock
 from brokers.access import history
 from brokers.access.definitions import build_admin_tag_required_error
 from brokers.access.models import AccessSeen
 from brokers.access.state import fetch_records
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_management_user_client
@@ -35,12 +35,12 @@ def detect_access_changes(broker_id: int, **_: Any) -> None:
     broker = Broker.objects.filter(pk=broker_id, paused=False).first()
     if broker is None or not _claim_access_check_if_due(broker):
         return
-    began_ms, began = leases.now_ms(), time.monotonic()
+    began_ms, began = clock.now_ms(), clock.monotonic()
     wait_ms, problem = _EVERY_MS, ""
     try:
         _require_administrator(broker)
         records = fetch_records(broker)
-        wait_ms = max(_EVERY_MS, int((time.monotonic() - began) * 1000 / _SHARE))
+        wait_ms = max(_EVERY_MS, int((clock.monotonic() - began) * 1000 / _SHARE))
         history.record_access_changes(broker, records, began_ms=began_ms)
     except (ForbiddenError, UnauthorizedError) as error:
         wait_ms, problem = _REFUSED_MS, f"{error.sentence} {error.remedy}".strip()
@@ -49,7 +49,7 @@ def detect_access_changes(broker_id: int, **_: Any) -> None:
     except DatabaseError as error:
         logger.warning("Broker %s: could not store access changes: %s", broker_id, error)
         return
-    AccessSeen.objects.filter(broker=broker).update(due_ms=leases.now_ms() + wait_ms, problem=problem)
+    AccessSeen.objects.filter(broker=broker).update(due_ms=clock.now_ms() + wait_ms, problem=problem)
 
 
 def _require_administrator(broker: Broker) -> None:
@@ -68,9 +68,9 @@ def _claim_access_check_if_due(broker: Broker) -> bool:
 
     If it is, the next check is scheduled in the same atomic update, so that only one process gets True.
     """
-    now = leases.now_ms()
+    now = clock.now_ms()
     AccessSeen.objects.get_or_create(broker=broker)
     rows = AccessSeen.objects.filter(broker=broker)
     # A due time this far ahead was written before the clock was set back.
-    taken = rows.filter(due_ms__lte=now) | rows.filter(due_ms__gt=now + 24 * 3_600_000)
+    taken = rows.filter(due_ms__lte=now) | rows.filter(due_ms__gt=now + DAY_MS)
     return bool(taken.update(due_ms=now + _EVERY_MS))

@@ -10,7 +10,7 @@ import zstandard
 from django.db import transaction
 from django.db.models import Q
 
-from brokers import leases
+from brokers import clock
 from brokers.access.authors import record_access_change_authors
 from brokers.access.models import AccessChange, AccessSeen, Plan, PlanStep, StepOutcome
 from brokers.access.records import Change, Key, RecordKind, Records, Value, diff_records, is_same_value
@@ -27,7 +27,7 @@ def record_access_changes(
     - `plan`: the access plan that was just applied, if any.
     - `passwords`: the users whose passwords that plan changed.
     """
-    now = leases.now_ms()
+    now = clock.now_ms()
     with transaction.atomic():
         AccessSeen.objects.get_or_create(broker=broker)
         last = AccessSeen.objects.select_for_update().get(broker=broker)
@@ -59,7 +59,7 @@ def record_access_changes(
 
 def record_password_change(plan: Plan, key: Key, value: Value | None) -> None:
     """Record that a plan changed a user's password."""
-    now = leases.now_ms()
+    now = clock.now_ms()
     row = _build_change_row(plan.broker, Change(key, value, value), now, now, None)
     row.password, row.plan, row.by_whom = True, plan, plan.applied_by
     row.save()
@@ -97,7 +97,7 @@ def _load_recent_plan_steps(broker: Broker, since_ms: int) -> dict[Key, PlanStep
 
     Only steps that ran since `since_ms` or belong to a running plan are considered.
     """
-    at_work = Q(at_ms__gte=since_ms) | Q(plan__claimed_until_ms__gt=leases.now_ms())
+    at_work = Q(at_ms__gte=since_ms) | Q(plan__claimed_until_ms__gt=clock.now_ms())
     rows = PlanStep.objects.filter(at_work, plan__broker=broker).exclude(outcome=StepOutcome.FAILED)
     return {get_record_key(row): row for row in rows.select_related("plan").order_by("plan_id").iterator()}
 

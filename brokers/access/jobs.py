@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from brokers import leases
+from brokers import clock
 from brokers.access.models import Plan, PlanState
 from brokers.access.records import Key
 from brokers.jobs import services as jobs
@@ -76,7 +76,7 @@ def apply_plan(running: RunningJob, plan: Plan, before_delete: Callable[[Key], N
     try:
         result = plan_runner.run_plan(plan, lease, before_delete, patience_s=PATIENCE_S, check=report_progress)
     except BaseException:
-        lease.release(ended_ms=leases.now_ms())
+        lease.release(ended_ms=clock.now_ms())
         raise
     plan_runner.finish_plan(plan, lease, result.problem)
     running.save_progress(counts={"done": plan.steps.filter(outcome="done").count(), "total": total})

@@ -6,12 +6,12 @@ from typing import Final
 
 from celery import shared_task
 from django.db.models import Q
-from django.utils import timezone
 
+from brokers import clock
 from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.models import AccessChange, AccessSeen, Plan
-from brokers.batch_delete import DAY_MS, KEEPS_MS, delete_in_batches
-from brokers.leases import now_ms
+from brokers.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.clock import DAY_MS
 
 # An unapplied plan becomes stale long before this.
 KEEPS_UNAPPLIED_MS: Final = 30 * DAY_MS
@@ -24,10 +24,10 @@ _PLANS_AT_ONCE: Final = 20
 @shared_task(name="brokers.access.tasks.tidy", ignore_result=True)
 def tidy() -> int:
     """Delete old changes, old plans and expired accepted risks, and return the number deleted."""
-    now = now_ms()
+    now = clock.now_ms()
     old = Q(made_ms__lt=now - KEEPS_MS) | Q(made_ms__lt=now - KEEPS_UNAPPLIED_MS, applied_ms=None)
     count = delete_in_batches(Plan.objects.filter(old, claimed_until_ms__lte=now), _PLANS_AT_ONCE)
-    count += delete_in_batches(AcceptedRisk.objects.filter(until__lte=timezone.now()))
+    count += delete_in_batches(AcceptedRisk.objects.filter(until__lte=clock.now()))
     for broker_id in AccessSeen.objects.values_list("broker_id", flat=True):
         count += _prune_history(broker_id, now - KEEPS_MS)
     return count

@@ -13,7 +13,7 @@ from django.db.models import Max
 
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, format_name_list
 from brokers.rabbitmq.permissions.model import AccessIndex

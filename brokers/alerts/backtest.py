@@ -13,6 +13,7 @@ from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.rule_values import MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
 from brokers.alerts.selection import RemovedObjects, find_matching_object_ids, find_removed_objects
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, create_empty_state
+from brokers.clock import HOUR_MS
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.registry import Form, get_metric_definition
 from brokers.registry.models import Broker
@@ -21,7 +22,7 @@ from brokers.registry.slots import ObjectIndex
 # Above this many objects, a coarse first pass finds the ones that could have fired.
 FEW, COARSE_MS = 250, 600_000
 # The number of objects and the time span read at once at full resolution.
-AT_ONCE, SPAN_MS = 2_000, 6 * 3_600_000
+AT_ONCE, SPAN_MS = 2_000, 6 * HOUR_MS
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,20 +17,21 @@ from django.conf import settings
 from django.db import DatabaseError, InterfaceError, OperationalError, connections, transaction
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import decrypt_settings, requeue_undelivered_alerts
 from brokers.alerts.message import Message, deserialize_notification
 from brokers.alerts.models import OPEN, Alert, Attempt, Channel, Notification
-from brokers.leases import Lease, now_ms
+from brokers.clock import DAY_MS
+from brokers.leases import Lease
 
 logger = logging.getLogger(__name__)
 
 # An attempt takes at most 10 s. If a worker dies, another one retries after this long.
 LEASE_MS = 20_000
 FIRST_WAIT_MS, LONGEST_WAIT_MS = 10_000, 900_000
-GIVEN_UP_AFTER_MS = 24 * 3_600_000
+GIVEN_UP_AFTER_MS = DAY_MS
 # A rejected message will be rejected again unless someone fixes the receiver within minutes.
 MOST_REFUSALS = 6
 # After an outage this long, pending notifications are sent as soon as the channel recovers.
@@ -129,7 +130,7 @@ def get_due_notifications() -> QuerySet[Notification]:
     A notification is not ready while an earlier one for the same channel, rule and broker is pending. This ensures that
     "resolved" never arrives before "firing".
     """
-    now = now_ms()
+    now = clock.now_ms()
     before = Notification.objects.filter(
         channel=OuterRef("channel"),
         rule=OuterRef("rule"),
@@ -149,7 +150,9 @@ def send_due_notifications(channel_id: int) -> None:
         row = get_due_notifications().filter(channel_id=channel_id).values_list("pk", flat=True).first()
         if row is None:
             return
-        lease = leases.acquire_lease(Notification.objects.filter(pk=row), LEASE_MS, where=Q(next_try_ms__lte=now_ms()))
+        lease = leases.acquire_lease(
+            Notification.objects.filter(pk=row), LEASE_MS, where=Q(next_try_ms__lte=clock.now_ms())
+        )
         if lease is None:
             continue  # another process is sending it
         notification = Notification.objects.select_related("channel").get(pk=row)
@@ -159,7 +162,7 @@ def send_due_notifications(channel_id: int) -> None:
 
 def send_test(channel: Channel) -> DeliveryResult:
     """Send a test notification without retries and return the result. Takes up to ten seconds."""
-    now = now_ms()
+    now = clock.now_ms()
     message = Message(
         status=Notification.Kind.TEST.value,
         title="Test from Warren",
@@ -190,7 +193,7 @@ def _deliver_notification(notification: Notification, lease: Lease, *, once: boo
         if not holds:
             lease.release(next_try_ms=None)
             return DeliveryResult("", is_delivered=True)
-    began = now_ms()
+    began = clock.now_ms()
     receipt = attempt_delivery(notification.channel, message, notification.key)
     with transaction.atomic():
         _record_attempt(notification, lease, receipt, began, once=once)
@@ -239,7 +242,7 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
 def _record_attempt(
     notification: Notification, lease: Lease, receipt: DeliveryResult, began_ms: int, *, once: bool
 ) -> None:
-    now, tries = now_ms(), notification.tries + 1
+    now, tries = clock.now_ms(), notification.tries + 1
     is_sent = notification.outcome == Outcome.SENT
     is_repeated = is_sent and not notification.message.get("recipients")
     if not (is_repeated and receipt.is_delivered):

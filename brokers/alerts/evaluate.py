@@ -8,6 +8,7 @@ from dataclasses import replace
 from django.db import transaction
 from django.db.models import F
 
+from brokers import clock
 from brokers.alerts import memory, record
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, load_enabled_rules
 from brokers.alerts.models import Watch
@@ -16,7 +17,6 @@ from brokers.alerts.selection import RemovedObjects, RuleMatchCache, add_out_of_
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, advance_alert_states, create_empty_state
 from brokers.by_broker import BrokerCache
 from brokers.collect.models import PollState
-from brokers.leases import now_ms
 from brokers.metrics.read import UnknownMetricError
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
@@ -56,7 +56,7 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     watch = _load_evaluation_progress(broker, newest_ms)
     until_ms = _get_last_time_broker_was_unresponsive(broker_id) if silent else newest_ms
     # Snapshots from the future indicate a clock error and don't prove that the broker is responding.
-    clock_is_behind = silent and newest_ms > now_ms()
+    clock_is_behind = silent and newest_ms > clock.now_ms()
     if until_ms <= (newest_ms if silent else watch.at_ms) and not clock_is_behind:
         return 0
     after_ms = max(0 if clock_is_behind else watch.at_ms or newest_ms - 1, until_ms - CATCHES_UP_MS)
@@ -135,7 +135,7 @@ def _load_evaluation_progress(broker: Broker, newest_ms: int) -> Watch:
 def _get_last_time_broker_was_unresponsive(broker_id: int) -> int:
     """Return the latest time at which the broker is known to have been unresponsive."""
     asked_ms = PollState.objects.filter(broker_id=broker_id).values_list("last_tick_ms", flat=True).first()
-    looked_ms = now_ms() - SILENCE_GRACE_MS
+    looked_ms = clock.now_ms() - SILENCE_GRACE_MS
     return looked_ms if asked_ms is None else min(looked_ms, asked_ms)
 
 

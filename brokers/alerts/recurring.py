@@ -12,10 +12,11 @@ from dataclasses import dataclass
 
 from brokers.alerts.causes import OF_A_QUEUE
 from brokers.alerts.models import Alert, AlertSeverity
+from brokers.clock import DAY_MS
 from brokers.series.metrics import Kind
 
 # An alert is recurring after it has resolved by itself this many times within this period.
-TIMES, WITHIN_MS = 3, 4 * 86_400_000
+TIMES, WITHIN_MS = 3, 4 * DAY_MS
 # It is notified once it lasts this many times its typical duration.
 LONGER = 1.5
 

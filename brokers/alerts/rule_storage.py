@@ -5,11 +5,11 @@ from __future__ import annotations
 from django.db import transaction
 from django.db.models import F
 
+from brokers import clock
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Silence, Watch
 from brokers.alerts.record import BY_RULE, CHANGED
 from brokers.alerts.silences import escape_glob
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from brokers.registry.slots import BATCH
 
@@ -22,7 +22,7 @@ _FIELDS = tuple(field.attname for field in Rule._meta.concrete_fields if field.a
 @transaction.atomic
 def save_rule(rule: Rule, by_whom: str) -> Rule:
     """Save a rule. If its scope or condition changed, resolve its open alerts."""
-    rule.changed_ms, rule.changed_by = now_ms(), by_whom
+    rule.changed_ms, rule.changed_by = clock.now_ms(), by_whom
     before = Rule.objects.select_for_update().filter(pk=rule.pk).first() if rule.pk else None
     if before is not None and any(
         _get_field_for_comparison(before, name) != _get_field_for_comparison(rule, name) for name in _FIELDS
@@ -57,7 +57,7 @@ def rename_broker_in_rules_and_silences(broker: Broker, before: str) -> None:
     """
     Silence.objects.filter(broker=escape_glob(before)).update(broker=escape_glob(broker.name))
     Rule.objects.filter(broker=escape_glob(before)).update(
-        broker=escape_glob(broker.name), changed_ms=now_ms(), changed_by=""
+        broker=escape_glob(broker.name), changed_ms=clock.now_ms(), changed_by=""
     )
     for rule in Rule.objects.filter(alerts__broker=broker, alerts__state__in=OPEN).distinct():
         if not compile_rule(rule).scope.matches_broker(broker.name):
@@ -66,7 +66,7 @@ def rename_broker_in_rules_and_silences(broker: Broker, before: str) -> None:
 
 def _end_alerts(rule: Rule, ended_by: str, broker: Broker | None = None) -> None:
     _invalidate_running_evaluations()
-    moment = now_ms()
+    moment = clock.now_ms()
     rows = Alert.objects.filter(rule=rule, state__in=OPEN, **({"broker": broker} if broker else {}))
     alerts = list(rows)
     Change.objects.bulk_create(

@@ -19,6 +19,7 @@ from brokers.alerts.condition import Condition, Values
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.selection import merge_object_ids
 from brokers.alerts.state_machine import Slots
+from brokers.clock import HOUR_MS
 from brokers.metrics.derive import compute_rolling_slope
 from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
@@ -31,7 +32,7 @@ from brokers.usual.read import get_usual_range_for_objects
 # In live evaluation, this much earlier history is enough to compute most rates.
 LIVE_MS = 30_000
 # A forecast is a line fitted to the last hour, recomputed every minute.
-LINE_MS, LINE_STEP_MS = 3_600_000, 60_000
+LINE_MS, LINE_STEP_MS = HOUR_MS, 60_000
 
 
 @dataclass(frozen=True, slots=True)

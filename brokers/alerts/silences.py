@@ -8,15 +8,16 @@ from fnmatch import fnmatchcase
 
 from django.db.models import QuerySet
 
+from brokers import clock
 from brokers.alerts.models import NAME_LENGTH, Alert, Rule, Silence
 from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.clock import DAY_MS
 from brokers.health.checks import get_severity_rank
 from brokers.health.problem import Severity
-from brokers.leases import now_ms
 from brokers.problems.faults import ProblemIdentity
 
 _REASON_MOST = 2000
-LONGEST_MS = 366 * 24 * 3_600_000
+LONGEST_MS = 366 * DAY_MS
 
 
 class SilenceError(Exception):
@@ -49,7 +50,7 @@ def create_silence(
     silence starts now.
     """
     validate_silence(reason=reason, ends_ms=ends_ms, starts_ms=starts_ms, broker=broker, vhost=vhost, object_=object_)
-    now = now_ms()
+    now = clock.now_ms()
     return Silence.objects.create(
         reason=reason.strip(),
         created_by=by_whom[:150],
@@ -72,7 +73,7 @@ def validate_silence(
     *, reason: str, ends_ms: int, starts_ms: int | None = None, broker: str = "", vhost: str = "", object_: str = ""
 ) -> None:
     """Raise SilenceError if a silence with these values would be invalid."""
-    now = now_ms()
+    now = clock.now_ms()
     starts_ms = now if starts_ms is None else starts_ms
     problems = {
         "reason": "" if 0 < len(reason.strip()) <= _REASON_MOST else "Enter a reason.",
@@ -103,11 +104,11 @@ def unescape_glob(pattern: str) -> str:
 
 def end_silence(silence: Silence) -> None:
     """End a silence now, so that notifications are sent for any alerts that are still firing."""
-    Silence.objects.filter(pk=silence.pk, ends_ms__gt=now_ms()).update(ends_ms=now_ms())
+    Silence.objects.filter(pk=silence.pk, ends_ms__gt=clock.now_ms()).update(ends_ms=clock.now_ms())
 
 
 def get_active_silences(now: int | None = None) -> QuerySet[Silence]:
-    now = now_ms() if now is None else now
+    now = clock.now_ms() if now is None else now
     return Silence.objects.filter(starts_ms__lte=now, ends_ms__gt=now)
 
 

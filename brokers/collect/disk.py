@@ -11,13 +11,13 @@ from __future__ import annotations
 import logging
 import os
 import threading
-import time
 from dataclasses import dataclass
 from pathlib import Path
 
 from django.conf import settings
 from django.db import DatabaseError, connection
 
+from brokers import clock
 from brokers.collect.claims import release_claim_after_storage_error
 from brokers.disk_full import is_disk_full
 
@@ -72,11 +72,11 @@ def get_disk_space() -> DiskSpace:
     """Return the available disk space, cached for one second. May raise DatabaseError."""
     global _seen  # noqa: PLW0603 - one for the process
     with _lock:
-        if _seen is not None and time.monotonic() - _seen[0] < _LOOKED_FOR_S:
+        if _seen is not None and clock.monotonic() - _seen[0] < _LOOKED_FOR_S:
             return _seen[1]
     disk = _measure_disk_space()
     with _lock:
-        _seen = (time.monotonic(), disk)
+        _seen = (clock.monotonic(), disk)
     return disk
 
 

@@ -10,6 +10,7 @@ import msgspec
 import numpy as np
 from django.db import transaction
 
+from brokers import clock
 from brokers.collect.claims import expedite_definitions_refresh
 from brokers.collect.fetching.capability_cache import (
     decode_capabilities,
@@ -27,7 +28,6 @@ from brokers.collect.snapshot import counters, events
 from brokers.collect.snapshot.build import BuiltSnapshot
 from brokers.collect.snapshot.events import Event
 from brokers.collect.snapshot.labels import get_label_cache
-from brokers.leases import now_ms
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry.models import Broker
 from brokers.series import store
@@ -70,13 +70,13 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
     # Only a snapshot with all counters can be the baseline for counter totals.
     counted = built.frame.complete and poll.counted
     # Pages show refreshed definitions from the next snapshot on.
-    soon = {"next_due_ms": now_ms() + AFTER_DEFINITIONS_MS} if poll.refresh is RefreshUrgency.AT_ONCE else {}
+    soon = {"next_due_ms": clock.now_ms() + AFTER_DEFINITIONS_MS} if poll.refresh is RefreshUrgency.AT_ONCE else {}
     channels = built.frame.table(Kind.BROKER).value(0, "channels")
     try:
         with transaction.atomic():
             _update_state_and_release_claim(
                 poll,
-                last_tick_ms=now_ms(),
+                last_tick_ms=clock.now_ms(),
                 last_ok_ms=built.frame.at_ms,
                 failures=0,
                 failing_since_ms=None,
@@ -104,13 +104,13 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
         return None
     stale = poll.fresh_names or poll.consumers_changed or built.contested or built.missing
     if poll.refresh is RefreshUrgency.AT_ONCE:
-        expedite_definitions_refresh(broker.id, now_ms())
+        expedite_definitions_refresh(broker.id, clock.now_ms())
     elif poll.refresh is RefreshUrgency.SOON or stale or _has_deleted_queue_reappeared(built, broker.id):
         least_ms = 0 if poll.refresh is RefreshUrgency.SOON else DEFINITIONS_SOON_MS
         soon_ms = max(
             least_ms, compute_definitions_interval_ms(poll.object_count, poll.interval_multiplier, changed=True)
         )
-        expedite_definitions_refresh(broker.id, max(now_ms(), state.definitions_ms + soon_ms))
+        expedite_definitions_refresh(broker.id, max(clock.now_ms(), state.definitions_ms + soon_ms))
     return row.id
 
 
@@ -135,7 +135,7 @@ def _store_metric_intervals(poll: PollContext) -> None:
 def store_failure(poll: PollContext, failure: PollFailure) -> PollOutcome:
     """Record a failed poll and its cause."""
     broker, state = poll.broker, poll.broker.poll_state
-    ended_ms = now_ms()
+    ended_ms = clock.now_ms()
     failures = state.failures + 1
     every_ms = max(poll.configured_interval_ms, state.cadence_ms)
     wait_ms = compute_retry_delay_ms(every_ms, failures, failure.kind)
@@ -186,7 +186,7 @@ def _update_state_and_release_claim(poll: PollContext, **fields: object) -> None
         broker__paused=False,
         broker__revision=poll.broker.revision,
         claim=poll.token,
-        claimed_until_ms__gt=now_ms(),
+        claimed_until_ms__gt=clock.now_ms(),
     )
     if not claimed.update(claim="", claimed_until_ms=0, **fields):
         raise ClaimLostError

@@ -7,7 +7,7 @@ import time
 
 from django.db import DatabaseError
 
-from brokers import by_broker
+from brokers import by_broker, clock
 from brokers.collect import clock_reset, previous_snapshots
 from brokers.collect.claims import POLL_SPAN_MS, extend_claim, release_claim_after_storage_error
 from brokers.collect.disk import record_disk_full_error
@@ -16,7 +16,6 @@ from brokers.collect.poll_context import ClaimLostError, PollContext
 from brokers.collect.steps.fetch import fetch_metrics
 from brokers.collect.steps.snapshot import build_poll_snapshot
 from brokers.collect.steps.update_capabilities import record_capabilities
-from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.listener_detection import diagnose_wrong_port_or_scheme
 from brokers.registry.connections import get_http_clients as clients_of
@@ -33,7 +32,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
 
     Broker errors are recorded in the PollState. Database errors are raised.
     """
-    began_ms = now_ms()
+    began_ms = clock.now_ms()
     broker = Broker.objects.select_related("poll_state").filter(id=broker_id).first()
     if broker is None:
         by_broker.clear_broker_caches(broker_id)
@@ -48,7 +47,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
             broker.poll_state, responses.answers.at_ms, poll.effective_interval_ms
         ):
             release_claim_after_storage_error(
-                broker_id, token, now_ms(), clock_reset.ERROR_KIND, reason, clock_reset.REMEDY
+                broker_id, token, clock.now_ms(), clock_reset.ERROR_KIND, reason, clock_reset.REMEDY
             )
             return PollOutcome.FAILED
         record_capabilities(poll, responses)
@@ -83,13 +82,13 @@ def poll_broker_and_log_errors(broker_id: int, token: str) -> PollOutcome:
     except DatabaseError as error:
         # Nothing can be written now. The claim will expire, and the next poll will retry.
         logger.error("Broker %s: the poll could not be stored: %s", broker_id, error)
-        record_disk_full_error(broker_id, token, error, now_ms())
+        record_disk_full_error(broker_id, token, error, clock.now_ms())
         return PollOutcome.LOST
     except Exception as error:
         logger.exception("Broker %s: the poll failed with an internal error", broker_id)
         broker = Broker.objects.select_related("poll_state").filter(id=broker_id).first()
         if broker is None:
             return PollOutcome.LOST
-        tick = PollContext(broker, token, now_ms(), time.thread_time())
+        tick = PollContext(broker, token, clock.now_ms(), time.thread_time())
         sentence = f"Polling {broker.name} failed with an internal error ({type(error).__name__})."
         return store_failure(tick, PollFailure("fault", sentence, "Check the worker's log for details."))

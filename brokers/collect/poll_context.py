@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, field
 
+from brokers import clock
 from brokers.collect.claims import POLL_SPAN_MS, extend_claim
 from brokers.collect.fetching.capabilities import CapabilityCheck
 from brokers.collect.fetching.capability_cache import CachedCapabilities
@@ -17,7 +18,6 @@ from brokers.collect.responses.costs import PollCosts, RequestCost
 from brokers.collect.snapshot.build import BuiltSnapshot
 from brokers.collect.snapshot.counter_source import NodeCounters
 from brokers.collect.snapshot.labels import count_polled_objects, get_label_cache
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 
 # The claim is not extended after steps that finish within this time.
@@ -103,7 +103,7 @@ class PollContext:
 
         Raises `ClaimLostError` if the claim was already lost.
         """
-        if now_ms() - self.held_ms > _QUICK_MS:
+        if clock.now_ms() - self.held_ms > _QUICK_MS:
             self.renew_claim()
 
     def renew_claim(self, span_ms: int = 0) -> None:
@@ -111,9 +111,9 @@ class PollContext:
 
         Raises `ClaimLostError` if the claim was already lost.
         """
-        if not extend_claim(self.broker.id, self.token, now_ms(), POLL_SPAN_MS + span_ms):
+        if not extend_claim(self.broker.id, self.token, clock.now_ms(), POLL_SPAN_MS + span_ms):
             raise ClaimLostError
-        self.held_ms = now_ms()
+        self.held_ms = clock.now_ms()
 
     def summarize_poll_costs(self, built: BuiltSnapshot | None, answer_to_row_ms: int | None) -> PollCosts:
         """Return the request statistics and CPU time of the poll so far.

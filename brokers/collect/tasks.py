@@ -11,6 +11,7 @@ import threading
 from celery import shared_task
 from django.db import OperationalError
 
+from brokers import clock
 from brokers.collect import disk
 from brokers.collect.claims import (
     POLL_DEADLINE_S,
@@ -26,7 +27,6 @@ from brokers.collect.due_check import is_anything_due
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.poll import poll_broker_and_log_errors
 from brokers.collect.snapshot.labels import get_label_cache
-from brokers.leases import now_ms
 from brokers.series.signals import definitions_read, snapshot_stored
 
 logger = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ def dispatch() -> int:
     if not _dispatching.acquire(blocking=False):
         return 0
     try:
-        return _dispatch_due_polls(now_ms())
+        return _dispatch_due_polls(clock.now_ms())
     except OperationalError as error:
         # The connection was lost or the database is down. The next dispatch is half a second later.
         logger.warning("Skipped polling because of a database error: %s", error)

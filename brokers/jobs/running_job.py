@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from enum import StrEnum
@@ -12,6 +11,7 @@ from typing import Any
 
 from django.db import DatabaseError, InterfaceError, connections, transaction
 
+from brokers import clock
 from brokers.jobs.models import Job, JobRequest
 from brokers.leases import Lease
 
@@ -65,11 +65,11 @@ class RunningJob:
         self._lost = False
         self._unsaved = False
         self._sync_at = 0.0
-        self._checked_at = time.monotonic()
+        self._checked_at = clock.monotonic()
 
     def raise_if_stop_requested(self) -> None:
         """Raise StopJob if the job should stop. This is cheap, so call it often."""
-        self._checked_at = time.monotonic()
+        self._checked_at = clock.monotonic()
         if self._checked_at >= self._sync_at:
             self._sync_with_database()
         if self._lost:
@@ -92,7 +92,7 @@ class RunningJob:
         self.counts.update(counts or {})
         self.progress.update(progress or {})
         self._unsaved = True
-        if time.monotonic() >= self._sync_at:
+        if clock.monotonic() >= self._sync_at:
             self._sync_with_database()
 
     def require_confirmation(self, sentence: str) -> None:
@@ -127,7 +127,7 @@ class RunningJob:
 
         def renew_periodically() -> None:
             while not over.wait(self._lease.span_ms / 4000):
-                if time.monotonic() - self._checked_at <= longest_step_s:
+                if clock.monotonic() - self._checked_at <= longest_step_s:
                     self._renew_lease()
             connections.close_all()
 
@@ -154,4 +154,4 @@ class RunningJob:
             self._unsaved = False
         request = Job.objects.filter(pk=self.job.pk, claim=self._lease.token).values_list("asked", flat=True).first()
         self._lost, self._request = request is None, request or ""
-        self._sync_at = time.monotonic() + SYNC_S
+        self._sync_at = clock.monotonic() + SYNC_S

@@ -8,7 +8,7 @@ from typing import Any
 
 from django.db import IntegrityError, transaction
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs.models import LIVE, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.signals import job_ended
 from brokers.registry.models import Broker
@@ -58,7 +58,7 @@ def create_job(
                     broker=broker,
                     params=dict(params or {}),
                     by_whom=by_whom[:150],
-                    created_ms=leases.now_ms(),
+                    created_ms=clock.now_ms(),
                 )
         except IntegrityError as error:
             failure = error
@@ -108,7 +108,7 @@ def cancel_job(job_id: int) -> Job:
 
 def end_job(job: Job, state: JobState, sentence: str) -> None:
     """Set a job's final state and send the `job_ended` signal. The caller must lock and save the row."""
-    job.state, job.sentence, job.ended_ms = state, sentence, leases.now_ms()
+    job.state, job.sentence, job.ended_ms = state, sentence, clock.now_ms()
     job.asked = JobRequest.NOTHING
     job_ended.send(sender=Job, job=job)
 
@@ -121,7 +121,7 @@ def get_worker_last_seen() -> int | None:
     """
     at_ms = WorkerLook.objects.filter(pk=1).values_list("at_ms", flat=True).first()
     # A future time was written before the clock was set back, so ignore it.
-    return None if at_ms is None or at_ms > leases.now_ms() + _CLOCKS_DIFFER_MS else at_ms
+    return None if at_ms is None or at_ms > clock.now_ms() + _CLOCKS_DIFFER_MS else at_ms
 
 
 @contextmanager

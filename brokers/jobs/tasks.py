@@ -14,10 +14,10 @@ from celery.signals import worker_shutdown, worker_shutting_down
 from django.db import DatabaseError
 from django.db.models import Q
 
+from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.worker import Worker
-from brokers.leases import now_ms
 
 logger = logging.getLogger(__name__)
 worker = Worker()
@@ -39,7 +39,7 @@ def tidy() -> int:
 
     Replay jobs that contain messages with an unknown outcome are kept, so that a user can review those messages.
     """
-    ended = Job.objects.exclude(state__in=LIVE).filter(ended_ms__lt=now_ms() - KEEPS_MS)
+    ended = Job.objects.exclude(state__in=LIVE).filter(ended_ms__lt=clock.now_ms() - KEEPS_MS)
     settled = Q(counts__in_doubt__isnull=True) | Q(counts__in_doubt=0)
     return delete_in_batches(ended.filter(settled), at_once=20)
 

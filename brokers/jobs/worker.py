@@ -9,7 +9,7 @@ from django.db import InterfaceError, OperationalError, connections, transaction
 from django.db.models import Case, F, IntegerField, Q, Value, When
 from django.db.models.functions import Coalesce
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.jobs import kinds
 from brokers.jobs.models import Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
@@ -38,7 +38,7 @@ class Worker:
     def start_waiting_jobs(self) -> int:
         """Start waiting jobs, oldest first, up to the concurrency limit. Return the number started."""
         with self._looking:
-            WorkerLook.objects.update_or_create(pk=1, defaults={"at_ms": leases.now_ms()})
+            WorkerLook.objects.update_or_create(pk=1, defaults={"at_ms": clock.now_ms()})
             self._threads = {thread for thread in self._threads if thread.is_alive()}
             taken = 0
             for job_id in _list_waiting_job_ids():
@@ -128,7 +128,7 @@ _STOPPED = {
 
 def _list_waiting_job_ids() -> list[int]:
     """Return the IDs of the unclaimed jobs that this process can run."""
-    free = leases.build_available_lease_filter(leases.now_ms(), LEASE_MS)
+    free = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)
     rows = Job.objects.filter(free, state__in=_TAKEN_UP, kind__in=kinds.list_kind_names())
     return list(rows.order_by("id").values_list("id", flat=True))
 
@@ -142,7 +142,7 @@ def _acquire_job_lease(job_id: int) -> Lease | None:
         where=Q(state__in=_TAKEN_UP),
         state=JobState.RUNNING,
         interruptions=F("interruptions") + died,
-        started_ms=Coalesce(F("started_ms"), Value(leases.now_ms())),
+        started_ms=Coalesce(F("started_ms"), Value(clock.now_ms())),
     )
 
 

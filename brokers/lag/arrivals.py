@@ -12,6 +12,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.clock import DAY_MS
 from brokers.series.current import find_common_indexes
 
 Floats = NDArray[np.float64]
@@ -20,7 +21,7 @@ Counts = NDArray[np.uint32]
 # The maximum distance between checkpoints as a fraction of their age, if polls are frequent enough.
 SPACING = 0.05
 # Older checkpoints are dropped, so for earlier messages only a minimum age is known.
-HORIZON_MS = 90 * 86_400_000
+HORIZON_MS = 90 * DAY_MS
 _GROW = 64
 
 

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from django.db import transaction
 from django.db.models import QuerySet
 
+from brokers import clock
 from brokers.jobs.models import Job
-from brokers.leases import now_ms
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.identity import hash_message
@@ -42,7 +42,7 @@ def store_messages(
 
     If `notes` is given, it must contain one note per message.
     """
-    taken_ms, reader = now_ms(), load_content_reader(queue)
+    taken_ms, reader = clock.now_ms(), load_content_reader(queue)
     rows = [
         InboxLetter(
             broker=broker,

@@ -7,7 +7,6 @@ is archived again and marked as a possible duplicate.
 
 from __future__ import annotations
 
-import time
 from collections import deque
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -16,6 +15,7 @@ from django.db import DatabaseError, transaction
 from django.db.models import QuerySet
 from django.db.models.expressions import RawSQL
 
+from brokers import clock
 from brokers.disk_full import is_disk_full
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.content import load_content_reader
@@ -253,7 +253,7 @@ class _Archiver:
 
     def run(self, connection: Connection, at_most_s: float | None) -> None:
         """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
-        taken, began = self.taken, time.monotonic()
+        taken, began = self.taken, clock.monotonic()
         taken.facts = peeking.refresh_queue_counts(connection, self._queue, self._info).facts
         ready = taken.facts.ready
         count = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
@@ -267,7 +267,7 @@ class _Archiver:
                 for message in came[1]:
                     self._handle_delivered_message(reader, came[0], message)
             self._store_and_ack_messages(reader)
-            if at_most_s is not None and time.monotonic() - began > at_most_s and reader.left > 0:
+            if at_most_s is not None and clock.monotonic() - began > at_most_s and reader.left > 0:
                 taken.fewer = (
                     f"Archiving stopped after {at_most_s:.0f} s. The remaining messages are still in the queue."
                 )

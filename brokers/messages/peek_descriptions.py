@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from brokers.clock import DAY_MS, HOUR_MS
 from brokers.messages.peek_planning import (
     HELD_AT_MOST_S,
     ArchiveReason,
@@ -180,7 +181,7 @@ def _format_minor_version(facts: QueueProperties) -> str:
 
 
 def _format_duration(ms: int) -> str:
-    for unit, size in (("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000)):
+    for unit, size in (("d", DAY_MS), ("h", HOUR_MS), ("min", 60_000), ("s", 1000)):
         if ms >= size and ms % size == 0:
             return f"{ms // size:,} {unit}"
     return f"{ms:,} ms"

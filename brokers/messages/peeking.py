@@ -8,12 +8,11 @@ requeuing would destroy it.
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.errors import MessagesError
 from brokers.messages.identity import COUNT_HEADERS, hash_message
@@ -233,7 +232,7 @@ def prepare_peek(
     """Fetch a queue's details and return them with a plan for reading it. Raises BrokerError."""
     info = facts.fetch_queue_info(broker, vhost, queue, max_count)
     before = queue_lock.load_queue_hold(broker, vhost, queue)
-    settled = now_ms() - (before.looked_ms or 0) > _COUNTED_AFTER_MS
+    settled = clock.now_ms() - (before.looked_ms or 0) > _COUNTED_AFTER_MS
     gone = settled and (info.facts.ready or 0) < (before.there or 0)
     if () < parse_major_minor_version(info.facts.version) <= (4, 0) and not gone:
         # Reuse the last peek's delivery count, unless messages have left the queue since.
@@ -297,14 +296,14 @@ class _PeekRun:
             reader = self._create_reader(self.to_show)
         else:
             reader = self._create_reader(max(self.to_show, before))
-        began = time.monotonic()
+        began = clock.monotonic()
         try:
             self._read_messages(reader, began)
         finally:
             if self.connection.error is None:
                 reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE)
                 self.connection.process_events()
-            self.report.held_s = time.monotonic() - began
+            self.report.held_s = clock.monotonic() - began
         if self.info.facts.queue_type == "quorum":
             self.report.order_kept = self.held_count + self.report.taken >= before
             head_count, left = self.head_count, None if ready is None else ready - self.report.taken
@@ -334,7 +333,7 @@ class _PeekRun:
                 for message in came[1]:
                     self._handle_delivery(reader, came[0], message)
                 self.hold.report_progress(self.report.count)
-            if time.monotonic() - began > _READ_AT_MOST_S:
+            if clock.monotonic() - began > _READ_AT_MOST_S:
                 self._stop_reading(reader, f"The peek reached its time limit of {HELD_AT_MOST_S} s.")
             elif self.max_bytes is not None and self.bytes > self.max_bytes:
                 self._stop_reading(reader, f"The peek reached its size limit at {self.bytes >> 20} MiB.")
@@ -436,15 +435,15 @@ def wait_for_requeue(connection: Connection, queue: str, expected: int) -> None:
 
     Give up if the number of ready messages stops rising.
     """
-    back, since = -1, time.monotonic()
+    back, since = -1, clock.monotonic()
     try:
         channel = connection.channel()
         while (ready := channel.fetch_queue_counts(queue.encode())[0]) < expected:
             if ready > back:
-                back, since = ready, time.monotonic()
-            elif time.monotonic() - since > _BACK_WITHIN_S:
+                back, since = ready, clock.monotonic()
+            elif clock.monotonic() - since > _BACK_WITHIN_S:
                 return
-            time.sleep(0.01)
+            clock.sleep(0.01)
     except BrokerError as error:
         logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.sentence)
 

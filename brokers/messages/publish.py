@@ -5,11 +5,11 @@ A confirm alone doesn't prove delivery, because RabbitMQ returns an unroutable m
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
+from brokers import clock
 from brokers.messages.facts import fetch_broker_version, fetch_management_user_tags
 from brokers.messages.publish_checks import PublishRules, check_properties, strip_death_history
 from brokers.messages.replay.exchanges import ExchangeChecker
@@ -96,7 +96,7 @@ class _Publisher:
         self._channel = self._open_channel()
         self._window, self._alone = 1, _ALONE
         self._closed = 0
-        self._heard_at = time.monotonic()
+        self._heard_at = clock.monotonic()
         # Unconfirmed messages by delivery tag, in order, and the outcomes that have not been yielded yet.
         self._in_flight: dict[int, _UnconfirmedMessage] = {}
         self._bytes = 0
@@ -132,7 +132,7 @@ class _Publisher:
             self._unreported[number] = PublishOutcome(number, PublishStatus.REFUSED, refusal)
             return
         if not self._in_flight:
-            self._heard_at = time.monotonic()
+            self._heard_at = clock.monotonic()
         tag = self._channel.publish(self._exchange, key, properties, message.body)
         self._in_flight[tag] = _UnconfirmedMessage(number, key, properties, message.body)
         self._bytes += len(message.body)
@@ -146,7 +146,7 @@ class _Publisher:
         try:
             self._connection.process_events(wait_s)
             self._process_confirms()
-            if self._in_flight and time.monotonic() - self._heard_at > _CONFIRMED_WITHIN_S:
+            if self._in_flight and clock.monotonic() - self._heard_at > _CONFIRMED_WITHIN_S:
                 raise self._build_timeout_error()
         except BrokerError as error:
             self._fail_unconfirmed_messages(PublishStatus.UNCONFIRMED, error.sentence)
@@ -183,7 +183,7 @@ class _Publisher:
 
     def _handle_confirm(self, tag: int, *, ok: bool) -> None:
         sent = self._in_flight.pop(tag)
-        self._heard_at = time.monotonic()
+        self._heard_at = clock.monotonic()
         self._closed = 0
         self._bytes -= len(sent.body)
         self._alone -= 1

@@ -9,14 +9,13 @@ from __future__ import annotations
 
 import logging
 import secrets
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
 from django.db import IntegrityError, transaction
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
@@ -63,7 +62,7 @@ class QueueLock:
         self.rescued = 0
         self._row = row
         self._lease = lease
-        self._renewed_at = time.monotonic()
+        self._renewed_at = clock.monotonic()
 
     @property
     def requeued_count(self) -> int:
@@ -77,7 +76,7 @@ class QueueLock:
         messages in the queue.
         """
         self._row.returned, self._row.head_count, self._row.there = count, head_count, ready
-        self._row.looked_ms = leases.now_ms()
+        self._row.looked_ms = clock.now_ms()
 
     def build_archive_note(self, message: Delivery, why: str) -> str:
         """Return a note that explains why a message was archived, with a warning if it may be a duplicate."""
@@ -87,7 +86,7 @@ class QueueLock:
 
     def try_renew(self, **changes: object) -> bool:
         """Renew the lock and save `changes` to its database row. Return False if another process has taken it."""
-        self._renewed_at = time.monotonic()
+        self._renewed_at = clock.monotonic()
         return self._lease.renew(**changes)
 
     def renew(self, **changes: object) -> None:
@@ -97,12 +96,12 @@ class QueueLock:
 
     def renew_if_due(self) -> None:
         """Renew the lease if needed. Call this often. Raises QueueBusyError if the lock was lost."""
-        if time.monotonic() - self._renewed_at > _RENEW_S:
+        if clock.monotonic() - self._renewed_at > _RENEW_S:
             self.renew()
 
     def report_progress(self, count: int) -> None:
         """Save the number of messages read so far, at most once per second."""
-        if time.monotonic() - self._renewed_at > _TELL_S:
+        if clock.monotonic() - self._renewed_at > _TELL_S:
             self.renew(read=count)
 
     def create_temporary_policy(self, guard: CrashProtection, in_force: Policy | None) -> bool:
@@ -162,7 +161,7 @@ class QueueLock:
         stored = archive_storage.store_messages(self.broker, row.vhost, row.queue, messages, "", notes)
         rescued_messages.mark_already_replayed_messages(self.broker.pk, row.vhost, row.queue, stored)
         self.rescued += sum(message.place == Place.HERE for message in stored)
-        if time.monotonic() - self._renewed_at > _RENEW_S:
+        if clock.monotonic() - self._renewed_at > _RENEW_S:
             self.try_renew()
         return [message.pk for message in stored]
 
@@ -215,7 +214,7 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
 
 def get_read_progress(broker: Broker, vhost: str, queue: str) -> int | None:
     """Return how many messages the holder of a queue's lock has read, or None if the queue is not locked."""
-    rows = QueueHold.objects.filter(broker=broker, vhost=vhost, queue=queue, claimed_until_ms__gt=leases.now_ms())
+    rows = QueueHold.objects.filter(broker=broker, vhost=vhost, queue=queue, claimed_until_ms__gt=clock.now_ms())
     return rows.values_list("read", flat=True).first()
 
 
@@ -255,7 +254,7 @@ def release_abandoned_locks() -> int:
     Return the number of locks that could not be cleaned up. A Celery task calls this every minute.
     """
     left = 0
-    rows = QueueHold.objects.filter(leases.build_available_lease_filter(leases.now_ms(), LEASE_MS)).exclude(
+    rows = QueueHold.objects.filter(leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)).exclude(
         claim="", policy="", safety_queue=""
     )
     for row in rows.select_related("broker"):
@@ -270,7 +269,7 @@ def release_abandoned_locks() -> int:
 
 
 def _acquire_lease(broker: Broker, vhost: str, queue: str, job_id: int | None) -> tuple[QueueHold, Lease]:
-    end = time.monotonic() + _PATIENCE_S
+    end = clock.monotonic() + _PATIENCE_S
     while True:
         try:
             with transaction.atomic():
@@ -284,6 +283,6 @@ def _acquire_lease(broker: Broker, vhost: str, queue: str, job_id: int | None) -
         if lease is not None:
             row.refresh_from_db()
             return row, lease
-        if time.monotonic() > end:
+        if clock.monotonic() > end:
             raise QueueBusyError(f"Another peek is reading {queue}. Try again in a moment.")
-        time.sleep(0.05)
+        clock.sleep(0.05)

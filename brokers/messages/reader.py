@@ -13,10 +13,10 @@ consumer's node dies.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from brokers import clock
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
@@ -89,7 +89,7 @@ class Reader:
         self._may_go_on = may_go_on
         self._parks = parks
         self._asking: Channel | None = None
-        self._heard_at = time.monotonic()
+        self._heard_at = clock.monotonic()
         if max_count > 0:
             self._open_channel()
 
@@ -114,7 +114,7 @@ class Reader:
         if not channel.deliveries:
             self._handle_idle_channel(consumer)
             return None
-        self._heard_at = time.monotonic()
+        self._heard_at = clock.monotonic()
         came = list(channel.deliveries)
         channel.deliveries.clear()
         consumer.came += len(came)
@@ -207,8 +207,8 @@ class Reader:
         """Close a channel. If `waits` is true, also wait until the queue has removed the channel's consumer."""
         before = self._fetch_counts()[1] if waits else 0
         consumer.channel.close()
-        end = time.monotonic() + _DROPPED_WITHIN_S
-        while before and self._fetch_counts()[1] >= before and time.monotonic() < end:
+        end = clock.monotonic() + _DROPPED_WITHIN_S
+        while before and self._fetch_counts()[1] >= before and clock.monotonic() < end:
             self.connection.process_events(0.005)
 
     def _open_channel(self) -> None:
@@ -218,7 +218,7 @@ class Reader:
         window = max(1, min(self.window, self.left))
         channel.set_prefetch(window)
         self._consumers.append(ConsumerChannel(channel, window, self.left, channel.consume(self.queue)))
-        self._heard_at = time.monotonic()
+        self._heard_at = clock.monotonic()
 
     def _handle_idle_channel(self, consumer: ConsumerChannel) -> None:
         """Handle a channel that has no new deliveries.
@@ -235,9 +235,9 @@ class Reader:
         if consumer.channel.cancelled or (is_full and len(consumer.held) * 2 >= consumer.window):
             self._stop_consumer(consumer)
             return
-        if time.monotonic() - self._heard_at < _SILENCE_S:
+        if clock.monotonic() - self._heard_at < _SILENCE_S:
             return
-        self._heard_at = time.monotonic()
+        self._heard_at = clock.monotonic()
         if is_full:
             # The prefetch is full of messages that the caller has not settled.
             self._stop_consumer(consumer)
@@ -270,8 +270,8 @@ class Reader:
         consumer = self._consumers[-1] if self._consumers else None
         if consumer is None or consumer.tag is None or consumer.window > 1:
             return
-        end = time.monotonic() + _COMES_WITHIN_S
-        while consumer.came == consumer.acknowledged and not consumer.channel.deliveries and time.monotonic() < end:
+        end = clock.monotonic() + _COMES_WITHIN_S
+        while consumer.came == consumer.acknowledged and not consumer.channel.deliveries and clock.monotonic() < end:
             none_left = not self._fetch_counts()[0]
             self.connection.process_events(_SILENCE_S if none_left else 0.02)
             if none_left:

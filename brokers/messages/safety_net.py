@@ -11,12 +11,12 @@ been acknowledged or requeued.
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import msgspec
 
+from brokers import clock
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.models import QueueHold
 from brokers.messages.peek_planning import CrashProtection
@@ -108,15 +108,15 @@ def _drain_and_delete_queue(
 
 
 def _drain_queue(connection: Connection, name: bytes, ready: int, store: Callable[[Sequence[Delivery]], None]) -> None:
-    reader, heard_at = Reader(connection, name, ready), time.monotonic()
+    reader, heard_at = Reader(connection, name, ready), clock.monotonic()
     while not reader.exhausted:
         came = reader.read()
         if came is not None:
             consumer, messages = came
             store(messages)
             reader.acknowledge(consumer, [message.tag for message in messages])
-            heard_at = time.monotonic()
-        elif time.monotonic() - heard_at > _SILENCE_S:
+            heard_at = clock.monotonic()
+        elif clock.monotonic() - heard_at > _SILENCE_S:
             raise build_reply_timeout_error(connection.where, _SILENCE_S)
         else:
             connection.process_events(0.05)

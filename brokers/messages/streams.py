@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import datetime as dt
-import time
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from typing import Literal
 
+from brokers import clock
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, find_field
@@ -55,7 +55,7 @@ def read_stream(
     """
     end = _fetch_last_offset(connection, stream) if at_most_s is None else None
     channel = connection.channel()
-    began = time.monotonic()
+    began = clock.monotonic()
     came = size = 0
     with closing(_consume_stream(channel, stream, start, min(_WINDOW, max_count))) as messages:
         for at, message in messages:
@@ -64,7 +64,7 @@ def read_stream(
             came += 1
             size += message.size
             yield at, message
-            late = at_most_s is not None and time.monotonic() - began > at_most_s
+            late = at_most_s is not None and clock.monotonic() - began > at_most_s
             full = most_bytes is not None and size > most_bytes
             if came >= max_count or late or full or (end is not None and at is not None and at >= end):
                 return
@@ -76,15 +76,15 @@ def _consume_stream(
     """Yield (offset, message) pairs until the stream stops delivering."""
     channel.set_prefetch(window)
     consumer = channel.consume(stream, ((_OFFSET, _encode_offset(start)),))
-    heard_at, silence_s = time.monotonic(), _FIRST_S
+    heard_at, silence_s = clock.monotonic(), _FIRST_S
     try:
-        while time.monotonic() - heard_at < silence_s and not channel.cancelled:
+        while clock.monotonic() - heard_at < silence_s and not channel.cancelled:
             if not channel.deliveries:
                 if channel.error is not None:
                     raise channel.error
                 channel.connection.process_events(0.05)
                 continue
-            heard_at, silence_s = time.monotonic(), _NEXT_S
+            heard_at, silence_s = clock.monotonic(), _NEXT_S
             message = channel.deliveries.popleft()
             channel.ack(message.tag)  # only grants credit for the next message
             offset = find_field(decode_headers(message.properties), _OFFSET)

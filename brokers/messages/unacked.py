@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from brokers import clock
 from brokers.jobs.models import Job
-from brokers.leases import now_ms
 from brokers.messages.models import InboxLetter
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.structs import Queue
@@ -40,7 +40,7 @@ def count_messages_held_by_consumers(
     unacked = count_unacked_messages(record, ready)
     if not unacked or consumers:
         return unacked
-    since_ms = now_ms() - STATS_LAG_S * 1000
+    since_ms = clock.now_ms() - STATS_LAG_S * 1000
     replays = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), ended_ms__gt=since_ms)
     archived = InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, taken_ms__gt=since_ms)
     return 0 if replays.exists() or archived.exists() else unacked

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
 
+from brokers import clock
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, open_unauthenticated_connection
@@ -257,11 +258,11 @@ def _build_rejection_error() -> BrokerError:
 
 
 def _wait_until(connection: Connection, channel: Channel, came: Callable[[], bool], within_s: float) -> None:
-    end = time.monotonic() + within_s
+    end = clock.monotonic() + within_s
     while not came():
         if channel.error is not None:
             raise channel.error
-        left = end - time.monotonic()
+        left = end - clock.monotonic()
         if left <= 0:
             raise build_reply_timeout_error(connection.where, within_s)
         connection.process_events(left)

@@ -8,8 +8,9 @@ from threading import Thread
 
 from django.db import connections
 
-from brokers.batch_delete import DAY_MS, delete_in_batches
-from brokers.leases import now_ms
+from brokers import clock
+from brokers.batch_delete import delete_in_batches
+from brokers.clock import DAY_MS
 from brokers.probe import flow
 from brokers.probe.due_check import EVERY_MS, find_due_probe_schedules
 from brokers.probe.listeners import find_listeners_to_probe
@@ -37,7 +38,7 @@ def probe_broker(broker: Broker, request: ProbeSettings) -> list[ProbeRound]:
 
     If the broker's listeners can't be fetched, a single failed result is stored instead.
     """
-    at_ms = now_ms()
+    at_ms = clock.now_ms()
     try:
         addresses, down = find_listeners_to_probe(broker, request.vhost, tls=request.tls)
     except BrokerError as error:
@@ -73,7 +74,7 @@ def probe_broker(broker: Broker, request: ProbeSettings) -> list[ProbeRound]:
 
 def schedule_probe(broker: Broker, request: ProbeSettings) -> None:
     """Start probing a broker every minute."""
-    ProbePlan.objects.update_or_create(broker=broker, defaults={**asdict(request), "due_ms": now_ms()})
+    ProbePlan.objects.update_or_create(broker=broker, defaults={**asdict(request), "due_ms": clock.now_ms()})
 
 
 def unschedule_probe(broker: Broker) -> bool:
@@ -87,7 +88,7 @@ def start_due_probes() -> list[Thread]:
     Each probe has its own thread, because an unresponsive broker must not block the worker, which also sends
     notifications.
     """
-    now, threads = now_ms(), []
+    now, threads = clock.now_ms(), []
     for planned in find_due_probe_schedules(now).select_related("broker"):
         # The conditional update lets only one worker claim the probe.
         if ProbePlan.objects.filter(pk=planned.pk, due_ms=planned.due_ms).update(due_ms=now + EVERY_MS):
@@ -104,7 +105,7 @@ def _run_scheduled_probe(planned: ProbePlan) -> None:
 
 
 def delete_old_probe_results() -> int:
-    return delete_in_batches(ProbeRound.objects.filter(at_ms__lt=now_ms() - KEEPS_MS))
+    return delete_in_batches(ProbeRound.objects.filter(at_ms__lt=clock.now_ms() - KEEPS_MS))
 
 
 def _build_connection_failure_result(sentence: str, remedy: str) -> flow.Round:

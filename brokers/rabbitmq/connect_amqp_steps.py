@@ -7,11 +7,11 @@ permissions before they look up the object, so a "not found" error proves that t
 from __future__ import annotations
 
 import secrets
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
+from brokers import clock
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.amqp.channel import Channel
@@ -92,12 +92,12 @@ def _check_permissions_per_vhost(
 
     If the user can't open a vhost, its set of permissions is empty.
     """
-    ends_at = time.monotonic() + left(_VHOSTS_S)
+    ends_at = clock.monotonic() + left(_VHOSTS_S)
     # Test one vhost on its own first, so that a wrong password fails only once.
     found = {vhosts[0]: _check_vhost_permissions(address, left(STATISTICS_WAIT_S))}
 
     def check_vhost(vhost: str) -> dict[str, frozenset[Requirement]]:
-        if time.monotonic() >= ends_at:
+        if clock.monotonic() >= ends_at:
             return {}
         return {vhost: _check_vhost_permissions(replace(address, vhost=vhost), left(STATISTICS_WAIT_S))}
 

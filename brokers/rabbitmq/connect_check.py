@@ -7,15 +7,14 @@ nothing on the broker and has an overall timeout.
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import TypeVar
 
 from urllib3.exceptions import ConnectTimeoutError
 
+from brokers import clock
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.capabilities import Capabilities, detect_capabilities
 from brokers.rabbitmq.connect_advice import add_permission_advice, is_shared_hosting_user
@@ -64,7 +63,7 @@ class _ConnectionTest:
     def __init__(self, endpoint: Endpoint, total_s: float) -> None:
         self.endpoint = endpoint
         self.total_s = total_s
-        self.ends_at = time.monotonic() + total_s
+        self.ends_at = clock.monotonic() + total_s
         self.addresses: list[Address] = []
         self.user = Whoami()
         self.vhosts: list[str] = []
@@ -91,13 +90,13 @@ class _ConnectionTest:
             ("AMQP", self.check_amqp),
         ]
         for index, (name, stage) in enumerate(stages):
-            began = time.monotonic()
+            began = clock.monotonic()
             try:
                 for step in stage():
-                    yield replace(add_permission_advice(step, self.endpoint), seconds=time.monotonic() - began)
+                    yield replace(add_permission_advice(step, self.endpoint), seconds=clock.monotonic() - began)
             except BrokerError as failure:
                 error = self.diagnose_wrong_port(failure)
-                took = time.monotonic() - began
+                took = clock.monotonic() - began
                 yield ConnectionCheck(
                     name, CheckStatus.CRITICAL, error.sentence, error.remedy, seconds=took, kind=error.kind
                 )
@@ -110,7 +109,7 @@ class _ConnectionTest:
 
         Otherwise, return `error` unchanged.
         """
-        left = min(_PROBE_S, (self.ends_at - time.monotonic()) / 4)
+        left = min(_PROBE_S, (self.ends_at - clock.monotonic()) / 4)
         return (
             diagnose_wrong_port_or_scheme(error, self.endpoint, left, self.addresses)
             if self.addresses and left > 0
@@ -146,7 +145,7 @@ class _ConnectionTest:
             return
         handshake = perform_tls_handshake(self.endpoint, self.addresses, self.get_remaining_seconds(_STEP_S))
         if self.endpoint.verify:
-            yield verdicts.report_valid_certificate(handshake, datetime.now(UTC))
+            yield verdicts.report_valid_certificate(handshake, clock.now())
             return
         refusal = None
         try:
@@ -185,7 +184,7 @@ class _ConnectionTest:
         def can_access_vhost(vhost: str) -> bool | None:
             # Sign-in has succeeded, so any status other than 200 means that the user has no permissions in the vhost. A
             # vhost named "." or ".." has no API URL.
-            if vhost in UNNAMEABLE or time.monotonic() >= enough_at:
+            if vhost in UNNAMEABLE or clock.monotonic() >= enough_at:
                 return None
             answer = management.get(["policies", vhost])
             if answer.status != 200 and "/" in vhost:
@@ -292,7 +291,7 @@ class _ConnectionTest:
 
         Raises UnreachableError if the deadline has passed.
         """
-        left = self.ends_at - time.monotonic()
+        left = self.ends_at - clock.monotonic()
         if left <= 0:
             raise UnreachableError(
                 ErrorKind.TOO_SLOW,

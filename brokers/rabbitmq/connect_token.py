@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
+from brokers import clock
 from brokers.rabbitmq.connect_verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint, format_host_port
 from brokers.rabbitmq.http import get_token_cache
@@ -34,7 +34,7 @@ def _check_static_token_expiry(endpoint: Endpoint) -> ConnectionCheck:
     expiry = get_token_expiry(endpoint.token)
     if expiry is None:
         return ConnectionCheck("Token", CheckStatus.OK, "The token does not state an expiry time.")
-    if expiry <= datetime.now(UTC):
+    if expiry <= clock.now():
         raise build_token_rejected_error(endpoint.address, endpoint.token)
     return ConnectionCheck(
         "Token",

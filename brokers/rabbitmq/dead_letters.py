@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.dead_letter_problems import (
     DeadLetterProblem,
     find_dead_letter_problems,
@@ -39,7 +40,6 @@ __all__ = [
 
 # The maximum number of source queues listed by name. A fan-out can have thousands.
 NAMED = 20
-_DAY_MS = 86_400_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -337,7 +337,7 @@ def _has_short_ttl(queue: DeadLetterSettings) -> bool:
 
     The TTL must be shorter than a day. A TTL whose value is unknown also counts.
     """
-    return queue.expires and (queue.ttl_ms is None or queue.ttl_ms < _DAY_MS)
+    return queue.expires and (queue.ttl_ms is None or queue.ttl_ms < DAY_MS)
 
 
 def _is_name_derived_from(name: str, other: str) -> bool:

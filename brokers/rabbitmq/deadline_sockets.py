@@ -12,12 +12,13 @@ import os
 import socket
 import ssl
 import threading
-import time
 from typing import Any, TypeAlias
 
 from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, PoolManager
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, NameResolutionError, NewConnectionError
+
+from brokers import clock
 
 Address: TypeAlias = tuple[socket.AddressFamily, tuple[Any, ...]]
 
@@ -43,13 +44,13 @@ class RequestDeadline(threading.local):
 
     def begin(self, read_timeout: float, total_timeout: float) -> None:
         """Start the deadline for a new request. Both timeouts are in seconds."""
-        self.ends_at = time.monotonic() + total_timeout
+        self.ends_at = clock.monotonic() + total_timeout
         self.read_timeout = read_timeout
         self.connected = False
 
     def get_remaining_seconds(self) -> float:
         """Return the seconds until the deadline. Raises TimeoutError if it has passed."""
-        left = self.ends_at - time.monotonic()
+        left = self.ends_at - clock.monotonic()
         if left <= 0:
             raise TimeoutError("the request timed out")
         return left

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import ssl
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import datetime
 
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.x509.oid import NameOID
 
+from brokers import clock
 from brokers.rabbitmq import tls
 from brokers.rabbitmq.deadline_sockets import CALL, Address, connect_socket
 from brokers.rabbitmq.endpoint import Endpoint
@@ -81,7 +82,7 @@ def perform_tls_handshake(endpoint: Endpoint, addresses: list[Address], timeout:
 
 def add_certificate_details(error: TLSError, certificate: Certificate, endpoint: Endpoint) -> TLSError:
     """Return a more specific TLS error that includes certificate details, such as the expiry date."""
-    address, now = endpoint.address, datetime.now(UTC)
+    address, now = endpoint.address, clock.now()
     if error.kind is ErrorKind.TLS_EXPIRED and certificate.ends < now:
         sentence = f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}."
         return TLSError(error.kind, sentence, error.remedy)

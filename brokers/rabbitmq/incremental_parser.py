@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import re
 import threading
-import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers import clock
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.exposition import ParsedMetric, Samples
 
@@ -118,14 +118,13 @@ class ParsersByUrl:
     Each parser keeps a large response in memory, so it is evicted after `KEPT_S` seconds without use.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
-        self._clock = clock
+    def __init__(self) -> None:
         self._by_url: dict[str, tuple[IncrementalParser, float]] = {}
         self._lock = threading.Lock()
 
     def get_parser(self, url: str) -> IncrementalParser:
         """Return the parser for a URL, creating it if necessary."""
-        now = self._clock()
+        now = clock.monotonic()
         with self._lock:
             self._by_url = {address: kept for address, kept in self._by_url.items() if now - kept[1] <= KEPT_S}
             parser = self._by_url[url][0] if url in self._by_url else IncrementalParser()

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import count
 from typing import TypeVar
 from urllib.parse import quote, urlencode
 
+from brokers import clock
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.cluster import AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
@@ -347,7 +347,7 @@ class Management:
         url = build_api_url(self.endpoint, segments, query)
         answer = self._fetch_and_record_request_stats(url, limits, packed=packed)
         if answer.status in _MOMENTARY and segments[0] != "health":
-            time.sleep(_PAUSE_S)
+            clock.sleep(_PAUSE_S)
             answer = self._fetch_and_record_request_stats(url, limits, packed=packed)
         return answer
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import re
-import time
 from base64 import b64encode, urlsafe_b64decode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from urllib.parse import quote_plus, urlencode
 
 import msgspec
 
+from brokers import clock
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError, quote_name, truncate_as_single_line
 from brokers.rabbitmq.token_cache import Token
 
@@ -120,7 +120,7 @@ def _get_token_lifetime_seconds(response: Mapping[str, Any], token: str) -> floa
     if seconds := _parse_positive_number(response.get("expires_in")):
         return seconds
     expiry = get_token_expiry(token)
-    return max(expiry.timestamp() - time.time(), 10.0) if expiry else _DEFAULT_LIFETIME_S
+    return max(expiry.timestamp() - clock.now_s(), 10.0) if expiry else _DEFAULT_LIFETIME_S
 
 
 def _build_token_error(

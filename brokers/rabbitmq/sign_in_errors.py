@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
+from brokers import clock
 from brokers.rabbitmq.errors import ErrorKind, UnauthorizedError, quote_name
 from brokers.rabbitmq.oauth import decode_jwt_claims, get_token_expiry
 
 
 def build_token_rejected_error(where: str, token: str) -> UnauthorizedError:
     expiry = get_token_expiry(token)
-    if expiry is not None and expiry <= datetime.now(UTC):
+    if expiry is not None and expiry <= clock.now():
         sentence = f"The token for {where} expired on {expiry:%Y-%m-%d at %H:%M} UTC."
         remedy = "Enter a new token, or use OAuth 2 client credentials so that Warren renews the token."
         return UnauthorizedError(ErrorKind.UNAUTHORISED, sentence, remedy, status=401)

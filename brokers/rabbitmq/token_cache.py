@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass, field
 from typing import Final
 
+from brokers import clock
 from brokers.rabbitmq.errors import BrokerError
 
 logger = logging.getLogger(__name__)
@@ -35,9 +35,9 @@ class TokenCache:
     Renewal runs in the background, so a slow provider causes no delay while the token is still valid.
     """
 
-    def __init__(self, fetch: Callable[[], Token], clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, fetch: Callable[[], Token]) -> None:
         # Use the wall clock, because the monotonic clock stops while a machine is suspended.
-        self._fetch, self._clock = fetch, clock
+        self._fetch = fetch
         self._fetching = threading.Lock()
         # The most recent token, which may have expired.
         self.latest = ""
@@ -46,15 +46,15 @@ class TokenCache:
 
     def get(self) -> str:
         """Return a valid token. Raises BrokerError if none is cached and the provider doesn't issue one."""
-        now = self._clock()
+        now = clock.now_s()
         if now < self._expires_at:
             value = self.latest
             if now >= self._renew_at and self._fetching.acquire(blocking=False):
                 threading.Thread(target=self._renew_in_background, name="oauth-renewal", daemon=True).start()
             return value
         with self._fetching:
-            if self._clock() >= self._expires_at:
-                if self._failure is not None and self._clock() < self._renew_at:
+            if clock.now_s() >= self._expires_at:
+                if self._failure is not None and clock.now_s() < self._renew_at:
                     raise copy(self._failure)
                 self._renew()
             return self.latest
@@ -66,7 +66,7 @@ class TokenCache:
         case, the rejected token may be returned again. Raises BrokerError if the request fails.
         """
         with self._fetching:
-            if self.latest == rejected and self._clock() - self._fetched_at >= _REPLACE_AFTER_S:
+            if self.latest == rejected and clock.now_s() - self._fetched_at >= _REPLACE_AFTER_S:
                 self._renew()
             return self.latest
 
@@ -76,11 +76,11 @@ class TokenCache:
             return self._renew()
 
     def _renew(self) -> Token:
-        self._fetched_at = began = self._clock()
+        self._fetched_at = began = clock.now_s()
         try:
             token = self._fetch()
         except BrokerError as error:
-            self._failure, self._renew_at = error, self._clock() + _RETRY_S
+            self._failure, self._renew_at = error, clock.now_s() + _RETRY_S
             raise
         self.latest, self._failure = token.value, None
         self._renew_at = began + token.lifetime_s - min(token.lifetime_s / 2, _LONGEST_MARGIN_S)

@@ -6,8 +6,10 @@ Sources: rabbitmq.com/release-information, /docs/upgrade and /docs/which-erlang.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import UTC, date, datetime
+from datetime import date
 from typing import Final
+
+from brokers import clock
 
 # The date on which the sources were read. RabbitMQ's team sometimes extends a support date.
 AS_OF: Final = date(2026, 8, 21)
@@ -56,7 +58,7 @@ def list_newer_release_series(release: Release) -> list[Series]:
 
 def is_out_of_support(release: Release) -> bool:
     """Return whether community support for a release has ended. The newest known series counts as supported."""
-    today = datetime.now(UTC).date()
+    today = clock.now().date()
     ended = max(series.release for series in SERIES[:-1] if series.community_support < today or series is SERIES[0])
     return (3,) <= release[:2] <= ended
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.access.models import Plan, PlanState
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import get_plan_state
@@ -124,7 +124,7 @@ def _build_permission_edit(entry: Entry) -> Edit:
 
 def _set_decision(entry: Entry, decision: Decision, patterns: Mapping[str, str], comment: str, member: str) -> None:
     entry.decision, entry.patterns, entry.comment, entry.notice = decision, dict(patterns), comment, ""
-    entry.decided_by, entry.decided_ms = member[:150], leases.now_ms()
+    entry.decided_by, entry.decided_ms = member[:150], clock.now_ms()
     entry.version += 1
 
 

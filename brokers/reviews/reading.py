@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.access.state import fetch_access_state
 from brokers.access.usage_findings import list_recent_grants
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.registry.models import Broker
 from brokers.reviews.snapshot import AccessSnapshot, Coverage, DataSourceCoverage, OperationUsage, TopicPermission
@@ -51,7 +51,7 @@ def fetch_permissions_and_usage(broker: Broker, vhost: str, since_ms: int, user:
 
     An empty `vhost` selects all vhosts, and an empty `user` selects all users.
     """
-    now_ms, state = leases.now_ms(), fetch_access_state(broker)
+    now_ms, state = clock.now_ms(), fetch_access_state(broker)
     access = state.access
     rows = {key: row for key, row in access.rows.items() if vhost in {"", row.vhost} and user in {"", row.user}}
     if len(rows) > MAX_ENTRIES:

@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
+from brokers.clock import HOUR_MS
 from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.series.compact import KEEP_MS
@@ -29,7 +30,7 @@ from brokers.series.store import load_metric_intervals
 logger = logging.getLogger(__name__)
 
 # A sparkline covers this long, with one point every SPARK_STEP_MS.
-SPARK_SPAN_MS = 3_600_000
+SPARK_SPAN_MS = HOUR_MS
 SPARK_STEP_MS = 60_000
 SPARK_POINTS = SPARK_SPAN_MS // SPARK_STEP_MS + 1
 # How long snapshots are kept for current rates. For infrequent counters, this many reading intervals are kept.

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-_MINUTE = 60_000
-_HOUR = 60 * _MINUTE
-_DAY = 24 * _HOUR
+from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
 
 
 class Level(IntEnum):
@@ -20,7 +18,7 @@ class Level(IntEnum):
     @property
     def resolution_ms(self) -> int:
         """The duration of one sample, or 0 for raw polls."""
-        return (0, _MINUTE, 10 * _MINUTE, _HOUR)[self]
+        return (0, MINUTE_MS, 10 * MINUTE_MS, HOUR_MS)[self]
 
     @property
     def window_ms(self) -> int:
@@ -29,7 +27,7 @@ class Level(IntEnum):
         Each window length is a multiple of the one at the next finer resolution, so a rollup is always built from whole
         windows.
         """
-        return (10 * _MINUTE, _HOUR, 12 * _HOUR, 6 * _DAY)[self]
+        return (10 * MINUTE_MS, HOUR_MS, 12 * HOUR_MS, 6 * DAY_MS)[self]
 
     @property
     def next_finer_level(self) -> Level:
@@ -38,7 +36,7 @@ class Level(IntEnum):
 
 
 # Raw spans are merged into windows of this length: see brokers.series.merge.
-MERGED_WINDOW_MS = 2 * _HOUR
+MERGED_WINDOW_MS = 2 * HOUR_MS
 ROLLED = (Level.MINUTE, Level.TEN_MINUTES, Level.HOUR)
 
 

@@ -15,6 +15,7 @@ from django.db import transaction
 from django.db.models import F, Q, QuerySet
 
 from brokers.by_broker import BrokerCache
+from brokers.clock import HOUR_MS
 from brokers.registry.models import BrokerObject
 from brokers.series import blocks
 from brokers.series.columns import CorruptBlockError
@@ -22,9 +23,8 @@ from brokers.series.levels import Level
 from brokers.series.models import Block, Span, Upkeep
 from brokers.series.retention import Retention
 
-_HOUR_MS = 3_600_000
-SHORT_LIFE_MS = _HOUR_MS
-SHORT_LIVED_KEPT_MS = 48 * _HOUR_MS
+SHORT_LIFE_MS = HOUR_MS
+SHORT_LIVED_KEPT_MS = 48 * HOUR_MS
 # Number of objects removed per step. A step blocks other writers for about 30 ms.
 _AT_ONCE = 500
 # The last fully processed hour for each broker, which avoids scanning all objects every minute.
@@ -33,7 +33,7 @@ _done: BrokerCache[int] = BrokerCache()
 
 def iter_cleanup_tasks(broker_id: int, retention: Retention, now_ms: int) -> Iterator[Callable[[], object]]:
     """Yield callables that each remove one batch of expired objects."""
-    hour = now_ms // _HOUR_MS
+    hour = now_ms // HOUR_MS
     if _done.get(broker_id) == hour:
         return
     while find_expired_objects(broker_id, retention, now_ms).exists():
@@ -46,7 +46,7 @@ def find_expired_objects(broker_id: int, retention: Retention, now_ms: int) -> Q
 
     Ages are measured from the start of the current hour, so the result changes only hourly.
     """
-    hour_ms = now_ms // _HOUR_MS * _HOUR_MS
+    hour_ms = now_ms // HOUR_MS * HOUR_MS
     longest_ms = max(retention.get_duration_ms(level) for level in Level)
     short = Q(gone_ms__lte=hour_ms - SHORT_LIVED_KEPT_MS, gone_ms__lt=F("first_seen_ms") + SHORT_LIFE_MS)
     return BrokerObject.objects.filter(short | Q(gone_ms__lte=hour_ms - longest_ms), broker_id=broker_id)
@@ -74,7 +74,7 @@ def _prune_deleted_objects_from_blocks(broker_id: int, kind: str, group: int, be
         list(Upkeep.objects.select_for_update().filter(broker_id=broker_id).values_list("pk"))
         remaining = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, slot__gte=first, slot__lt=last)
         slots = np.array(remaining.values_list("slot", flat=True), dtype=np.uint32)
-        spans = Span.objects.filter(broker_id=broker_id, end_ms__gt=began_ms, start_ms__lte=ended_ms + _HOUR_MS)
+        spans = Span.objects.filter(broker_id=broker_id, end_ms__gt=began_ms, start_ms__lte=ended_ms + HOUR_MS)
         for block in Block.objects.filter(span__in=spans, kind=kind, group=group).select_related("span"):
             left = _reencode_block_with_given_objects(block, slots)
             if left == block.payload:

@@ -10,6 +10,7 @@ from django.conf import settings
 from django.db.models import Avg, Sum
 from django.db.models.functions import Length
 
+from brokers.clock import DAY_MS, HOUR_MS
 from brokers.series import codec
 from brokers.series.codec import CorruptSnapshotError
 from brokers.series.compact import KEEP_MS, CompactableSnapshots
@@ -17,8 +18,6 @@ from brokers.series.levels import Level
 from brokers.series.models import Snapshot, Span, Upkeep
 from brokers.series.spans import HistoryPeriodRow
 
-_HOUR_MS = 3_600_000
-_DAY_MS = 24 * _HOUR_MS
 LEAST_RAW_H = 3
 MOST_DAYS = 3660
 
@@ -26,8 +25,8 @@ MOST_DAYS = 3660
 # Measured by benchmarks/series_read.py with 10,000 queues and mixed traffic.
 _USUAL_BYTES = {Level.RAW: 0.2, Level.MINUTE: 1.5, Level.TEN_MINUTES: 2.5, Level.HOUR: 4.0}
 # After a gap this long, the clock may have jumped, so the new time is trusted only after this much data.
-_HOLE_MS = _DAY_MS
-_BELIEVED_MS = _HOUR_MS
+_HOLE_MS = DAY_MS
+_BELIEVED_MS = HOUR_MS
 
 
 class RetentionError(ValueError):
@@ -46,10 +45,10 @@ class Retention:
     def get_duration_ms(self, level: Level) -> int:
         """Return how long history at the given resolution is kept, in milliseconds."""
         return {
-            Level.RAW: self.raw_h * _HOUR_MS,
-            Level.MINUTE: self.minute_d * _DAY_MS,
-            Level.TEN_MINUTES: self.ten_minutes_d * _DAY_MS,
-            Level.HOUR: self.hour_d * _DAY_MS,
+            Level.RAW: self.raw_h * HOUR_MS,
+            Level.MINUTE: self.minute_d * DAY_MS,
+            Level.TEN_MINUTES: self.ten_minutes_d * DAY_MS,
+            Level.HOUR: self.hour_d * DAY_MS,
         }[level]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.registry.models import Broker
 from brokers.series.codec import Snapshot, decode_snapshot, encode_snapshot
 from brokers.series.metrics import Kind
@@ -16,7 +16,7 @@ def save_snapshot(broker_id: int, snapshot: Snapshot, cadence_ms: int) -> Stored
     return StoredSnapshot.objects.create(
         broker_id=broker_id,
         at_ms=snapshot.at_ms,
-        stored_ms=now_ms(),
+        stored_ms=clock.now_ms(),
         cadence_ms=cadence_ms,
         complete=snapshot.complete,
         payload=encode_snapshot(snapshot),

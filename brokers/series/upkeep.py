@@ -7,13 +7,12 @@ written and stops.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from django.db import transaction
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.registry.models import Broker
 from brokers.series import compact, merge, object_expiry, retention, rollup
 from brokers.series.levels import ROLLED, Level, get_window_start
@@ -34,7 +33,7 @@ def maintain_history(broker_id: int, *, seconds: float = 45.0) -> int:
     lease = _acquire_lease(broker_id)
     if lease is None:
         return 0
-    until = time.monotonic() + seconds
+    until = clock.monotonic() + seconds
     done = 0
     try:
         for step in iter_maintenance_steps(broker_id):
@@ -47,7 +46,7 @@ def maintain_history(broker_id: int, *, seconds: float = 45.0) -> int:
                 # call.
                 break
             done += 1
-            if time.monotonic() > until:
+            if clock.monotonic() > until:
                 break
     finally:
         lease.release()

@@ -8,8 +8,8 @@ from typing import Any, ClassVar
 from django.conf import settings
 from django.db import models
 
+from brokers import clock
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 
 URL_LENGTH = 2000
@@ -30,7 +30,7 @@ class Versioned(models.Model):
 
     def save(self, *args: Any, **kwargs: Any) -> None:
         """Save the row with a new version."""
-        self.version, self.changed_ms = secrets.randbits(31), now_ms()
+        self.version, self.changed_ms = secrets.randbits(31), clock.now_ms()
         if kwargs.get("update_fields"):
             kwargs["update_fields"] = {*kwargs["update_fields"], "version", "changed_ms"}
         super().save(*args, **kwargs)

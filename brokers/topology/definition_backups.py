@@ -12,7 +12,8 @@ from typing import Any, Final
 import zstandard
 from cryptography.fernet import InvalidToken
 
-from brokers import leases
+from brokers import clock
+from brokers.clock import DAY_MS, HOUR_MS
 from brokers.rabbitmq.definitions.comparison import Target, compare_definitions
 from brokers.rabbitmq.definitions.export import export_definitions
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
@@ -26,9 +27,8 @@ logger = logging.getLogger(__name__)
 
 # The number of backups kept per broker.
 MOST: Final = 30
-_DAY_MS: Final = 86_400_000
 # Backups are due at 02:00 UTC.
-_AT_MS: Final = 2 * 3_600_000
+_AT_MS: Final = 2 * HOUR_MS
 
 
 def export_broker_definitions(broker: Broker) -> dict[str, Any]:
@@ -45,7 +45,7 @@ def export_broker_definitions(broker: Broker) -> dict[str, Any]:
 
 def run_due_backups() -> int:
     """Run the nightly backups that are due, and return how many ran. Backups are due at 02:00 UTC."""
-    night = (leases.now_ms() - _AT_MS) // _DAY_MS * _DAY_MS + _AT_MS
+    night = (clock.now_ms() - _AT_MS) // DAY_MS * DAY_MS + _AT_MS
     done = 0
     for broker in Broker.objects.filter(paused=False):
         if not DefinitionsCopy.objects.filter(broker=broker, checked_ms__gte=night).exists():
@@ -62,7 +62,7 @@ def save_backup(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCo
 
     In that case, update the latest backup's `checked_ms` and return it.
     """
-    now = leases.now_ms()
+    now = clock.now_ms()
     packed = _serialize_definitions(definitions)
     digest = hashlib.sha256(packed).hexdigest()
     last = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").first()

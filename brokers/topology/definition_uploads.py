@@ -9,12 +9,12 @@ from typing import Any, Final
 import zstandard
 from cryptography.fernet import InvalidToken
 
-from brokers import leases
+from brokers import clock
+from brokers.clock import HOUR_MS
 from brokers.registry.credentials import get_fernet
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsUpload
 
-HOUR_MS: Final = 3_600_000
 _MAX_PER_OWNER: Final = 10
 
 
@@ -37,14 +37,14 @@ def store_upload(broker: Broker, owner: str, content: Any, lifetime_ms: int = HO
         broker=broker,
         owner=owner,
         token=secrets.token_hex(16),
-        expires_ms=leases.now_ms() + lifetime_ms,
+        expires_ms=clock.now_ms() + lifetime_ms,
         sealed=get_fernet().encrypt(zstandard.compress(json.dumps(content).encode())),
     ).token
 
 
 def load_upload(broker: Broker, owner: str, token: str) -> Any:
     """Return the JSON value of a stored upload. Raises UploadExpiredError."""
-    uploads = DefinitionsUpload.objects.filter(broker=broker, owner=owner, expires_ms__gt=leases.now_ms())
+    uploads = DefinitionsUpload.objects.filter(broker=broker, owner=owner, expires_ms__gt=clock.now_ms())
     upload = uploads.filter(token=token).first() if token.isalnum() else None
     if upload is None:
         raise UploadExpiredError
@@ -59,4 +59,4 @@ def delete_upload(token: str) -> None:
 
 
 def delete_expired_uploads() -> None:
-    DefinitionsUpload.objects.filter(expires_ms__lte=leases.now_ms()).delete()
+    DefinitionsUpload.objects.filter(expires_ms__lte=clock.now_ms()).delete()

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_routes import DeadLetterSettings
 from brokers.rabbitmq.management import Management
@@ -63,7 +63,7 @@ class Topology:
     @property
     def age_s(self) -> float:
         """Seconds since the topology was fetched."""
-        return abs(leases.now_ms() - self.read_ms) / 1000
+        return abs(clock.now_ms() - self.read_ms) / 1000
 
     @property
     def major_minor_version(self) -> tuple[int, ...]:
@@ -125,7 +125,7 @@ def fetch_topology(broker: Broker, vhost: str) -> Topology:
         policies = {rule.name: rule for rule in management.list_policies(vhost)}
         operator_policies = tuple(management.list_operator_policies(vhost))
         version = management.fetch_overview().rabbitmq_version or ""
-    return Topology(queues, exchanges, tuple(bindings.result()), policies, operator_policies, version, leases.now_ms())
+    return Topology(queues, exchanges, tuple(bindings.result()), policies, operator_policies, version, clock.now_ms())
 
 
 def _get_cache_ttl_for_auto_refresh_s(entry: Entry[Topology]) -> float:

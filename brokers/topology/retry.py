@@ -23,6 +23,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.operations.operation import LONGEST_NAME, Step
 from brokers.rabbitmq.policy import find_matching_policy, get_effective_value
@@ -36,7 +37,6 @@ _DLX, _KEY = "dead-letter-exchange", "dead-letter-routing-key"
 _SINCE, _LAST_DEATH_SINCE, _DELAYED_SINCE = (3, 10), (4, 0), (4, 3)
 # Policy keys that delete a queue or drop its messages. `overflow` has no effect without a length limit.
 _LIMITS: Final = ("expires", "max-length", "max-length-bytes")
-_DAY_MS: Final = 86_400_000
 # (source exchange, destination type, destination name, routing key, arguments)
 _Binding: TypeAlias = tuple[str, str, str, str, dict[str, Any]]
 
@@ -103,7 +103,7 @@ def plan_retry(
     queue = _get_queue_eligible_for_retry_setup(
         topology, name, len(waits_ms) - 1 if delayed else len(waits_ms), sets_limit=delayed
     )
-    if not waits_ms or len(waits_ms) > MOST_STEPS or not all(0 < wait <= _DAY_MS for wait in waits_ms):
+    if not waits_ms or len(waits_ms) > MOST_STEPS or not all(0 < wait <= DAY_MS for wait in waits_ms):
         raise RetryRefusedError(f"Enter 1 to {MOST_STEPS} delays of up to one day each.")
     if not dead_letter_queue or dead_letter_queue == name or dead_letter_queue.startswith(f"{name}.retry"):
         raise RetryRefusedError("Enter a different queue as the dead-letter queue.")

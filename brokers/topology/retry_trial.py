@@ -6,7 +6,6 @@ Using a copy ensures that no real consumer receives the test message.
 from __future__ import annotations
 
 import secrets
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
@@ -14,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from brokers import clock
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.operations.calls import OperationCalls
@@ -108,14 +108,14 @@ def _publish_and_reject_test_message(connection: Connection, copy: RetryPlan) ->
     messages.consume(copy.letters.encode())
     work.publish(b"", copy.queue.encode(), _NO_PROPERTIES, b"Warren's test of a retry")
     for _ in range(len(copy.waits_ms) + 2):
-        since = time.monotonic()
+        since = clock.monotonic()
         while not (work.deliveries or messages.deliveries):
             if work.error is not None:
                 raise work.error
-            if time.monotonic() - since > _PATIENCE_S:
+            if clock.monotonic() - since > _PATIENCE_S:
                 return
             connection.process_events(0.1)
-        yield DeliveredTestMessage(round((time.monotonic() - since) * 1000), dead=bool(messages.deliveries))
+        yield DeliveredTestMessage(round((clock.monotonic() - since) * 1000), dead=bool(messages.deliveries))
         if messages.deliveries:
             return
         work.reject(work.deliveries.pop().tag, requeue=copy.uses_builtin_delay)

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from brokers import leases
-from brokers.batch_delete import DAY_MS
+from brokers import clock
+from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
 from brokers.usage.models import Observation
@@ -125,7 +125,7 @@ def read_activity_per_user_and_vhost(
     broker: Broker, pairs: Iterable[tuple[str, str]], since_ms: int
 ) -> dict[tuple[str, str], Usage]:
     """Return the recorded activity for each (user, vhost) pair, using two database queries in total."""
-    wanted, now = set(pairs), leases.now_ms()
+    wanted, now = set(pairs), clock.now_ms()
     rows = Observation.objects.filter(broker=broker).exclude(operation__in=FAILURES)
     for field, values in (("user", {user for user, _ in wanted}), ("vhost", {vhost for _, vhost in wanted})):
         if len(values) <= 500:

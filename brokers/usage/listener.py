@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 
 from django.db import DatabaseError, InterfaceError, connections
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.leases import Lease
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
@@ -36,7 +36,7 @@ class ListenerThreads:
 
     def start_due_listeners(self, broker_id: int | None = None) -> int:
         """Start the enabled listeners that aren't running in any process, and return how many were started."""
-        due = find_listeners_to_start(leases.now_ms()).values_list("pk", flat=True)
+        due = find_listeners_to_start(clock.now_ms()).values_list("pk", flat=True)
         self._threads = [thread for thread in self._threads if thread.is_alive()]
         started = 0
         for pk in list(due if broker_id is None else due.filter(pk=broker_id)):
@@ -129,6 +129,6 @@ def _run_session(state: UsageState, lease: Lease, stop: threading.Event) -> None
 
 
 def _record_failure(broker_id: int, lease: Lease, message: str, *, lossless: bool) -> None:
-    if lease.release(errors={UsageSource.EVENTS: message.strip()}, retry_ms=leases.now_ms() + RETRY_MS):
+    if lease.release(errors={UsageSource.EVENTS: message.strip()}, retry_ms=clock.now_ms() + RETRY_MS):
         for source in (UsageSource.CHANNELS,) if lossless else LISTENER_SOURCES:
             coverage.mark_data_source_stopped(broker_id, source, message.strip())

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.definitions.fetch import MOST_CHANNELS, BrokerDefinitions, fetch_definitions
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.errors import BrokerError
@@ -42,7 +42,7 @@ def record_user_activity_after_poll(broker: Broker, definitions: BrokerDefinitio
     if definitions.overview is None:
         return
     state, _ = UsageState.objects.get_or_create(broker=broker)
-    now, totals = leases.now_ms(), definitions.overview.totals
+    now, totals = clock.now_ms(), definitions.overview.totals
     recent = CoveredPeriod.objects.filter(broker=broker, source=UsageSource.POLLING, to_ms__gt=now - _LARGE_EVERY_MS)
     if max(totals.connections or 0, totals.consumers or 0) > _LARGE and recent.exists():
         return

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.topology.clients import Client
 from brokers.usage.models import Observation
 from brokers.usage.names import normalize_client_name, replace_nul_characters
@@ -25,7 +25,7 @@ def resolve_unknown_exchanges(broker_id: int, vhost: str, clients: Iterable[Clie
     rows = Observation.objects.filter(
         broker_id=broker_id,
         operation=UsageOperation.PUBLISH,
-        last_ms__gte=leases.now_ms() - _RECENT_MS,
+        last_ms__gte=clock.now_ms() - _RECENT_MS,
         vhost=replace_nul_characters(vhost),
     )
     rates: dict[str, dict[str, float]] = defaultdict(lambda: defaultdict(float))

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.fetching import capability_cache
 from brokers.collect.models import PollState
 from brokers.rabbitmq import exposition
@@ -42,13 +41,13 @@ class ChannelSampler:
 
     def sample_channel_counters_if_due(self, batch: ActivityBatch) -> None:
         """Add the channels' activity since the previous sample to `batch`, if a sample is due."""
-        now = leases.now_ms()
+        now = clock.now_ms()
         if now >= self._allowed_ms and (
             now >= self._due_ms or self._channels.get_latest_channel_close_time_ms() > now - LINGER_MS
         ):
-            began = time.monotonic()
+            began = clock.monotonic()
             self.error = self._fetch_channel_counters_from_nodes(batch)
-            pause_ms = int((time.monotonic() - began) * 1000 * 100 / self._broker.budget_percent)
+            pause_ms = int((clock.monotonic() - began) * 1000 * 100 / self._broker.budget_percent)
             pause_ms = min(max(pause_ms, EVERY_MS if self.error else _SHORTEST_PAUSE_MS), _LONGEST_PAUSE_MS)
             self._allowed_ms, self._due_ms = now + pause_ms, now + EVERY_MS
 
@@ -66,7 +65,7 @@ class ChannelSampler:
             if node not in capabilities.prometheus:
                 error = f"Warren can't reach the Prometheus endpoint of node {node}."
                 continue
-            began_ms = leases.now_ms()
+            began_ms = clock.now_ms()
             try:
                 metrics = Prometheus(client, capabilities.prometheus[node], node=node).fetch_detailed_metrics(
                     _FAMILIES, (_PUBLISHED, *_GETS)

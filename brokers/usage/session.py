@@ -8,7 +8,7 @@ from typing import Final
 
 from django.db import close_old_connections
 
-from brokers import leases
+from brokers import clock
 from brokers.leases import Lease
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
@@ -58,7 +58,7 @@ class ListenerSession:
         self._has_backlog, self._is_losing_events = True, False
         # When the latest event arrived. Coverage ends there, because only an event proves that the plugin works.
         self._event_ms = 0
-        self._started_ms = self._flushed_ms = self._caused_ms = self._checked_ms = leases.now_ms()
+        self._started_ms = self._flushed_ms = self._caused_ms = self._checked_ms = clock.now_ms()
 
     def run(self, stop: threading.Event) -> None:
         """Listen until `stop` is set, the settings change or the lease is lost. Raises BrokerError."""
@@ -105,7 +105,7 @@ class ListenerSession:
             raise ResponseError(
                 ErrorKind.NOT_FOUND, "The listener's queue was deleted.", "Warren will declare it again."
             )
-        now = leases.now_ms()
+        now = clock.now_ms()
         while self._channel.deliveries:
             delivery = self._channel.deliveries.popleft()
             self._last_tag, self._unacked = delivery.tag, self._unacked + 1
@@ -130,7 +130,7 @@ class ListenerSession:
 
     def _is_flush_due(self) -> bool:
         busy = self._has_backlog or self._unacked or self._interpreter.batch.rows
-        waited_ms = abs(leases.now_ms() - self._flushed_ms)
+        waited_ms = abs(clock.now_ms() - self._flushed_ms)
         return self._unacked >= _PREFETCH // 2 or waited_ms >= (FLUSH_MS if busy else _IDLE_FLUSH_MS)
 
     def _store_batch_and_ack_events(self, *, final: bool = False) -> bool:
@@ -145,7 +145,7 @@ class ListenerSession:
 
     def _store_batch(self, *, final: bool) -> bool:
         """Store the collected observations. Return False if another process has taken over the lease."""
-        now = self._flushed_ms = leases.now_ms()
+        now = self._flushed_ms = clock.now_ms()
         interpreter, broker_id = self._interpreter, self._broker.pk
         self._channels.expire_closed_channels(now if final else now - LINGER_MS, interpreter.batch)
         errors = {UsageSource.CHANNELS: self._sampler.error, UsageSource.LOG: self._log_error}
@@ -183,7 +183,7 @@ class ListenerSession:
 
         Raises BrokerError if the broker has stopped publishing events.
         """
-        now, state = leases.now_ms(), self._state
+        now, state = clock.now_ms(), self._state
         unchanged = UsageState.objects.filter(
             pk=state.pk,
             listening=True,

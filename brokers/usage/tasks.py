@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Final
 from celery import shared_task
 from celery.signals import worker_shutdown, worker_shutting_down
 
-from brokers.batch_delete import DAY_MS, KEEPS_MS, delete_in_batches
-from brokers.leases import now_ms
+from brokers import clock
+from brokers.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.clock import DAY_MS
 from brokers.usage.models import ChangeEvent, CoveredPeriod, Observation
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def start_listeners() -> int:
 @shared_task(name="brokers.usage.tasks.delete_old_usage", ignore_result=True)
 def delete_old_usage() -> int:
     """Delete usage data that is older than 400 days, and change events that are older than two days."""
-    now = now_ms()
+    now = clock.now_ms()
     return (
         delete_in_batches(Observation.objects.filter(last_ms__lt=now - KEEPS_MS))
         + delete_in_batches(CoveredPeriod.objects.filter(to_ms__lt=now - KEEPS_MS))

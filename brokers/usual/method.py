@@ -18,7 +18,6 @@ from numpy.typing import NDArray
 from brokers.metrics.derive import Values
 
 STEP_MS = 600_000
-WEEK_MS = 7 * 86_400_000
 WEEKS = 6
 # Steps on each side of a time.
 MARGIN_STEPS = 9

@@ -10,20 +10,20 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
+from brokers.clock import HOUR_MS, WEEK_MS
 from brokers.metrics.derive import Values
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.registry import Form, get_metric_definition
 from brokers.series.levels import Level, get_window_start
 from brokers.series.metrics import Kind
 from brokers.series.models import Span
-from brokers.usual.method import MARGIN_STEPS, NOISE_FLOORS, STEP_MS, WEEK_MS, WEEKS, UsualRange, compute_usual_range
+from brokers.usual.method import MARGIN_STEPS, NOISE_FLOORS, STEP_MS, WEEKS, UsualRange, compute_usual_range
 
 Slots = NDArray[np.uint32]
 
 # Earlier weeks don't change, so ranges are computed and cached for whole hours.
-_HOUR_MS = 3_600_000
 # A backtest's period is not cached: 30 days of 10,000 queues would take 1 GB.
-_LONGEST_CACHED_MS = 12 * _HOUR_MS
+_LONGEST_CACHED_MS = 12 * HOUR_MS
 # Objects × steps that are computed at once.
 _MAX_CELLS = 100_000
 
@@ -92,7 +92,7 @@ def _concatenate_ranges(ranges: Sequence[UsualRange]) -> UsualRange:
 
 
 def _expand_to_whole_hours(start_ms: int, end_ms: int) -> tuple[int, int]:
-    return get_window_start(start_ms, _HOUR_MS), get_window_start(end_ms, _HOUR_MS) + _HOUR_MS - 1
+    return get_window_start(start_ms, HOUR_MS), get_window_start(end_ms, HOUR_MS) + HOUR_MS - 1
 
 
 _single_objects = BrokerCache(lambda broker_id: lru_cache(maxsize=2_048)(partial(read_usual_ranges, broker_id)))

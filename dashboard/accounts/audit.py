@@ -22,8 +22,8 @@ from typing import Any
 
 from django.db import DatabaseError, transaction
 from django.http import HttpRequest
-from django.utils import timezone
 
+from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
 from brokers.rabbitmq.secrets import hide_secrets
@@ -286,7 +286,7 @@ def _build_outcome_fields(outcome: ActionOutcome, sentence: str) -> dict[str, An
     return {
         "outcome": outcome.value,
         "sentence": _sanitize_text(sentence, _SENTENCE_MOST),
-        "finished_at": timezone.now(),
+        "finished_at": clock.now(),
     }
 
 

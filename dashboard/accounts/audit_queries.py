@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from django.db.models import Exists, OuterRef, Q, QuerySet, Subquery
-from django.utils import timezone
 
+from brokers import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
@@ -187,7 +187,7 @@ def get_entry_state(entry: AuditEntry) -> str:
     """
     if entry.outcome:
         return entry.outcome
-    return RUNNING if getattr(entry, "has_live_job", False) or timezone.now() - entry.at < UNDER_WAY_FOR else DOUBT
+    return RUNNING if getattr(entry, "has_live_job", False) or clock.now() - entry.at < UNDER_WAY_FOR else DOUBT
 
 
 def filter_entries(rights: Rights, filters: Filter) -> QuerySet[AuditEntry]:
@@ -208,7 +208,7 @@ def filter_entries(rights: Rights, filters: Filter) -> QuerySet[AuditEntry]:
     if filters.end_ms is not None:
         rows = rows.filter(at__lt=datetime.fromtimestamp(filters.end_ms / 1000, UTC))
     if filters.outcome in {RUNNING, DOUBT}:
-        under_way = Q(_HAS_LIVE_JOB) | Q(at__gte=timezone.now() - UNDER_WAY_FOR)
+        under_way = Q(_HAS_LIVE_JOB) | Q(at__gte=clock.now() - UNDER_WAY_FOR)
         rows = rows.filter(under_way if filters.outcome == RUNNING else ~under_way, outcome="")
     elif filters.outcome:
         rows = rows.filter(outcome=filters.outcome)

@@ -11,8 +11,8 @@ from django.contrib.auth.forms import AuthenticationForm, PasswordChangeForm, Se
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxLengthValidator
 from django.http import HttpRequest
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.members import USERNAME_MAX_LENGTH, clean_username
 from dashboard.accounts.models import ApiToken, Power, Role, User
@@ -148,7 +148,7 @@ class TokenForm(forms.Form):
     def get_expiry(self) -> datetime | None:
         """Return the time at which the token expires, or None if it never does."""
         days = int(self.cleaned_data["lifetime"])
-        return timezone.now() + timedelta(days=days) if days else None
+        return clock.now() + timedelta(days=days) if days else None
 
 
 class PermissionsForm(forms.Form):

@@ -8,8 +8,8 @@ from datetime import timedelta
 from django.db import transaction
 from django.http import HttpRequest
 from django.urls import reverse
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import Invitation, User
@@ -27,7 +27,7 @@ def create_invitation(user: User) -> str:
     if not user.is_local or user.has_usable_password():
         raise ActionRefusedError("Only a local member who has no password yet can be invited.")
     secret = secrets.token_urlsafe(32)
-    fields = {"digest": hash_token(secret), "expires_at": timezone.now() + LIFETIME}
+    fields = {"digest": hash_token(secret), "expires_at": clock.now() + LIFETIME}
     Invitation.objects.update_or_create(user=user, defaults=fields)
     return secret
 
@@ -41,7 +41,7 @@ def find_invitation(secret: str) -> Invitation | None:
 
     Return None if the invitation has been used or has expired, or if its member is deactivated.
     """
-    valid = Invitation.objects.filter(expires_at__gt=timezone.now(), user__is_active=True)
+    valid = Invitation.objects.filter(expires_at__gt=clock.now(), user__is_active=True)
     return valid.select_related("user").filter(digest=hash_token(secret)).first()
 
 

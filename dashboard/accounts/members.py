@@ -19,8 +19,8 @@ from django.contrib.auth.validators import UnicodeUsernameValidator
 from django.core.exceptions import ValidationError
 from django.db import transaction
 from django.db.models import Exists, OuterRef, QuerySet
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.models import Broker, BrokerObject
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import Grant, Invitation, Power, Role, User
@@ -131,7 +131,7 @@ def remove_password(user: User, kind: User.Kind) -> None:
     Raises LastAdministratorError if no administrator with a password would remain.
     """
     with _protect_last_administrator("You are the last local administrator of all brokers."):
-        user.kind, user.access_expires_at = kind, timezone.now()
+        user.kind, user.access_expires_at = kind, clock.now()
         user.set_unusable_password()
         user.must_change_password = user.should_change_password = False
         user.save(
@@ -195,7 +195,7 @@ def activate_user(user: User) -> None:
             return
         end_sessions(user)
         user.api_tokens.all().delete()
-        Invitation.objects.filter(user=user).update(expires_at=timezone.now())
+        Invitation.objects.filter(user=user).update(expires_at=clock.now())
         user.is_active = True
         user.save(update_fields=["is_active"])
 

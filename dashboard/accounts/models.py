@@ -7,8 +7,8 @@ from typing import ClassVar
 
 from django.contrib.auth.models import AbstractUser
 from django.db import models
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.models import Broker
 
 
@@ -92,7 +92,7 @@ class User(AbstractUser):
 
         If so, the member's sessions and API tokens don't work until the member signs in again.
         """
-        return self.access_expires_at is not None and self.access_expires_at <= timezone.now()
+        return self.access_expires_at is not None and self.access_expires_at <= clock.now()
 
 
 class Grant(models.Model):

@@ -8,7 +8,6 @@ decode all of them, which is fast enough for a few thousand.
 from __future__ import annotations
 
 import hashlib
-import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -21,9 +20,9 @@ from django.contrib.auth import BACKEND_SESSION_KEY, HASH_SESSION_KEY, SESSION_K
 from django.contrib.sessions.backends.base import SessionBase
 from django.contrib.sessions.models import Session
 from django.http import HttpRequest
-from django.utils import timezone
 from django.utils.crypto import constant_time_compare
 
+from brokers import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import increment_epoch
@@ -69,7 +68,7 @@ def start_session(request: HttpRequest, **_: Any) -> None:
 
     This is a receiver for Django's `user_logged_in` signal.
     """
-    request.session[DETAILS_KEY] = _build_session_details(request, started=time.time())
+    request.session[DETAILS_KEY] = _build_session_details(request, started=clock.now_s())
     # An abandoned single sign-on attempt leaves a short expiry behind.
     request.session.set_expiry(None)
 
@@ -77,13 +76,13 @@ def start_session(request: HttpRequest, **_: Any) -> None:
 def reset_session_idle_timeout(request: HttpRequest) -> None:
     """Restart the session's idle timeout."""
     details = _get_session_details(request.session)
-    if abs(time.time() - details["active"]) >= _WRITE_EVERY_S:
+    if abs(clock.now_s() - details["active"]) >= _WRITE_EVERY_S:
         request.session[DETAILS_KEY] = _build_session_details(request, started=details["started"])
 
 
 def has_expired(session: SessionBase) -> bool:
     """Return whether a signed-in session has been idle for too long or has passed its maximum lifetime."""
-    return _compute_expiry(_get_session_details(session)) <= time.time()
+    return _compute_expiry(_get_session_details(session)) <= clock.now_s()
 
 
 def list_active_sessions(user: User | None = None) -> list[ActiveSession]:
@@ -95,7 +94,7 @@ def list_active_sessions(user: User | None = None) -> list[ActiveSession]:
         owner = users.get(int(data[SESSION_KEY]))
         details = data.get(DETAILS_KEY) or _build_details_for_legacy_session(row.expire_date)
         expiry = min(_compute_expiry(details), row.expire_date.timestamp())
-        if owner is not None and _is_session_valid_for_user(data, owner) and expiry > time.time():
+        if owner is not None and _is_session_valid_for_user(data, owner) and expiry > clock.now_s():
             started, active, expires = (
                 datetime.fromtimestamp(at, UTC) for at in (details["started"], details["active"], expiry)
             )
@@ -147,7 +146,7 @@ def delete_expired() -> None:
 
 
 def _iter_signed_in_sessions(user: User | None) -> Iterator[tuple[Session, dict[str, Any]]]:
-    for row in Session.objects.filter(expire_date__gt=timezone.now()).iterator():
+    for row in Session.objects.filter(expire_date__gt=clock.now()).iterator():
         data = row.get_decoded()
         if SESSION_KEY in data and (user is None or data[SESSION_KEY] == str(user.pk)):
             yield row, data
@@ -169,12 +168,12 @@ def _get_session_details(session: SessionBase) -> SessionDetails:
     if details is None:
         expiry = Session.objects.filter(pk=session.session_key).values_list("expire_date", flat=True).first()
         # If anything saves the session, its expiry moves. The start must be saved with it.
-        details = session[DETAILS_KEY] = _build_details_for_legacy_session(expiry or timezone.now())
+        details = session[DETAILS_KEY] = _build_details_for_legacy_session(expiry or clock.now())
     return details
 
 
 def _build_details_for_legacy_session(expiry: datetime) -> SessionDetails:
-    started = min(expiry.timestamp() - _LEGACY_AGE_S, time.time())
+    started = min(expiry.timestamp() - _LEGACY_AGE_S, clock.now_s())
     return {"started": started, "active": started, "address": "", "browser": ""}
 
 
@@ -182,7 +181,7 @@ def _build_session_details(request: HttpRequest, *, started: float) -> SessionDe
     browser = describe_user_agent(request.META.get("HTTP_USER_AGENT", ""))
     return {
         "started": started,
-        "active": time.time(),
+        "active": clock.now_s(),
         "address": get_client_ip_address(request) or "",
         "browser": browser,
     }

@@ -9,8 +9,8 @@ from typing import Any
 from django.contrib.auth.signals import user_login_failed
 from django.db import transaction
 from django.http import HttpRequest
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts.audit import ActionOutcome, ActionSource, redact_secrets
 from dashboard.accounts.models import AuditEntry, User
 from dashboard.accounts.request_info import get_client_ip_address
@@ -41,7 +41,7 @@ def record_refused_sign_in(
     Identical refusals within 15 minutes are recorded only once.
     """
     who, address = who[:150], get_client_ip_address(request)
-    recent = AuditEntry.objects.filter(action=SIGN_IN, who=who, address=address, at__gte=timezone.now() - _TOGETHER)
+    recent = AuditEntry.objects.filter(action=SIGN_IN, who=who, address=address, at__gte=clock.now() - _TOGETHER)
     reasons = list(recent.filter(outcome=ActionOutcome.REFUSED).values_list("sentence", flat=True))
     if reason[:_REASON_LENGTH] not in reasons and len(reasons) < _REASONS_KEPT:
         logger.warning("Sign-in refused: %s from %s. %s", who, address, reason)
@@ -60,14 +60,14 @@ def _record_failed_attempt(credentials: dict[str, Any], request: HttpRequest | N
     reason = "Incorrect username or password" if user is None or user.is_active else "The member is deactivated"
     with transaction.atomic():
         same = AuditEntry.objects.select_for_update().filter(
-            action=SIGN_IN, who=who, address=address, outcome=ActionOutcome.REFUSED, at__gte=timezone.now() - _TOGETHER
+            action=SIGN_IN, who=who, address=address, outcome=ActionOutcome.REFUSED, at__gte=clock.now() - _TOGETHER
         )
         entry = same.filter(intent__has_key="tries").order_by("-id").first()
         if entry is None:
             _create_audit_entry(who, user, SIGN_IN, address, ActionOutcome.REFUSED, f"{reason}.", {"tries": 1})
             return
         tries = entry.intent["tries"] + 1
-        entry.intent, entry.finished_at = {"tries": tries}, timezone.now()
+        entry.intent, entry.finished_at = {"tries": tries}, clock.now()
         entry.sentence = f"{reason} ({tries:,} attempts)."
         entry.save(update_fields=["intent", "sentence", "finished_at"])
 
@@ -90,7 +90,7 @@ def _create_audit_entry(
         intent=intent or {},
         outcome=outcome.value,
         sentence=sentence,
-        finished_at=timezone.now(),
+        finished_at=clock.now(),
         address=address,
     )
 

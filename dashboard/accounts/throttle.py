@@ -20,8 +20,8 @@ from django.conf import settings
 from django.db.models import Max, Sum
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts.request_info import get_client_ip_address
 
 ADDRESS_FACTOR = 5
@@ -38,7 +38,7 @@ class ThrottleHandler(AxesDatabaseHandler):  # type: ignore[misc] # axes has no 
         If the address has many failures across all usernames, the number is inflated so that the lockout starts sooner.
         """
         of_name = int(super().get_failures(request, credentials))
-        since = timezone.now() - get_lockout_duration()
+        since = clock.now() - get_lockout_duration()
         attempts = AccessAttempt.objects.filter(ip_address=get_client_ip_address(request), attempt_time__gte=since)
         of_address = attempts.aggregate(total=Sum("failures_since_start"))["total"] or 0
         return of_name * (_STRICTER if of_address >= settings.AXES_FAILURE_LIMIT * ADDRESS_FACTOR else 1)
@@ -56,7 +56,7 @@ def render_lockout_page(request: HttpRequest, *_: Any) -> HttpResponse:
     `request`, so those are ignored.
     """
     name = request.POST.get("username", "")
-    seconds = max(0, math.ceil((_get_lockout_end(request, name) - timezone.now()).total_seconds()))
+    seconds = max(0, math.ceil((_get_lockout_end(request, name) - clock.now()).total_seconds()))
     answer = render(request, "accounts/locked_out.html", {"wait": format_wait_time(seconds)}, status=429)
     answer.headers["Retry-After"] = str(seconds)
     answer.headers["Cache-Control"] = "no-store"
@@ -71,4 +71,4 @@ def format_wait_time(seconds: int) -> str:
 def _get_lockout_end(request: HttpRequest, name: str) -> datetime:
     rows = AccessAttempt.objects.filter(ip_address=get_client_ip_address(request), username=name)
     newest: datetime | None = rows.aggregate(at=Max("attempt_time"))["at"]
-    return (newest or timezone.now()) + get_lockout_duration()
+    return (newest or clock.now()) + get_lockout_duration()

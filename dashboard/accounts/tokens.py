@@ -7,8 +7,8 @@ import secrets
 from datetime import datetime, timedelta
 
 from django.db.models import Q
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.models import ApiToken, Role, User
 
@@ -77,7 +77,7 @@ def authenticate_token(text: str) -> User | None:
     """
     if not text.startswith(SCHEME):
         return None
-    now = timezone.now()
+    now = clock.now()
     row = ApiToken.objects.select_related("user").filter(digest=hash_token(text), user__is_active=True).first()
     if row is None or row.user.has_access_expired or (row.expires_at is not None and row.expires_at <= now):
         return None
@@ -91,14 +91,14 @@ def authenticate_token(text: str) -> User | None:
 
 def is_token_suspended(text: str) -> bool:
     """Return whether a token is refused only because its owner's single sign-on access has expired."""
-    now = timezone.now()
+    now = clock.now()
     rows = ApiToken.objects.filter(digest=hash_token(text), user__is_active=True, user__access_expires_at__lte=now)
     return rows.exclude(expires_at__lte=now).exists()
 
 
 def extend_token_expiry(text: str, lifetime: timedelta) -> None:
     """Set a token to expire after `lifetime`, counted from now. This has no effect on a revoked token."""
-    ApiToken.objects.filter(digest=hash_token(text)).update(expires_at=timezone.now() + lifetime)
+    ApiToken.objects.filter(digest=hash_token(text)).update(expires_at=clock.now() + lifetime)
 
 
 def hash_token(text: str) -> str:

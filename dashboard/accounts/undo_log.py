@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 from celery import shared_task
 from cryptography.fernet import InvalidToken
-from django.utils import timezone
 
+from brokers import clock
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.credentials import DecryptionError, get_fernet
 from dashboard.accounts.models import AuditStep
@@ -70,4 +70,4 @@ def reencrypt_undo_steps() -> int:
 @shared_task(name="dashboard.accounts.undo_log.delete_expired", ignore_result=True)
 def delete_expired() -> None:
     """Delete the `AuditStep` rows that are too old to undo. The audit log entries that they belong to are kept."""
-    AuditStep.objects.filter(created_at__lt=timezone.now() - RETENTION).delete()
+    AuditStep.objects.filter(created_at__lt=clock.now() - RETENTION).delete()

@@ -13,13 +13,13 @@ from django.contrib.auth.decorators import login_not_required
 from django.contrib.auth.views import LoginView
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
-from django.utils import timezone
 from django.utils.decorators import method_decorator
 from django.utils.encoding import iri_to_uri
 from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods
 
+from brokers import clock
 from dashboard.accounts import invitations, members, sign_ins, tokens
 from dashboard.accounts.audit import ActionRefusedError, act, get_request_actor
 from dashboard.accounts.forms import InvitationForm, PasswordForm, SignInForm, TokenForm
@@ -171,7 +171,7 @@ def token_list(request: HttpRequest) -> HttpResponse:
             "made": token_text,
             "rows": ApiToken.objects.filter(user=user).select_related("broker").order_by("-id"),
             "grants": [describe_grant(grant) for grant in grants],
-            "now": timezone.now(),
+            "now": clock.now(),
         },
         status=422 if form.errors else 200,
     )

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from operator import attrgetter
 
 from django.db import transaction
-from django.utils import timezone
 
+from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
@@ -32,7 +32,7 @@ def accept_risks(actor: Actor, broker: Broker, findings: Sequence[AccessFinding]
     with act(
         actor, "access.accept_risk", needs=Role.ADMINISTRATOR, broker=broker, subject=first.user, intent=intent
     ) as done:
-        now = timezone.now()
+        now = clock.now()
         with transaction.atomic():
             # Lock the broker so that concurrent requests don't create duplicates.
             Broker.objects.select_for_update().get(pk=broker.pk)

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from brokers import leases
+from brokers import clock
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans import plan_runner
@@ -130,7 +130,7 @@ def apply_plan(
                     password=password,
                 )
             except BrokerError as error:
-                lease.release(ended_ms=leases.now_ms())
+                lease.release(ended_ms=clock.now_ms())
                 raise _StoppedError(str(error)) from error
             finally:
                 audit_applied_steps(done.entry_id, plan)

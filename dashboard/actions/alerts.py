@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from django.http import Http404
 
+from brokers import clock
 from brokers.alerts import silences
 from brokers.alerts.models import OPEN, Alert, Rule, Silence
-from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
@@ -43,7 +43,7 @@ def acknowledge_alerts(actor: Actor, alerts: Sequence[Alert], comment: str = "")
             for first in range(0, len(some), 500):
                 ids = [alert.pk for alert in some[first : first + 500]]
                 count += Alert.objects.filter(pk__in=ids, state__in=OPEN).update(
-                    acknowledged_ms=now_ms(), acknowledged_by=actor.who[:150], comment=comment[:4000]
+                    acknowledged_ms=clock.now_ms(), acknowledged_by=actor.who[:150], comment=comment[:4000]
                 )
     return count
 

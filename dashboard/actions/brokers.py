@@ -5,10 +5,9 @@ Callers must validate submitted settings first.
 
 from __future__ import annotations
 
-import time
-
 from django.db import transaction
 
+from brokers import clock
 from brokers.alerts import rule_storage
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS, DecryptionError, Secrets
@@ -139,7 +138,7 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
     require_role(actor.rights, Role.ADMINISTRATOR)
     deleted = ["the stored credentials"]
     if began_ms := find_history_start_ms(broker.pk):
-        history = formats.format_duration(time.time() - began_ms / 1000)
+        history = formats.format_duration(clock.now_s() - began_ms / 1000)
         deleted.append(f"{history} of metric and event history")
     notes = [f"This deletes {' and '.join(deleted)}."]
     if backups := DefinitionsCopy.objects.filter(broker=broker).count():

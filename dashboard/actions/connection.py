@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 import queue
 import threading
-import time
 from dataclasses import dataclass
 
+from brokers import clock
 from brokers.rabbitmq import connect_check
 from brokers.rabbitmq.connect_check import ConnectionCheck
 from brokers.rabbitmq.connect_verdicts import FeatureCheck
@@ -101,11 +101,11 @@ def run_connection_test_with_deadline(
     threading.Thread(
         target=_run_connection_checks, args=(place, outbox, last), name="connect-check", daemon=True
     ).start()
-    end = time.monotonic() + deadline_s
+    end = clock.monotonic() + deadline_s
     steps: list[StepReport] = []
     while True:
         try:
-            step = outbox.get(timeout=max(0.0, end - time.monotonic()))
+            step = outbox.get(timeout=max(0.0, end - clock.monotonic()))
         except queue.Empty:
             given_up = f"The test did not finish within {formats.format_duration(deadline_s)}."
             return [*steps, StepReport("Timeout", "critical", given_up)]

@@ -11,6 +11,7 @@ from typing import Final
 from django.db import transaction
 from django.http import Http404
 
+from brokers.clock import HOUR_MS
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
@@ -36,7 +37,7 @@ KIND: Final = "definitions.import"
 # An import of more objects runs as a job.
 MAX_INLINE: Final = 50
 _NAMES_LOGGED: Final = 500
-_JOB_LIFETIME_MS: Final = 24 * definition_uploads.HOUR_MS
+_JOB_LIFETIME_MS: Final = 24 * HOUR_MS
 
 
 def select_changes_to_import_by_default(comparison: Comparison, *, delete_extra: bool) -> list[Difference]:

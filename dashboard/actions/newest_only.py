@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from brokers import clock
 from brokers.health.analysis import clear_analysis_cache
 from brokers.health.models import NewestOnly
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
@@ -22,7 +22,7 @@ def set_message_drops_expected(actor: Actor, broker: Broker, vhost: str, name: s
             rows.delete()
             done.sentence = "Dropped messages count as lost again."
         else:
-            defaults = {"who": actor.who[:150], "at_ms": now_ms()}
+            defaults = {"who": actor.who[:150], "at_ms": clock.now_ms()}
             NewestOnly.objects.get_or_create(broker=broker, vhost=vhost, name=name, defaults=defaults)
             done.sentence = "Dropped messages no longer count as lost."
         clear_analysis_cache(broker.pk)

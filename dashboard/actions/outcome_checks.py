@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from typing import Final
 
 from django.db import transaction
 
+from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.rabbitmq.operations.calls import Change
@@ -67,13 +67,13 @@ def run(running: RunningJob) -> None:
     if job.broker is None or job.audit_id is None:
         raise JobFailedError("Outcome unknown: the broker was removed from Warren.")
     step = Step(params["operation"], params["values"])
-    deadline = time.monotonic() + CHECK_FOR_S
+    deadline = clock.monotonic() + CHECK_FOR_S
     with StepRunner(job.broker, job.audit_id, Allowance()) as runner:
         while not has_object_changed(runner.calls, step, params["state_before"]):
-            if time.monotonic() >= deadline:
+            if clock.monotonic() >= deadline:
                 running.sentence = "Outcome unknown: the broker did not respond, and the change has not shown up."
                 return
-            time.sleep(_EVERY_S)
+            clock.sleep(_EVERY_S)
             running.raise_if_stop_requested()
         runner.mark_step_done(0)
     running.save_progress(progress={"outcome_unknown": False})

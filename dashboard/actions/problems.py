@@ -8,9 +8,9 @@ from typing import TypeVar
 
 from django.db import models, transaction
 
+from brokers import clock
 from brokers.alerts import silences
 from brokers.alerts.models import OPEN, Alert, Silence
-from brokers.leases import now_ms
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.slots import BATCH
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
@@ -40,7 +40,7 @@ def acknowledge_problems(actor: Actor, problems: Sequence[Problem], comment: str
     with _audit_problem_action(actor, "problem.acknowledge", problems, {"comment": comment}), transaction.atomic():
         if inactive := next((problem for problem in problems if not problem.active), None):
             raise ActionRefusedError(f"This problem is {inactive.status.value}, so it can’t be acknowledged.")
-        now, broker, severity = now_ms(), problems[0].broker, severity or problems[0].severity.value
+        now, broker, severity = clock.now_ms(), problems[0].broker, severity or problems[0].severity.value
         values = {"acknowledged_ms": now, "acknowledged_by": actor.who[:150], "comment": comment}
         new = [build_problem_record(problem, now, after_gap=True) for problem in problems if problem.stored is None]
         Occurrence.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
@@ -11,6 +10,7 @@ from typing import Literal
 import msgspec
 from django.db import transaction
 
+from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.archiving import get_archived_messages
@@ -263,9 +263,9 @@ def pause_resume_or_cancel_replay(actor: Actor, job: Job, verb: Verb) -> Job:
     """
     with _audit_job_action(actor, f"letters.{verb}_replay", job, sends=verb == "resume") as done:
         steered = {"pause": jobs.pause_job, "resume": jobs.resume_job, "cancel": jobs.cancel_job}[verb](job.pk)
-        end = time.monotonic() + _STOPPING_S
-        while steered.asked and steered.is_live and time.monotonic() < end:
-            time.sleep(0.1)
+        end = clock.monotonic() + _STOPPING_S
+        while steered.asked and steered.is_live and clock.monotonic() < end:
+            clock.sleep(0.1)
             steered.refresh_from_db()
         stops = " It will stop after the messages in flight." if steered.asked else ""
         done.sentence = f"The replay is {steered.state}.{stops}"

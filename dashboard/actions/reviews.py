@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from brokers import leases
+from brokers import clock
 from brokers.access import definitions
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.reviews import decisions, lifecycle
@@ -47,7 +47,7 @@ def read_permission_suggestions(rights: Rights, broker: Broker, vhost: str, user
     """
     require_role(rights, Role.OPERATOR, broker, vhost)
     with _convert_review_errors(rights, broker):
-        return fetch_permissions_and_usage(broker, vhost, leases.now_ms() - days * DAY_MS, user)
+        return fetch_permissions_and_usage(broker, vhost, clock.now_ms() - days * DAY_MS, user)
 
 
 def start_review(actor: Actor, broker: Broker, new: NewReview) -> Review:

@@ -10,9 +10,9 @@ from contextlib import AbstractContextManager
 
 from django.db import transaction
 
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError
-from brokers.leases import now_ms
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
 from brokers.messages.scans import job as scanning
 from brokers.registry.models import Broker
@@ -60,7 +60,7 @@ def add_note(actor: Actor, group: FailureGroup, text: str) -> GroupEvent:
     with _begin_audited_scan_action(
         actor, "describe_group", group.broker, group.vhost, group.queue, group=group.key
     ) as done:
-        note = group.events.create(kind=GroupEvent.Kind.NOTE, at_ms=now_ms(), by_whom=actor.who[:150], text=text)
+        note = group.events.create(kind=GroupEvent.Kind.NOTE, at_ms=clock.now_ms(), by_whom=actor.who[:150], text=text)
         done.sentence = "Added a note."
     return note
 
@@ -73,7 +73,7 @@ def set_group_silenced(actor: Actor, group: FailureGroup, *, silenced: bool) -> 
         with transaction.atomic():
             if FailureGroup.objects.filter(pk=group.pk, silenced=not silenced).update(silenced=silenced):
                 kind = GroupEvent.Kind.SILENCED if silenced else GroupEvent.Kind.UNSILENCED
-                group.events.create(kind=kind, at_ms=now_ms(), by_whom=actor.who[:150])
+                group.events.create(kind=kind, at_ms=clock.now_ms(), by_whom=actor.who[:150])
         group.silenced = silenced
         done.sentence = "Silenced the group." if silenced else "Unsilenced the group."
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Self
 
+from brokers import clock
 from brokers.messages.scans.job import discard_scans
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.operations.calls import (
@@ -232,11 +232,11 @@ class StepRunner:
         row.state, row.problem = State.UNKNOWN, error.sentence
         row.save()
         before = compute_state_digest(change.operation, change.record) if can_verify_operation(change.operation) else ""
-        deadline = time.monotonic() + CHECK_FOR_S
-        while before and time.monotonic() < deadline:
+        deadline = clock.monotonic() + CHECK_FOR_S
+        while before and clock.monotonic() < deadline:
             if has_object_changed(self.calls, step, before):
                 return
-            time.sleep(0.5)
+            clock.sleep(0.5)
         raise UnverifiedChangeError(error, before) from error
 
     def _resume_interrupted_step(self, row: AuditStep, step: Step) -> AuditStep:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import unicodedata
 from dataclasses import dataclass
 
+from brokers.clock import DAY_MS
 from dashboard.annotations.models import LONGEST, Annotation
 
 # A note's time must be between the year 2000 and one year from now.
 EARLIEST_MS = 946_684_800_000
-AHEAD_MS = 366 * 86_400_000
+AHEAD_MS = 366 * DAY_MS
 LONGEST_PATTERN = 255
 INVALID_START = "Enter a time between the year 2000 and one year from now."
 INVALID_END = "The end must be after the start, or empty."

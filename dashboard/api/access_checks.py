@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any, Literal
 
 from django.http import HttpRequest
-from django.utils import timezone
 from ninja import Query, Router, Schema
 from pydantic import Field
 
+from brokers import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.accounts.guards import get_broker_or_404
@@ -152,7 +152,7 @@ def list_access_findings(request: HttpRequest, broker_id: int, query: Query[Find
     every = wait_for_findings(access.index, _LONGEST_S)
     if every is None:
         raise ProblemError(503, "The findings for this broker are still being computed. Try again in a minute.")
-    unaccepted, _ = split_open_and_accepted_findings(access.broker, every, timezone.now())
+    unaccepted, _ = split_open_and_accepted_findings(access.broker, every, clock.now())
     findings = filter_findings(unaccepted, query.model_dump(include={"kind", "user", "vhost"}))
     return build_page(
         request, query, [_serialize_finding(finding) for finding in findings[query.page_slice]], len(findings)

@@ -8,11 +8,12 @@ from typing import Any
 from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
+from brokers import clock
 from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
-from brokers.leases import now_ms
+from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
@@ -35,7 +36,7 @@ from dashboard.base_path import API_ROOT
 from dashboard.queries.alerts.rule_access import RuleAccess, get_visible_rule_or_404
 
 router = Router(tags=["alerts"])
-_SPAN_MS = 7 * 24 * 3_600_000
+_SPAN_MS = 7 * DAY_MS
 _EPISODES = 1000
 
 
@@ -72,7 +73,7 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
     access = RuleAccess.from_rights(get_api_rights(request))
     if not access.may_view(document_to_rule(body)):
         raise RefusedError(access.describe_missing_role_for_rule(Role.VIEWER))
-    end_ms = timestamps.parse_timestamp_field("to", query.to) or now_ms()
+    end_ms = timestamps.parse_timestamp_field("to", query.to) or clock.now_ms()
     start_ms = timestamps.parse_timestamp_field("from", query.from_) or end_ms - _SPAN_MS
     if start_ms >= end_ms:
         raise ProblemError(422, errors={"from": "`from` must be earlier than `to`."})

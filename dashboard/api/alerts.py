@@ -8,9 +8,9 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
+from brokers import clock
 from brokers.alerts.models import OPEN, Alert, Silence
 from brokers.alerts.silences import SilenceError
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.actions import alerts as acting
 from dashboard.api import timestamps
@@ -47,7 +47,7 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
     ids = list_visible_alert_ids(get_api_rights(request), alerts.filter(**filters))
     page_ids = ids[query.page_slice]
     rows = Alert.objects.select_related("rule", "broker").in_bulk(page_ids)
-    moment = now_ms()
+    moment = clock.now_ms()
     refresh_alert_values(rows.values(), moment)
     return build_page(request, query, [serialize_alert(rows[pk], moment) for pk in page_ids if pk in rows], len(ids))
 
@@ -80,7 +80,7 @@ def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
     person = get_api_rights(request)
     silences = [
         silence
-        for silence in Silence.objects.filter(ends_ms__gt=now_ms()).order_by("ends_ms", "id")
+        for silence in Silence.objects.filter(ends_ms__gt=clock.now_ms()).order_by("ends_ms", "id")
         if can_view_silence(person, silence)
     ]
     names = dict(Broker.objects.values_list("name", "pk"))
@@ -120,7 +120,7 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
 def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
     """End a silence now."""
     reject_unknown_params(request)
-    silence = Silence.objects.filter(pk=silence_id, ends_ms__gt=now_ms()).first()
+    silence = Silence.objects.filter(pk=silence_id, ends_ms__gt=clock.now_ms()).first()
     if silence is None or not can_view_silence(get_api_rights(request), silence):
         raise Http404("Silence not found, or you don't have access to it.")
     acting.end_silence(get_api_actor(request), silence)
@@ -128,7 +128,7 @@ def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
 
 
 def _serialize_alert_with_current_value(alert: Alert) -> AlertItem:
-    moment = now_ms()
+    moment = clock.now_ms()
     refresh_alert_values([alert], moment)
     return serialize_alert(alert, moment)
 

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers import leases
+from brokers import clock
 from dashboard.actions import annotations as acting
 from dashboard.annotations.document import NoteDocument, validate_note
 from dashboard.annotations.models import LONGEST, Annotation
@@ -106,7 +106,7 @@ def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) 
     Everyone who can see the broker or vhost can read the annotation.
     """
     reject_unknown_params(request)
-    now_ms = leases.now_ms()
+    now_ms = clock.now_ms()
     at_ms = timestamps.parse_timestamp_field("at", body.at)
     entered = NoteDocument(
         kind=body.kind,

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 from pydantic import Field
 
-from brokers import leases
+from brokers import clock
 from brokers.registry.models import Broker
 from brokers.registry.settings import BrokerInput
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404, require_role
@@ -46,7 +46,7 @@ def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
     If you can see only some of a broker's vhosts, its metrics cover only those vhosts, and `whole` is false.
     """
     reject_unknown_params(request, PageQuery)
-    brokers = list_broker_states(get_api_rights(request), leases.now_ms())
+    brokers = list_broker_states(get_api_rights(request), clock.now_ms())
     return build_page(
         request, query, [serialize_broker_summary(facts) for facts in brokers[query.page_slice]], len(brokers)
     )
@@ -183,7 +183,7 @@ def check_broker_connection(request: HttpRequest, broker_id: int, body: BrokerCh
 
 def _build_broker_detail(request: HttpRequest, broker: Broker) -> BrokerFull:
     person = get_api_rights(request)
-    facts = list_broker_states(person, leases.now_ms(), [broker.pk])
+    facts = list_broker_states(person, clock.now_ms(), [broker.pk])
     if not facts:
         raise ProblemError(404, "The broker has been removed.")
     settings = Broker.objects.filter(pk=broker.pk).first() if person.has_role(Role.ADMINISTRATOR, broker.pk) else None

@@ -14,7 +14,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 from pydantic import Field
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.scans.job import refresh_scan
@@ -71,7 +71,7 @@ def start_scan(
     """
     reject_unknown_params(request)
     broker, place, queue = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
-    if find_queue(get_api_rights(request), broker_id, place, queue, now_ms()) is None:
+    if find_queue(get_api_rights(request), broker_id, place, queue, clock.now_ms()) is None:
         raise Http404("This queue does not exist, or you don't have access to it.")
     acting.start_scan(get_api_actor(request), broker, place, queue, body.count)
     return Status(202, _serialize_scan_status(request, broker, place, queue))

@@ -12,7 +12,7 @@ from ninja import Router, Schema
 from ninja.params.functions import Query
 from pydantic import Field, create_model
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.api.auth import get_api_rights
 from dashboard.api.problems import ProblemError
@@ -97,7 +97,7 @@ def _register_list_endpoint(listing: AnyListing) -> None:
     def serve_list_page(request: HttpRequest, broker_id: int, query: Any) -> HttpResponse:
         reject_unknown_params(request, schema)
         person = get_api_rights(request)
-        brokers = list_broker_states(person, leases.now_ms(), [broker_id])
+        brokers = list_broker_states(person, clock.now_ms(), [broker_id])
         if not brokers:
             raise build_broker_not_found_error()
         rows = listing.load_rows(person, brokers)

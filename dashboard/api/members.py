@@ -9,9 +9,9 @@ from typing import Any
 from django.core.exceptions import ValidationError
 from django.db.models import QuerySet
 from django.http import Http404, HttpRequest, HttpResponse
-from django.utils import timezone
 from ninja import Query, Router, Status
 
+from brokers import clock
 from dashboard.accounts import invitations, members
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import ApiToken, Invitation, Role, User
@@ -154,7 +154,7 @@ def add_member_token(request: HttpRequest, member_id: int, body: shapes.NewServi
         get_api_actor(request),
         _get_member_or_404(request, member_id),
         body.name,
-        timezone.now() + timedelta(days=body.days) if body.days else None,
+        clock.now() + timedelta(days=body.days) if body.days else None,
         Role(body.role),
         shapes.find_broker(body.broker_id),
         assistants_act=body.assistants_act,

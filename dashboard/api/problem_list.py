@@ -9,9 +9,9 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
+from brokers import clock
 from brokers.alerts.silences import SilenceError
 from brokers.health.problem import Severity
-from brokers.leases import now_ms
 from brokers.problems.models import Source
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.guards import get_broker_or_404
@@ -99,7 +99,7 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
     If you filter for resolved problems, the most recently resolved come first instead.
     """
     reject_unknown_params(request, ProblemsQuery)
-    user, now = get_api_rights(request), now_ms()
+    user, now = get_api_rights(request), clock.now_ms()
     if query.broker_id is not None:
         get_broker_or_404(user, query.broker_id)
     problems, filters = (
@@ -121,7 +121,7 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemItem:
     """
     reject_unknown_params(request)
     return _serialize_problem(
-        build_problem_page(get_api_rights(request), _get_problem_or_404(request, broker_id, key), now_ms()).row
+        build_problem_page(get_api_rights(request), _get_problem_or_404(request, broker_id, key), clock.now_ms()).row
     )
 
 
@@ -170,7 +170,7 @@ def silence_problem(
 
 def _get_problem_or_404(request: HttpRequest, broker_id: int, key: str) -> Problem:
     get_broker_or_404(get_api_rights(request), broker_id)
-    problem = find_problem(get_api_rights(request), broker_id, key, now_ms())
+    problem = find_problem(get_api_rights(request), broker_id, key, clock.now_ms())
     if problem is None:
         raise Http404("Problem not found, or you don't have access to it.")
     return problem

@@ -8,7 +8,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Router, Schema
 from pydantic import Field, create_model
 
-from brokers import leases
+from brokers import clock
 from brokers.metrics.registry import list_metrics
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
@@ -92,7 +92,7 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
     """Return a queue. Percent-encode the vhost and name: queue `a/b` in vhost `/` is `%2F/a%2Fb`."""
     reject_unknown_params(request)
     person = get_api_rights(request)
-    brokers = list_broker_states(person, leases.now_ms(), [broker_id])
+    brokers = list_broker_states(person, clock.now_ms(), [broker_id])
     if not brokers:
         raise build_broker_not_found_error()
     [facts] = brokers
@@ -150,7 +150,7 @@ def override_dead_letter_detection(
     reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     queue = find_queue(
-        get_api_rights(request), broker_id, decode_path_segment(vhost), decode_path_segment(name), leases.now_ms()
+        get_api_rights(request), broker_id, decode_path_segment(vhost), decode_path_segment(name), clock.now_ms()
     )
     if queue is None:
         raise Http404(f"Queue not found on {broker.name}, or you don't have access to it.")

@@ -11,7 +11,7 @@ from ninja import Query, Router, Schema
 from numpy.typing import NDArray
 from pydantic import Field
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.models import PollState
 from brokers.metrics.read import Series, read_metrics
 from brokers.metrics.registry import list_metric_names
@@ -116,7 +116,7 @@ def get_series(request: HttpRequest, broker_id: int, query: Query[SeriesQuery]) 
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     form = negotiate_format(query, request.headers.get("Accept", ""))
-    spec = parse_series_query(query, leases.now_ms(), form)
+    spec = parse_series_query(query, clock.now_ms(), form)
     subject = resolve_series_objects(person, broker, query.kind, query.vhost, query.name)
     if form is not SeriesFormat.JSON:
         return _build_streaming_response(request, person, broker, query, spec, subject, form)

@@ -9,7 +9,7 @@ from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers import leases
+from brokers import clock
 from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
 from brokers.registry.models import Broker, BrokerObject
@@ -178,7 +178,7 @@ def _serialize_metric(measure: MetricDefinition, kinds: list[Kind]) -> dict[str,
 
 def _validate_ranking_query(query: TopQuery) -> tuple[int, int]:
     """Validate a ranking query and return its time range in milliseconds. Raises ProblemError (422)."""
-    start_ms, end_ms, errors = parse_time_range(query.from_, query.to, leases.now_ms())
+    start_ms, end_ms, errors = parse_time_range(query.from_, query.to, clock.now_ms())
     if query.kind is Kind.BROKER:
         errors["kind"] = "Brokers can't be ranked. Choose nodes, vhosts, exchanges or queues."
     elif "," in query.measure or describe_invalid_metric_names(query.kind, query.measure) or not query.measure.strip():

@@ -9,6 +9,7 @@ from enum import StrEnum
 from ninja import Schema
 from pydantic import Field
 
+from brokers.clock import HOUR_MS
 from brokers.metrics.registry import list_metric_names
 from brokers.series.metrics import Kind
 from brokers.series.read import DEFAULT_POINTS
@@ -20,7 +21,7 @@ from dashboard.api.schemas import Text
 MOST_POINTS = 3_000
 MOST_VALUES = 20_000_000
 MOST_NAMED = 500
-USUAL_SPAN_MS = 3_600_000
+USUAL_SPAN_MS = HOUR_MS
 _LONGEST_STEP_S = 31 * 86_400
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -17,6 +16,7 @@ from asgiref.sync import sync_to_async
 from django.core.handlers.asgi import ASGIRequest
 from django.http import HttpRequest, StreamingHttpResponse
 
+from brokers import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_rights_epoch, load_rights
 from dashboard.api.auth import Person
@@ -59,11 +59,11 @@ def build_abort_checker(request: HttpRequest, rights: Rights) -> Callable[[], st
     otherwise. A check normally costs one cheap query.
     """
     epoch = get_rights_epoch()
-    ends = time.monotonic() + LONGEST_S
+    ends = clock.monotonic() + LONGEST_S
 
     def get_abort_reason() -> str:
         nonlocal epoch
-        if time.monotonic() > ends:
+        if clock.monotonic() > ends:
             return (
                 f"The request took longer than {LONGEST_S / 60:.0f} minutes. Use a shorter time range or a larger step."
             )

@@ -9,7 +9,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.registry.models import Broker
 from brokers.teams.document import NO_TEAM, Runbook, TeamDocument, team_to_document
 from brokers.teams.models import Team
@@ -149,7 +149,7 @@ def list_ownership(request: HttpRequest, broker_id: int, query: Query[OwnershipQ
     reject_unknown_params(request, OwnershipQuery)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     rows = build_visible_queue_rows(
-        get_api_rights(request), list_broker_states(get_api_rights(request), now_ms(), [broker_id])
+        get_api_rights(request), list_broker_states(get_api_rights(request), clock.now_ms(), [broker_id])
     )
     vhosts, names, teams = rows.get_text_column("vhost"), rows.get_text_column("name"), get_owner_column(rows)
     queues = sorted(
@@ -178,7 +178,7 @@ def set_ownership(request: HttpRequest, broker_id: int, body: OwnershipChange) -
     """Replace one queue's assigned owner, description and runbook. Requires the operator role on its vhost."""
     reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
-    if find_queue(get_api_rights(request), broker_id, body.vhost, body.name, now_ms()) is None:
+    if find_queue(get_api_rights(request), broker_id, body.vhost, body.name, clock.now_ms()) is None:
         raise Http404("This queue doesn't exist, or you don't have access to it.")
     require_role(get_api_rights(request), Role.OPERATOR, broker, body.vhost)
     team = next((team for team in VisibleTeams(get_api_rights(request)).teams if team.name == body.owner), None)

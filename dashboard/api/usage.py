@@ -8,8 +8,8 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers import leases
-from brokers.batch_delete import DAY_MS
+from brokers import clock
+from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.usage.coverage import read_coverage
 from brokers.usage.evidence import PERIOD_MS, read_user_activity
@@ -143,7 +143,7 @@ def get_user_usage(request: HttpRequest, broker_id: int, query: Query[UserUsageQ
     reject_unknown_params(request, UserUsageQuery)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     require_role(get_api_rights(request), Role.OPERATOR, broker, query.vhost)
-    usage = read_user_activity(broker, query.user, query.vhost, leases.now_ms() - query.days * DAY_MS)
+    usage = read_user_activity(broker, query.user, query.vhost, clock.now_ms() - query.days * DAY_MS)
     uses = [
         ObservedUseItem(
             operation=use.operation,
@@ -161,7 +161,7 @@ def get_user_usage(request: HttpRequest, broker_id: int, query: Query[UserUsageQ
 
 
 def _serialize_usage_status(broker: Broker) -> UsageStatusItem:
-    status, now = load_usage_status(broker), leases.now_ms()
+    status, now = load_usage_status(broker), clock.now_ms()
     coverage = read_coverage(broker.pk, now - PERIOD_MS, now)
     sources = [
         UsageSourceItem(

@@ -16,10 +16,10 @@ from django.urls import reverse
 from django.utils import timezone
 from django.utils.html import strip_tags
 
+from brokers import clock
 from brokers.lag.state import ConsumerState
 from brokers.lag.time_lag import LagSource
 from brokers.lag.uncounted import MissedTraffic
-from brokers.leases import now_ms
 from brokers.messages import archiving
 from brokers.messages.content import load_content_reader
 from brokers.messages.peek_planning import PeekMethod, PeekPlan
@@ -68,7 +68,7 @@ _CODES: Final = {
 def attention() -> str:
     """List the open problems on all RabbitMQ brokers, most severe first. Start here when something is wrong."""
     asker = CALLER.get()
-    now = now_ms()
+    now = clock.now_ms()
     problems = list_open_problems(asker.rights, None, None, now)
     lines = [format_problem_headline(problems), describe_broker_reachability(problems.facts)]
     listed = build_top_problem_rows(asker.rights, problems, PER_PAGE, now)
@@ -90,7 +90,7 @@ def attention() -> str:
 def find_by_name(text: str) -> str:
     """Find queues, exchanges, vhosts, nodes and brokers by partial name."""
     asker = CALLER.get()
-    results = search_objects(asker.rights, text, now_ms())
+    results = search_objects(asker.rights, text, clock.now_ms())
     lines = []
     for group in results.groups:
         lines.append(f"{group.title}: {group.total}")
@@ -101,7 +101,7 @@ def find_by_name(text: str) -> str:
 def queue(broker: str, vhost: str, name: str) -> str:
     """Diagnose a queue's backlog. Returns its state with an explanation, its metrics, and any stuck consumers."""
     asker = CALLER.get()
-    row, now = asker.get_broker(broker), now_ms()
+    row, now = asker.get_broker(broker), clock.now_ms()
     target = find_queue(asker.rights, row.pk, vhost, name, now)
     if target is None:
         raise ToolCallError(f"There is no queue {name} in {vhost} on {row.name}. Use `find_by_name` to search for it.")
@@ -233,7 +233,7 @@ def who_may(operation: str, name: str, user: str = "") -> str:
 def changes(hours: int = 24) -> str:
     """List recent changes made through Warren, newest first. Omits sign-ins and peeks."""
     asker = CALLER.get()
-    since = timezone.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
+    since = clock.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
     rows = (
         audit_queries.get_visible_entries(asker.rights)
         .filter(at__gte=since)

@@ -9,8 +9,8 @@ from datetime import timedelta
 
 from django.conf import settings
 from django.db.models import Q, QuerySet
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts.models import NOT_FORWARDED, AuditEntry
 from dashboard.audit_log.models import ForwardingState
 
@@ -29,7 +29,7 @@ def get_entries_ready_to_forward() -> QuerySet[AuditEntry]:
 
     If an action is still running, its entry is held back briefly so that it can be sent with the outcome.
     """
-    now = timezone.now()
+    now = clock.now()
     return get_unforwarded_entries().filter(~Q(outcome="") | ~Q(at__range=(now - WAIT_FOR_OUTCOME, now)))
 
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
-import time
 from contextlib import closing
 from pathlib import Path
 
 import msgspec
+
+from brokers import clock
 
 # The SQLite application ID ("Wrrn"), and the version of the backup format.
 MARK = 0x5772726E
@@ -40,7 +41,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
 def finalize_backup(path: Path) -> None:
     """Write the row counts and checksums into a backup file, then mark the backup as complete."""
     with closing(sqlite3.connect(path)) as file:
-        text = msgspec.json.encode(BackupManifest(time.time_ns() // 1_000_000, _summarize_tables(file))).decode()
+        text = msgspec.json.encode(BackupManifest(clock.now_ms(), _summarize_tables(file))).decode()
         file.execute(f"CREATE TABLE {_LIST} (contents TEXT NOT NULL)")
         file.execute(f"INSERT INTO {_LIST} VALUES (?)", [text])  # noqa: S608 - a name of our own
         file.commit()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.loader import MigrationLoader
 from django.db.utils import ConnectionHandler
 
+from brokers import clock
 from dashboard.backup.contents import BackupError, build_read_only_uri
 from dashboard.postgresql import is_behind_connection_pooler
 
@@ -96,9 +96,9 @@ def require_exclusive_access(connection: BaseDatabaseWrapper) -> None:
         except OperationalError as error:
             raise BackupError(_describe_database_in_use(connection, "another process")) from error
         return
-    end = time.monotonic() + _LEAVING_S
-    while (others := _count_other_connections(connection))[0] and time.monotonic() < end:
-        time.sleep(0.05)
+    end = clock.monotonic() + _LEAVING_S
+    while (others := _count_other_connections(connection))[0] and clock.monotonic() < end:
+        clock.sleep(0.05)
     count, hosts = others
     if count:
         message = _describe_database_in_use(connection, f"{count} other connection{'s' * (count > 1)} (from {hosts})")

@@ -20,9 +20,10 @@ from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
 
+from brokers import clock
 from brokers.alerts.models import OPEN, Alert, Channel, Notification
+from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
-from brokers.leases import now_ms
 from brokers.registry.credentials import get_fernet
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import act, get_command_line_actor
@@ -45,7 +46,7 @@ from dashboard.second_factor.keys import list_undecryptable_factors
 from dashboard.supervisor.start_checks import lock_data_folder
 
 _ALIAS = "other"
-_OLD_NEWS_MS = 3_600_000
+_OLD_NEWS_MS = HOUR_MS
 _PAUSED = (
     "Paused because the job was running when the backup was taken. It may have continued after the backup, so check "
     "what is left before you resume it."
@@ -114,7 +115,7 @@ def restore_backup_from_file(path: Path, *, replace: bool) -> RestoreOutcome:
 
 
 def _discard_overdue_notifications() -> None:
-    old = Notification.objects.filter(outcome=Notification.Outcome.DUE, created_ms__lt=now_ms() - _OLD_NEWS_MS)
+    old = Notification.objects.filter(outcome=Notification.Outcome.DUE, created_ms__lt=clock.now_ms() - _OLD_NEWS_MS)
     firing = Alert.objects.filter(state__in=OPEN, told_ms__in=old.values("created_ms"))
     firing.update(told_ms=None)
     old.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)

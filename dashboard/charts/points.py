@@ -8,6 +8,7 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.clock import DAY_MS, HOUR_MS
 from brokers.series.read import Series
 from dashboard import formats
 from dashboard.cells import ChartPoints
@@ -51,7 +52,7 @@ def describe_resolution(step_ms: int, resolution_ms: int, cadence_ms: int) -> st
 
 
 def _format_interval(span_ms: int) -> str:
-    for unit_ms, word in ((86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")):
+    for unit_ms, word in ((DAY_MS, "day"), (HOUR_MS, "hour"), (60_000, "minute"), (1_000, "second")):
         if span_ms >= unit_ms and span_ms % unit_ms == 0:
             return f"{span_ms // unit_ms}-{word}"
     return formats.format_duration(span_ms / 1000)

@@ -8,17 +8,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from brokers.clock import DAY_MS, HOUR_MS
+
 # Each range's label and length in ms (None means all history), by its name in the URL.
 RANGES: dict[str, tuple[str, int | None]] = {
     "5m": ("5 min", 300_000),
     "15m": ("15 min", 900_000),
-    "1h": ("1 h", 3_600_000),
-    "6h": ("6 h", 6 * 3_600_000),
-    "24h": ("24 h", 24 * 3_600_000),
-    "7d": ("7 d", 7 * 86_400_000),
-    "30d": ("30 d", 30 * 86_400_000),
-    "90d": ("90 d", 90 * 86_400_000),
-    "1y": ("1 y", 365 * 86_400_000),
+    "1h": ("1 h", HOUR_MS),
+    "6h": ("6 h", 6 * HOUR_MS),
+    "24h": ("24 h", DAY_MS),
+    "7d": ("7 d", 7 * DAY_MS),
+    "30d": ("30 d", 30 * DAY_MS),
+    "90d": ("90 d", 90 * DAY_MS),
+    "1y": ("1 y", 365 * DAY_MS),
     "all": ("All", None),
 }
 DEFAULT_RANGE = "1h"
@@ -28,7 +30,7 @@ _STEPS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400,
 SHORTEST_MS = 10_000
 # The minimum length of a rolling window, even for a broker that was just added.
 _NEWEST_MS = 15_000
-_LONGEST_MS = 400 * 86_400_000
+_LONGEST_MS = 400 * DAY_MS
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from http import HTTPStatus
@@ -14,6 +13,7 @@ from urllib.parse import quote, urlsplit
 
 import requests
 
+from brokers import clock
 from dashboard.cli.output import CliError, print_to_stderr
 
 # Seconds to connect and to wait for a response. A dry run or a comparison can read from the broker for minutes.
@@ -87,20 +87,20 @@ class Client:
 
     def poll_job_status(self, path: str) -> Iterator[Json]:
         """Fetch and yield a job's status repeatedly. Retry if Warren is briefly unavailable."""
-        last_response, reported = time.monotonic(), False
+        last_response, reported = clock.monotonic(), False
         while True:
             try:
                 status = self.get(path)
             except ApiError as error:
-                if error.status not in {None, *_UNAVAILABLE} or time.monotonic() - last_response > _OUTAGE_S:
+                if error.status not in {None, *_UNAVAILABLE} or clock.monotonic() - last_response > _OUTAGE_S:
                     raise
                 if not reported:
                     print_to_stderr(f"{error} Retrying.")
                 reported = True
             else:
-                last_response, reported = time.monotonic(), False
+                last_response, reported = clock.monotonic(), False
                 yield status
-            time.sleep(_POLL_S)
+            clock.sleep(_POLL_S)
 
     @cached_property
     def brokers(self) -> list[Json]:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from argparse import Namespace
 from typing import Final
 
+from brokers import clock
 from dashboard.cli.client import Client, Json
 from dashboard.cli.output import CliError, print_json, print_to_stderr
 from dashboard.cli.reports import REPLAY_COUNTS, describe_dry_run, describe_failed_replay, has_dry_run_failed
@@ -57,13 +57,13 @@ def run(client: Client, options: Namespace) -> int:
 
 def _wait_for_replay(client: Client, replay_id: int) -> Json:
     """Wait for a replay to finish and return it, printing progress at most every ten seconds."""
-    last_note, noted_at = "", time.monotonic()
+    last_note, noted_at = "", clock.monotonic()
     statuses = client.poll_job_status(f"/replays/{replay_id}")
     while (replay := next(statuses))["state"] not in _FINISHED:
         note = _describe_progress(replay)
-        if note != last_note and time.monotonic() - noted_at > _REPORT_EVERY_S:
+        if note != last_note and clock.monotonic() - noted_at > _REPORT_EVERY_S:
             print_to_stderr(note)
-            last_note, noted_at = note, time.monotonic()
+            last_note, noted_at = note, clock.monotonic()
     return replay
 
 

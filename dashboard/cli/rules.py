@@ -6,6 +6,7 @@ import datetime as dt
 from argparse import Namespace
 from typing import Final
 
+from brokers import clock
 from brokers.alerts.durations import parse_duration_seconds
 from dashboard.cli.client import Client
 from dashboard.cli.output import CliError, print_json, print_line, print_to_stderr, read_file, write_file
@@ -31,7 +32,7 @@ def run(client: Client, options: Namespace) -> int:
 
 def _backtest_rules(client: Client, options: Namespace) -> None:
     try:
-        end = dt.datetime.now(dt.UTC)
+        end = clock.now()
         period = {
             "from": (end - dt.timedelta(seconds=parse_duration_seconds(options.span))).isoformat(),
             "to": end.isoformat(),

@@ -8,8 +8,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from django.utils import timezone
-
+from brokers import clock
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.confirmations.models import Confirmation
@@ -63,7 +62,7 @@ class ConfirmationRequiredError(ActionRefusedError):
 
 def issue_confirmation_token(actor: Actor, preview: Preview) -> str:
     """Return a single-use token that lets this user confirm the previewed action."""
-    now, token = timezone.now(), secrets.token_hex(12)
+    now, token = clock.now(), secrets.token_hex(12)
     Confirmation.objects.filter(expires_at__lt=now).delete()
     Confirmation.objects.create(
         token_digest=_hash_token(token),
@@ -103,7 +102,7 @@ def require_confirmation(actor: Actor, preview: Preview, consent: Consent) -> Al
 
 def _redeem_confirmation_token(actor: Actor, preview: Preview, consent: Consent) -> Allowance:
     rows = Confirmation.objects.filter(
-        token_digest=_hash_token(consent.token), user=actor.rights.user_id, expires_at__gte=timezone.now()
+        token_digest=_hash_token(consent.token), user=actor.rights.user_id, expires_at__gte=clock.now()
     )
     row = rows.first()
     # Of two requests with the same token, only one deletes the row.

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import random
 import threading
-import time
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ from typing import Final
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
+from brokers import clock
 from dashboard.demo.topology import SHOP
 from dashboard.demo.traffic import ShopClient, iter_deliveries
 
@@ -120,6 +120,6 @@ def _republish_failed_message(channel: BlockingChannel, chance: random.Random, b
         "x-original-routingKey": f"capture.{region}.card",
     }
     properties = pika.BasicProperties(
-        delivery_mode=2, content_type="application/json", headers=headers, timestamp=int(time.time())
+        delivery_mode=2, content_type="application/json", headers=headers, timestamp=int(clock.now_s())
     )
     channel.basic_publish("dead-letters", "capture", body, properties)

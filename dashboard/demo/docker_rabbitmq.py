@@ -13,10 +13,10 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from dataclasses import asdict, replace
 from pathlib import Path
 
+from brokers import clock
 from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQError, is_broker_responding, reserve_free_ports
 
 IMAGE = "rabbitmq:4-management"
@@ -78,12 +78,12 @@ def _run_container(folder: Path) -> int:
                 f"Docker could not start {IMAGE}: {started.stderr.decode(errors='replace').strip()}"
             )
         while not signals:
-            time.sleep(0.3)
+            clock.sleep(0.3)
             if not ready.exists() and is_broker_responding(broker):
                 ready.write_text(str(os.getpid()))
                 sys.stdout.write(f"RabbitMQ ({IMAGE}) is ready on {broker.management}\n")
                 sys.stdout.flush()
-            elif int(time.monotonic()) % 5 == 0 and _run_docker_command("inspect", container).returncode != 0:
+            elif int(clock.monotonic()) % 5 == 0 and _run_docker_command("inspect", container).returncode != 0:
                 raise LocalRabbitMQError(f"Container {container} exited.")
     except LocalRabbitMQError as error:
         sys.stderr.write(f"{error}\n")

@@ -6,6 +6,7 @@ from typing import Final
 
 import numpy as np
 
+from brokers.clock import DAY_MS
 from brokers.registry import slots
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, ObjectName
@@ -17,7 +18,7 @@ from dashboard.annotations.models import Annotation
 from dashboard.demo.topology import SHOP, TENANTS
 
 LABEL: Final = "Demo data: this history was generated, not measured"
-_LENGTH_MS: Final = 21 * 86_400_000
+_LENGTH_MS: Final = 21 * DAY_MS
 # Each queue's average publish rate and backlog while `traffic.py` runs normally.
 _QUEUES: Final = {
     ObjectName(SHOP, "orders.fulfilment"): (6.3, 3),

@@ -7,7 +7,6 @@ effects are real: the changes are made with Warren's normal actions, and the con
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +15,7 @@ from typing import Final
 from django.db import DatabaseError, connections
 from django.http import Http404
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.models import PollState
 from brokers.jobs.services import BusyError
 from brokers.messages.scans.job import start_scan
@@ -47,19 +46,19 @@ def run(folder: Path) -> None:
     The deployment is repeated every hour. The policy change is not, because a visitor may have undone it.
     """
     start_chat_server()
-    start = time.monotonic()
+    start = clock.monotonic()
     _run_incident_step_when_due(_schedule_definitions_poll, folder, start + 15)
     _run_incident_step_when_due(_change_policy, folder, start + 25)
     while True:
         for second, step in _DEPLOY:
             _run_incident_step_when_due(step, folder, start + second)
         # After a laptop has slept, the next deploy is still an hour away.
-        start = max(start + _REPEAT_S, time.monotonic())
+        start = max(start + _REPEAT_S, clock.monotonic())
 
 
 def _run_incident_step_when_due(step: Step, folder: Path, due: float) -> None:
     connections.close_all()
-    time.sleep(max(0.0, due - time.monotonic()))
+    clock.sleep(max(0.0, due - clock.monotonic()))
     try:
         step(Broker.objects.get(name=BROKER_NAME), folder)
     except (ActionRefusedError, BusyError, Broker.DoesNotExist, DatabaseError, Http404) as error:
@@ -88,7 +87,7 @@ def _roll_back_deploy(broker: Broker, folder: Path) -> None:
 
 
 def _add_note(actor: Actor, broker: Broker, kind: str, text: str) -> None:
-    add_annotation(actor, NoteDocument(kind, text, leases.now_ms(), None, broker.pk, SHOP, f"{captures.QUEUE}*"))
+    add_annotation(actor, NoteDocument(kind, text, clock.now_ms(), None, broker.pk, SHOP, f"{captures.QUEUE}*"))
 
 
 def _scan_dead_letters(broker: Broker, _folder: Path) -> None:

@@ -12,12 +12,12 @@ from __future__ import annotations
 import json
 import random
 import threading
-import time
 from collections.abc import Callable
 from typing import Any
 
 import pika
 
+from brokers import clock
 from dashboard.demo.traffic import iter_deliveries, iter_sequence_numbers_at_rate
 
 QUEUE = "payments.payout"
@@ -62,11 +62,11 @@ def process_payouts(connection: pika.BlockingConnection, _chance: random.Random,
     channel = connection.channel()
     channel.confirm_delivery()
     channel.basic_qos(prefetch_count=10)
-    began = time.monotonic()
+    began = clock.monotonic()
     for taken, (tag, properties, body) in enumerate(iter_deliveries(channel, QUEUE, over), 1):
         headers: dict[str, Any] = properties.headers or {}
         try:
-            pay_merchant(json.loads(body), lambda: is_provider_down(time.monotonic() - began))
+            pay_merchant(json.loads(body), lambda: is_provider_down(clock.monotonic() - began))
         except (ProviderUnavailableError, UnsupportedCurrencyError) as error:
             if _ATTEMPT in headers:
                 channel.basic_reject(tag, requeue=False)

@@ -7,7 +7,7 @@ from typing import Final
 
 from django.db import transaction
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts import rule_import
 from brokers.alerts.document import RuleDocument
 from brokers.alerts.templates import TEMPLATES
@@ -79,7 +79,7 @@ def seed_demo(broker: Broker, *, listen: bool = False) -> None:
     if listen:
         UsageState.objects.update_or_create(broker=broker, defaults={"queue": EVENT_QUEUE})
         enable_listener(broker)
-    seed_history(broker, leases.now_ms())
+    seed_history(broker, clock.now_ms())
 
 
 def _get_or_create_member(username: str, broker: Broker, vhosts: str) -> User:

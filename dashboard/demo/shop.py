@@ -10,13 +10,13 @@ import random
 import signal
 import sys
 import threading
-import time
 from contextlib import suppress
 from pathlib import Path
 
 import pika
 import requests
 
+from brokers import clock
 from dashboard.demo import captures, payouts, traffic
 from dashboard.demo.local_rabbitmq import LocalBroker
 from dashboard.demo.topology import SHOP, TENANTS, connect, declare_shop_topology, derive_password
@@ -84,9 +84,9 @@ def run(folder: Path) -> int:
                 else "The demo shop lost its RabbitMQ connection. Reconnecting."
             )
     # Give the clients a moment to close their connections cleanly.
-    end = time.monotonic() + 1.5
+    end = clock.monotonic() + 1.5
     for thread in threads:
-        thread.join(max(0.0, end - time.monotonic()))
+        thread.join(max(0.0, end - clock.monotonic()))
     return 0
 
 
@@ -96,15 +96,15 @@ def _declare_topology_when_ready(folder: Path, over: threading.Event) -> LocalBr
     Return None if the stop event `over` is set while waiting.
     """
     # Right after RabbitMQ starts, some of its queues may not be available yet.
-    patient_until = time.monotonic() + 8
+    patient_until = clock.monotonic() + 8
     while not over.is_set():
         if (folder / "ready").exists():
             broker = LocalBroker(**json.loads((folder / "broker.json").read_text()))
             try:
                 declare_shop_topology(broker)
             except _AWAY as error:
-                if time.monotonic() > patient_until:
-                    patient_until = time.monotonic() + 30
+                if clock.monotonic() > patient_until:
+                    patient_until = clock.monotonic() + 30
                     _print_line(f"Could not declare the demo shop's topology yet: {error!r}")
             else:
                 return broker

@@ -14,6 +14,7 @@ from urllib.parse import quote
 import pika
 import requests
 
+from brokers.clock import HOUR_MS
 from brokers.usage.queue_limits import build_queue_arguments
 from dashboard.demo.local_rabbitmq import LocalBroker
 
@@ -141,7 +142,7 @@ def declare_shop_topology(broker: LocalBroker) -> None:
             policy = {
                 "pattern": "^(emails|webhooks)$",
                 "apply-to": "queues",
-                "definition": {"max-length": 4000, "message-ttl": 3_600_000},
+                "definition": {"max-length": 4000, "message-ttl": HOUR_MS},
             }
             _put_to_management_api(session, broker, f"policies/{quote(tenant, safe='')}/tenant-limits", policy)
         policy = {

@@ -6,7 +6,6 @@ import json
 import math
 import random
 import threading
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -14,6 +13,7 @@ from typing import Any
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
+from brokers import clock
 from dashboard.demo import refunds
 
 # The length of a simulated day. It is short, so that charts rise and fall within an hour.
@@ -51,7 +51,7 @@ def publish_orders(connection: pika.BlockingConnection, chance: random.Random, o
     channel = connection.channel()
     channel.confirm_delivery()
     for number in iter_sequence_numbers_at_rate(
-        connection, over, lambda: 7 * compute_message_rate_multiplier(time.time())
+        connection, over, lambda: 7 * compute_message_rate_multiplier(clock.now_s())
     ):
         region = chance.choice(_REGIONS)
         total, email = chance.randint(5, 900), f"customer{chance.randint(1, 9999)}@example.com"
@@ -75,9 +75,11 @@ def publish_clickstream(connection: pika.BlockingConnection, chance: random.Rand
     for number in iter_sequence_numbers_at_rate(
         connection,
         over,
-        lambda: 16.0 if is_supplier_import_running(time.time()) else 2 * compute_message_rate_multiplier(time.time()),
+        lambda: (
+            16.0 if is_supplier_import_running(clock.now_s()) else 2 * compute_message_rate_multiplier(clock.now_s())
+        ),
     ):
-        key = f"import.row.{chance.randint(1, 9)}" if is_supplier_import_running(time.time()) else "order.eu.viewed"
+        key = f"import.row.{chance.randint(1, 9)}" if is_supplier_import_running(clock.now_s()) else "order.eu.viewed"
         _publish(channel, "orders", key, b'{"row": %d}' % number)
 
 
@@ -86,7 +88,7 @@ def publish_tenant_events(connection: pika.BlockingConnection, chance: random.Ra
     channel = connection.channel()
     channel.confirm_delivery()
     for number in iter_sequence_numbers_at_rate(
-        connection, over, lambda: 2 * compute_message_rate_multiplier(time.time() + 200)
+        connection, over, lambda: 2 * compute_message_rate_multiplier(clock.now_s() + 200)
     ):
         key = chance.choice(("user.signed-up", "user.changed", "user.changed", "item.viewed", "export.wanted"))
         _publish(channel, "events", key, b'{"event": %d}' % number)
@@ -126,9 +128,9 @@ def iter_sequence_numbers_at_rate(
 
     Publishers loop over this to limit their rate. The connection keeps processing AMQP events during the pauses.
     """
-    number, due = 0, time.monotonic()
+    number, due = 0, clock.monotonic()
     while not over.is_set():
-        now = time.monotonic()
+        now = clock.monotonic()
         # Don't catch up on messages that were missed while the broker was slow.
         due = max(due + 1.0 / max(0.1, rate()), now - 0.5)
         connection.sleep(max(0.0, due - now))

@@ -16,6 +16,7 @@ from brokers.alerts.durations import format_rule_duration, parse_duration_second
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, AlertSeverity, Rule
 from brokers.alerts.recurring import can_mute_as_recurring
 from brokers.alerts.rules_file import get_field_errors
+from brokers.clock import MINUTE_MS
 from brokers.series.metrics import Kind
 from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Role
@@ -35,7 +36,6 @@ from dashboard.queries.alerts.thresholds import (
     get_threshold_unit,
 )
 
-_MINUTE_MS = 60_000
 _PREDICT = {"": "Current value", "1h": "Forecast in 1 h", "6h": "Forecast in 6 h", "1d": "Forecast in 1 day"}
 _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
 # The document's fields that have another name in the form.
@@ -278,7 +278,7 @@ def _build_initial_values(rule: Rule) -> dict[str, Any]:
         "threshold": "" if threshold is None else scale.format_for_input(threshold),
         "clear": "" if rule.clear is None else scale.format_for_input(rule.clear),
         "is": rule.states,
-        "for": f"{rule.for_ms / _MINUTE_MS:.4g}",
+        "for": f"{rule.for_ms / MINUTE_MS:.4g}",
         "predict": format_rule_duration(rule.predict_ms) if rule.predict_ms else "",
     }
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 from urllib.parse import quote, unquote
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import Rights
 from dashboard.actions import annotations as acting
@@ -56,7 +56,7 @@ class NoteForm(Form):
 
     def clean(self) -> None:
         """Build the note from the form's values, and validate it in the same way as the API does."""
-        data, now_ms = self.cleaned_data, leases.now_ms()
+        data, now_ms = self.cleaned_data, clock.now_ms()
         broker, has_vhost, vhost = data["scope"].partition(":")
         self.document = NoteDocument(
             kind=data["kind"],

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.silences import SilenceError
 from brokers.health.problem import Severity
 from dashboard.accounts.audit import Actor
@@ -58,7 +58,7 @@ class SilenceProblemForm(Form):
     def save(self, actor: Actor) -> int | None:
         """Create the silence and return its end time. On failure, add form errors and return None."""
         data = self.cleaned_data
-        ends_ms: int = data["ends"] if data["minutes"] == CUSTOM else leases.now_ms() + int(data["minutes"]) * 60_000
+        ends_ms: int = data["ends"] if data["minutes"] == CUSTOM else clock.now_ms() + int(data["minutes"]) * 60_000
         try:
             acting.silence_problems(actor, self.problems, acting.SilenceScope(data["scope"]), ends_ms, data["reason"])
         except SilenceError as error:

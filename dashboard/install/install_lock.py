@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -12,6 +11,8 @@ from pathlib import Path
 from django.conf import settings
 from django.db import connection
 from django.db.backends.base.base import BaseDatabaseWrapper
+
+from brokers import clock
 
 # An arbitrary advisory lock ID. Nothing else in Warren's database may use it.
 _LOCK = 0x57415252454E
@@ -59,7 +60,7 @@ def _hold_database_lock(say: Callable[[str], object]) -> Iterator[None]:
         if not _try_to_acquire_advisory_lock(holder):
             say("Another process is preparing the database. Waiting for it to finish.")
             while not _try_to_acquire_advisory_lock(holder):
-                time.sleep(_RETRY_S)
+                clock.sleep(_RETRY_S)
         try:
             yield
         finally:

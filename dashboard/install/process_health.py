@@ -5,12 +5,11 @@ The check sends them test tasks, so it works even if they run on other machines.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Sequence
 
+from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.tasks import look
-from brokers.leases import now_ms
 from dashboard.data_folder import COMMAND
 from dashboard.install.finding import Finding
 from dashboard.install.shared_settings import find_differing_settings
@@ -25,8 +24,8 @@ _TITLE = "Check by doctor"
 def check_background_processes(patience_s: float = PATIENCE_S) -> Iterator[Finding]:
     """Check that the worker, jobs and beat processes are running, and yield a result for each. Raises DatabaseError."""
     # Paused, so that no jobs process runs it.
-    watched = Job.objects.create(kind=KIND, title=_TITLE, state=JobState.PAUSED, created_ms=now_ms())
-    queued = Job.objects.create(kind=KIND, title=_TITLE, created_ms=now_ms())
+    watched = Job.objects.create(kind=KIND, title=_TITLE, state=JobState.PAUSED, created_ms=clock.now_ms())
+    queued = Job.objects.create(kind=KIND, title=_TITLE, created_ms=clock.now_ms())
     ours = Job.objects.filter(pk__in=[watched.pk, queued.pk])
 
     def has_worker_responded() -> bool:
@@ -76,9 +75,9 @@ def _build_process_check_result(name: str, runs: bool, does: str, different: Seq
 
 
 def _wait_until(seconds: float, happened: Callable[[], bool]) -> bool:
-    end = time.monotonic() + seconds
+    end = clock.monotonic() + seconds
     while not happened():
-        if time.monotonic() >= end:
+        if clock.monotonic() >= end:
             return False
-        time.sleep(_EVERY_S)
+        clock.sleep(_EVERY_S)
     return True

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import time
-
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connection, connections
 from django.db.migrations.executor import MigrationExecutor
 
+from brokers import clock
 from brokers.collect.models import PollState
 from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.data_folder import COMMAND
@@ -47,11 +46,11 @@ def check_database() -> Finding:
 def check_clock() -> Finding:
     """Check that this machine's clock agrees with the database server's and is not behind the last poll."""
     if connection.vendor == "postgresql":
-        before = time.time()
+        before = clock.now_s()
         with connection.cursor() as cursor:
             cursor.execute("SELECT extract(epoch FROM clock_timestamp())")
             server_time = float(cursor.fetchone()[0])
-        apart = server_time - (before + time.time()) / 2
+        apart = server_time - (before + clock.now_s()) / 2
         if abs(apart) > _MOST_APART_S:
             return Finding(
                 "Clock",
@@ -60,7 +59,7 @@ def check_clock() -> Finding:
                 "Synchronize the clocks of all machines with NTP.",
             )
     last_ms = PollState.objects.order_by("-last_ok_ms").values_list("last_ok_ms", flat=True)
-    ahead_s = (next((at_ms for at_ms in last_ms if at_ms), 0) / 1000) - time.time()
+    ahead_s = (next((at_ms for at_ms in last_ms if at_ms), 0) / 1000) - clock.now_s()
     if ahead_s > _MOST_APART_S:
         return Finding(
             "Clock",

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import numpy as np
 from django.urls import reverse
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.links import Link, LinkKind, LinkState, build_federation_links, build_shovel_links
 from brokers.rabbitmq.management import NO_SUCH_ADDRESS, Management
@@ -79,7 +79,7 @@ def _fetch_shovels_and_federation_links(api: Management, _: Broker) -> FetchedLi
         if error.status not in NO_SUCH_ADDRESS:
             raise
         missing.append("rabbitmq_federation_management")
-    return FetchedLinks(at_ms=leases.now_ms(), links=tuple(links), missing=tuple(missing))
+    return FetchedLinks(at_ms=clock.now_ms(), links=tuple(links), missing=tuple(missing))
 
 
 LINKS = OnDemandReader(FetchedLinks, _fetch_shovels_and_federation_links)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -20,7 +19,7 @@ from weakref import WeakKeyDictionary
 from django.db import Error as DatabaseError
 from django.db.models import Max
 
-from brokers import by_broker, leases
+from brokers import by_broker, clock
 from brokers.alerts.models import Change
 from brokers.collect.models import BrokerEvent
 from brokers.collect.state import get_broker_state
@@ -158,13 +157,13 @@ class SnapshotWatcher:
     async def _watch_database(self) -> None:
         last: DatabaseState | None = None
         while True:
-            began = time.monotonic()
+            began = clock.monotonic()
             last = await self._check_for_changes(last)
-            pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (time.monotonic() - began))
+            pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (clock.monotonic() - began))
             await asyncio.sleep(pause)
 
     async def _check_for_changes(self, last: DatabaseState | None) -> DatabaseState | None:
-        now_ms = leases.now_ms()
+        now_ms = clock.now_ms()
         try:
             current = await run_in_thread(lambda: read_database_state(last or DatabaseState(), now_ms))
         except DatabaseError as error:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import datetime as dt
 import logging
-import time
 from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import suppress
 from functools import partial
@@ -18,7 +17,7 @@ import msgspec
 from django.conf import settings
 from django.db import Error as DatabaseError
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
 from dashboard.accounts.sessions import get_session_user
 from dashboard.live import frames
@@ -212,7 +211,7 @@ class LiveSocket:
                 return TRY_AGAIN_LATER
 
     def _should_reload_permissions(self) -> bool:
-        return self._newest_epoch > self._epoch or time.monotonic() - self._looked > LOOK_AGAIN_S
+        return self._newest_epoch > self._epoch or clock.monotonic() - self._looked > LOOK_AGAIN_S
 
     async def _send_pending_updates(self) -> None:
         while self._sentences and not self._subscriptions.hidden:
@@ -251,7 +250,7 @@ class LiveSocket:
         build = partial(
             get_view_cache().frames.get_encoded_frame, markup_zone=self._zone if subscription.markup else None
         )
-        frame = self._subscriptions.build_next_frame(subscription, view, leases.now_ms(), build)
+        frame = self._subscriptions.build_next_frame(subscription, view, clock.now_ms(), build)
         if frame is not None:
             await self._send_frame(frame)
 
@@ -278,7 +277,7 @@ class LiveSocket:
     async def _authenticate(self) -> bool:
         """Reload the user's permissions. Return False if the session has ended."""
         epoch, rights = await run_in_thread(self._load_permissions)
-        self._looked = time.monotonic()
+        self._looked = clock.monotonic()
         self._epoch = epoch
         self._newest_epoch = max(self._newest_epoch, epoch)
         if rights is None:

@@ -11,7 +11,6 @@ user's identity, unless the topic's `is_personal` returns True.
 from __future__ import annotations
 
 import datetime as dt
-import time
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -21,6 +20,7 @@ import msgspec
 from django.db.models import Max
 from django.utils import timezone
 
+from brokers import clock
 from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
 from dashboard.cells import View
@@ -94,12 +94,12 @@ def _build_alerts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: 
     newest = Change.objects.aggregate(newest=Max("id"))["newest"]
     key = rights.scopes, pending, str(zone), newest
     until, view = _alert_views.get(key, (0.0, None))
-    began = time.monotonic()
+    began = clock.monotonic()
     if view is None or began >= until:
         view = build_live_update_for_alerts(rights, now_ms, pending=pending)
         for old in [other for other, (ends, _) in _alert_views.items() if ends < began]:
             _alert_views.pop(old, None)
-        _alert_views[key] = time.monotonic() + (time.monotonic() - began) / _ALERTS_SHARE, view
+        _alert_views[key] = clock.monotonic() + (clock.monotonic() - began) / _ALERTS_SHARE, view
     return view
 
 

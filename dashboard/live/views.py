@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 from django.utils import timezone
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.rights import Rights
 from dashboard.cells import View
 from dashboard.live.frames import FrameCache
@@ -55,7 +55,7 @@ class ViewCache:
 
         Raises SubscriptionRefused or DatabaseError.
         """
-        now_ms = leases.now_ms()
+        now_ms = clock.now_ms()
         generation = get_snapshot_watcher().generation
         if generation != self._generation:
             self._generation, self._batch = generation, None

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from django.db import transaction
 from django.db.models import BigIntegerField, Case, Max, Min, Q, Value, When
 
+from brokers import clock
 from brokers.alerts import silences
 from brokers.alerts.causes import RootCauseIndex, build_root_cause_filter
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Notification, Rule, Silence
 from brokers.alerts.recurring import RecurringAlertDetector
-from brokers.leases import now_ms
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, load_owners
 from brokers.teams.routing import NotificationRoute, choose_notification_channels
@@ -51,7 +51,7 @@ ENDS_WAIT_MS = 180_000
 
 def create_due_notifications(now: int | None = None) -> int:
     """Create the notifications that are due, and return how many were created."""
-    now = now_ms() if now is None else now
+    now = clock.now_ms() if now is None else now
     _renotify_after_silences_end(now)
     _schedule_reminders(now)
     return (

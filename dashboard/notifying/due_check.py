@@ -11,6 +11,7 @@ from django.conf import settings
 from django.db.models import Exists, Max, OuterRef, Q, QuerySet
 
 from brokers.alerts.models import OPEN, Alert, AlertPhase, AlertSeverity, Channel, Notification, Silence
+from brokers.clock import HOUR_MS
 
 # A channel that fails for this long is reported through other channels, at most once per this interval.
 FAILS_MS = 300_000
@@ -60,7 +61,7 @@ def get_alert_groups_needing_reminder(now: int) -> QuerySet[Any, Any]:
     """
     if settings.WARREN_REMIND_HOURS <= 0:
         return Alert.objects.none()
-    before_ms = now - settings.WARREN_REMIND_HOURS * 3_600_000
+    before_ms = now - settings.WARREN_REMIND_HOURS * HOUR_MS
     firing = get_alerts_announced_as_firing().filter(
         state=AlertPhase.FIRING, acknowledged_ms=None, broker__paused=False, tell_again=False
     )

@@ -8,10 +8,10 @@ from celery import shared_task
 from django.conf import settings
 from django.db import DatabaseError
 
+from brokers import clock
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.collect.models import PollState
-from brokers.leases import now_ms
 
 logger = logging.getLogger(__name__)
 
@@ -25,7 +25,7 @@ def beat() -> bool:
     """Ping WARREN_HEARTBEAT_URL if Warren is polling its brokers. Return whether the ping succeeded."""
     url = settings.WARREN_HEARTBEAT_URL
     try:
-        if not url or not has_polled_recently(now_ms()):
+        if not url or not has_polled_recently(clock.now_ms()):
             return False
         summarize_response_or_raise(url, post(url, b"", {}))
     except DatabaseError as error:

@@ -11,9 +11,8 @@ from django.db.models import Q
 from django.db.models.signals import pre_delete
 from django.dispatch import receiver
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.alerts.models import OPEN, Notification, Rule
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 
 
@@ -33,7 +32,7 @@ def send_resolved_notifications_on_delete(instance: Rule | Broker, **_: Any) -> 
         load_alerts_for_rule_and_broker,
     )
 
-    now, is_rule = now_ms(), isinstance(instance, Rule)
+    now, is_rule = clock.now_ms(), isinstance(instance, Rule)
     groups = get_alerts_announced_as_firing().filter(**{"rule" if is_rule else "broker": instance})
     for rule_id, broker_id, team_id in list(groups.order_by().values_list(*GROUP).distinct()):
         alerts = load_alerts_for_rule_and_broker(

@@ -9,6 +9,7 @@ from celery import shared_task
 from django.core.exceptions import ObjectDoesNotExist
 from django.db import DatabaseError
 
+from brokers import clock
 from brokers.alerts.delivery import deliver
 from dashboard.notifying.compose import create_due_notifications
 
@@ -23,7 +24,7 @@ _rests_until = 0.0
 def notify() -> int:
     """Create the notifications that are due and start delivering them."""
     global _rests_until  # noqa: PLW0603 - a process keeps its pace
-    if time.monotonic() < _rests_until:
+    if clock.monotonic() < _rests_until:
         return 0
     began = time.thread_time()
     try:
@@ -33,7 +34,7 @@ def notify() -> int:
         return 0
     except ObjectDoesNotExist:
         return 0  # A rule or broker was just deleted. The next run handles the rest.
-    _rests_until = time.monotonic() + (time.thread_time() - began) / _SHARE
+    _rests_until = clock.monotonic() + (time.thread_time() - began) / _SHARE
     if written:
         deliver()
     return written

@@ -9,10 +9,10 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from brokers import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
@@ -64,7 +64,7 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context |= {
         "form": AccessCheckForm(broker_id, params),
         "answer": run_permission_check(access, params),
-        "outside": count_changes_made_outside_warren(access.broker, timezone.now()) if index.has_all_vhosts else None,
+        "outside": count_changes_made_outside_warren(access.broker, clock.now()) if index.has_all_vhosts else None,
     }
     return render(request, "access/page.html", context)
 
@@ -88,9 +88,7 @@ def get_security_findings_if_ready(access: VisibleAccess, vhost: str) -> Sequenc
     return (
         None
         if findings is None
-        else split_open_and_accepted_findings(access.broker, filter_findings_by_vhost(findings, vhost), timezone.now())[
-            0
-        ]
+        else split_open_and_accepted_findings(access.broker, filter_findings_by_vhost(findings, vhost), clock.now())[0]
     )
 
 

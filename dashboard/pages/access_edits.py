@@ -13,6 +13,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers import clock
 from brokers.access.models import Plan, PlanState
 from brokers.access.plans.edits import OPERATIONS, EditError
 from brokers.access.plans.plan_runner import get_plan_state
@@ -160,7 +161,7 @@ def access_history(request: HttpRequest, broker_id: int) -> HttpResponse:
     If the query string has `from` and `to`, compare the permissions at those two times instead.
     """
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
-    changes = build_history_page(broker, request.GET.dict(), timezone.get_current_timezone(), timezone.now())
+    changes = build_history_page(broker, request.GET.dict(), timezone.get_current_timezone(), clock.now())
     return render(request, "access_edits/history.html", {"broker": broker, "history": changes})
 
 

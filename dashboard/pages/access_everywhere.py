@@ -6,10 +6,10 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
+from brokers import clock
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
 from dashboard.charts.series_csv import format_csv_line
@@ -41,7 +41,7 @@ def all_brokers_access_page(request: HttpRequest) -> HttpResponse:
     if matches is not None and not matches.problem and params.get("format") == "csv":
         # Without a byte-order mark, Excel garbles non-ASCII text.
         lines = ["\ufeff", *map(format_csv_line, generate_csv_rows(matches))]
-        return build_download_response(lines, CSV, f"access-{timezone.now():%Y%m%dT%H%M%SZ}.csv")
+        return build_download_response(lines, CSV, f"access-{clock.now():%Y%m%dT%H%M%SZ}.csv")
     verb = OBJECT_OPERATIONS.get(params.get("operation", ""), "")
     form = AllBrokersCheckForm(initial=params)
     context = {"brokers": brokers, "asked": params, "form": form, "verb": verb, "found": matches}

@@ -9,10 +9,10 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404
@@ -54,7 +54,7 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
         return render(request, "access/findings.html", build_tab_context(request, access, None))
     filters = request.GET.dict()
     unaccepted, accepted = split_open_and_accepted_findings(
-        access.broker, filter_findings_by_vhost(findings, filters.pop("vhost", "")), timezone.now()
+        access.broker, filter_findings_by_vhost(findings, filters.pop("vhost", "")), clock.now()
     )
     if is_export:
         return build_csv_download(access, build_findings_table(filter_findings(unaccepted, filters)), "findings")
@@ -76,7 +76,7 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     entered = request.POST if request.method == "POST" else request.GET
     key = tuple(entered.get(name, "") for name in KEY)
     unaccepted, _ = split_open_and_accepted_findings(
-        access.broker, wait_for_findings(access.index, _LONGEST_S) or (), timezone.now()
+        access.broker, wait_for_findings(access.index, _LONGEST_S) or (), clock.now()
     )
     finding = next((finding for finding in unaccepted if get_finding_key(finding) == key), None)
     if finding is None:
@@ -121,7 +121,7 @@ def build_findings_context(
     The list of findings is empty while they are still being computed.
     """
     findings = wait_for_findings(access.index, _PATIENCE_S / 10)
-    unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or (), timezone.now())
+    unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or (), clock.now())
     concerning = [finding for finding in filter_findings_by_vhost(unaccepted, vhost) if user in {"", finding.user}]
     return {
         "broker": access.broker,

@@ -9,7 +9,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.permissions.model import User
 from dashboard.accounts.rights import get_request_rights
 from dashboard.pages.access import build_csv_download, get_access_or_error_page
@@ -115,7 +115,7 @@ def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpR
         return build_csv_download(access, build_object_access_table(vhost, kind, name, users), kind)
     context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
     context["there"] = check_whether_object_exists(access, vhost, kind, name)
-    if kind == "queue" and (queue := find_queue(get_request_rights(request), broker_id, vhost, name, leases.now_ms())):
+    if kind == "queue" and (queue := find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())):
         context |= build_header_context(request, queue, "access")
     return render(request, "access/object.html", context)
 

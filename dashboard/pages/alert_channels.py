@@ -12,7 +12,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.channels.base import ChannelKind
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.models import Channel
@@ -32,7 +32,7 @@ def channels_page(request: HttpRequest) -> HttpResponse:
     rights = get_request_rights(request)
     require_role(rights, Role.VIEWER)
     context = {
-        "channels": list_channel_rows(timezone.get_current_timezone(), leases.now_ms()),
+        "channels": list_channel_rows(timezone.get_current_timezone(), clock.now_ms()),
         "may_change": rights.is_global_admin,
     }
     return render(request, "alerts/channels.html", context)

@@ -10,7 +10,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.models import Channel
 from brokers.alerts.templates import TEMPLATES
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -29,7 +29,7 @@ from dashboard.shell.scope import parse_scope_from_url
 @require_safe
 def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the alert rules for the selected broker and vhost, and the built-in rules that are not in use yet."""
-    rights, now_ms = get_request_rights(request), leases.now_ms()
+    rights, now_ms = get_request_rights(request), clock.now_ms()
     access, sees_all = RuleAccess.from_rights(rights), rights.has_role(Role.VIEWER)
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
     rules = list_rules_in_scope(access, broker, parse_scope_from_url(request).vhost)

@@ -11,7 +11,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import trigger_client_event
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.problems import PROBLEMS
@@ -165,7 +165,7 @@ def _build_preview_context(form: RuleForm) -> dict[str, object]:
     if rule is None:
         return {"now": None}
     return {
-        "now": preview_rule(rule, form.access.brokers.values(), leases.now_ms()),
+        "now": preview_rule(rule, form.access.brokers.values(), clock.now_ms()),
         "fires": format_rule_condition(rule),
         "watches": describe_rule_scope(rule),
     }
@@ -200,7 +200,7 @@ def backtest_rule(request: HttpRequest) -> HttpResponse:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
     brokers = list(form.access.brokers.values())
     zone = timezone.get_current_timezone()
-    backtest = compute_backtest_summary(rule, brokers, span, zone, leases.now_ms(), rights.user_id)
+    backtest = compute_backtest_summary(rule, brokers, span, zone, clock.now_ms(), rights.user_id)
     if backtest is None:
         return HttpResponse(status=204)
     slider = _build_threshold_slider(form, backtest.chart) if backtest.chart and backtest.chart.threshold else None

@@ -11,7 +11,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django.views.generic import RedirectView
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.models import Silence
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
@@ -37,7 +37,7 @@ def silences_page(request: HttpRequest, broker_id: int | None = None) -> HttpRes
     vhost, zone = parse_scope_from_url(request).vhost, timezone.get_current_timezone()
     rights = get_request_rights(request)
     context = {
-        "silences": list_silence_rows(rights, _get_brokers_in_scope(request, broker_id), vhost, zone, leases.now_ms()),
+        "silences": list_silence_rows(rights, _get_brokers_in_scope(request, broker_id), vhost, zone, clock.now_ms()),
         "may_create": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
         "broker_id": broker_id or "",
         "vhost": vhost,
@@ -56,7 +56,7 @@ def alert_history_page(request: HttpRequest, broker_id: int | None = None) -> Ht
     )
     before_ms = parse_whole_number(request.GET.get("before"))
     events = load_alert_history(
-        rights, _get_brokers_in_scope(request, broker_id), zone, leases.now_ms(), vhost=vhost, before_ms=before_ms
+        rights, _get_brokers_in_scope(request, broker_id), zone, clock.now_ms(), vhost=vhost, before_ms=before_ms
     )
     problems_url = OPEN_PROBLEMS.build_url(parse_scope_from_url(request))
     resolved_url = f"{problems_url}{'&' if vhost else '?'}status=resolved"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from dataclasses import replace
 from http import HTTPStatus
 from urllib.parse import urlencode
@@ -16,7 +15,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.messages.archive_storage import RESTORED
 from brokers.messages.content import load_content_reader
 from brokers.messages.groups import titles
@@ -71,7 +70,7 @@ def _show_archived_messages(request: HttpRequest, broker: Broker, vhost: str, na
     require_vhost_access(rights, broker, vhost)
     require_permission(rights, Power.LOOK, broker, vhost)
     text = request.GET.get("text", "").replace("\x00", "")
-    queue = find_queue(rights, broker.pk, vhost, name, leases.now_ms())
+    queue = find_queue(rights, broker.pk, vhost, name, clock.now_ms())
     dead = queue is None or queue.detail.is_dead_letter_queue
     problem = ""
     group = request.GET.get("group", "")
@@ -105,7 +104,7 @@ def _show_archived_messages(request: HttpRequest, broker: Broker, vhost: str, na
         "count": count,
         "last": totals["last"],
         "restored": totals["restored"],
-        "found": build_archive_page(rows, dt.datetime.now(dt.UTC), text) if count else None,
+        "found": build_archive_page(rows, clock.now(), text) if count else None,
         "group": group,
         "group_title": titles.find_group_title(broker.pk, vhost, name, group) or "Selected failure group"
         if group

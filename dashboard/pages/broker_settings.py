@@ -18,7 +18,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.state import get_broker_state
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
@@ -54,7 +54,7 @@ class BrokerRow:
 def broker_list(request: HttpRequest) -> HttpResponse:
     """List the brokers that the user administers."""
     rights = get_request_rights(request)
-    now_ms = leases.now_ms()
+    now_ms = clock.now_ms()
     listed = []
     for broker in Broker.objects.select_related("poll_state").order_by("name"):
         if rights.has_role(Role.ADMINISTRATOR, broker.id):

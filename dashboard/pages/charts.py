@@ -14,7 +14,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard import formats
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
@@ -54,7 +54,7 @@ def charts_view(request: HttpRequest) -> HttpResponse:
 
     If the URL specifies no series, the chart shows the longest queues in the selected broker and vhost.
     """
-    rights, now_ms, zone = get_request_rights(request), leases.now_ms(), timezone.get_current_timezone()
+    rights, now_ms, zone = get_request_rights(request), clock.now_ms(), timezone.get_current_timezone()
     address = _parse_chart_query(request)
     added, problem = parse_top_ranking_form(request.GET)
     if added is not None:
@@ -110,7 +110,7 @@ def charts_view(request: HttpRequest) -> HttpResponse:
 def search_chart_series(request: HttpRequest) -> HttpResponse:
     """Render the series that match the search text and can be added to the chart."""
     rights = get_request_rights(request)
-    facts = {broker.id: broker for broker in list_broker_states(rights, leases.now_ms())}
+    facts = {broker.id: broker for broker in list_broker_states(rights, clock.now_ms())}
     name, text = request.GET.get("measure", ""), request.GET.get("q", "")
     picked = search_objects_to_add_to_chart(rights, facts, _parse_chart_query(request), name, text)
     return render(request, "pages/charts_picked.html", {"picked": picked})
@@ -141,7 +141,7 @@ def export_chart_csv(request: HttpRequest) -> HttpResponse:
 
 def _load_chart_page(request: HttpRequest) -> ChartPage:
     return build_chart_page(
-        get_request_rights(request), _parse_chart_query(request), timezone.get_current_timezone(), leases.now_ms()
+        get_request_rights(request), _parse_chart_query(request), timezone.get_current_timezone(), clock.now_ms()
     )
 
 

@@ -13,7 +13,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
@@ -36,7 +36,7 @@ def cluster_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         return _fetch_data_and_render_page(
             request, "cluster/checks.html", context, lambda: fetch_cluster_page(context["broker"])
         )
-    now_ms, order = leases.now_ms(), request.GET.get("exchanges", "")[:40]
+    now_ms, order = clock.now_ms(), request.GET.get("exchanges", "")[:40]
     page = build_broker_page(get_request_rights(request), broker_id, timezone.get_current_timezone(), now_ms, order)
     if page is None:
         raise build_broker_not_found_error()
@@ -61,7 +61,7 @@ def cluster_view(request: HttpRequest, broker_id: int) -> HttpResponse:
 def traffic_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return the points of the traffic charts as JSON, for the time range in the URL."""
     return JsonResponse(
-        read_broker_chart_points(_get_broker_state_or_404(request, broker_id), request.GET.dict(), leases.now_ms())
+        read_broker_chart_points(_get_broker_state_or_404(request, broker_id), request.GET.dict(), clock.now_ms())
     )
 
 
@@ -91,7 +91,7 @@ def _build_base_context(request: HttpRequest, broker_id: int) -> dict[str, Any]:
 
 
 def _get_broker_state_or_404(request: HttpRequest, broker_id: int) -> VisibleBrokerState:
-    found = list_broker_states(get_request_rights(request), leases.now_ms(), [broker_id])
+    found = list_broker_states(get_request_rights(request), clock.now_ms(), [broker_id])
     if not found:
         raise build_broker_not_found_error()
     return found[0]
@@ -108,7 +108,7 @@ def _fetch_data_and_render_page(
     request: HttpRequest, template: str, context: dict[str, Any], fetch: Callable[[], object]
 ) -> HttpResponse:
     try:
-        return render(request, template, {**context, "page": fetch(), "at": timezone.now()})
+        return render(request, template, {**context, "page": fetch(), "at": clock.now()})
     except BrokerError as error:
         problem = f"{error.sentence} {error.remedy}"
     except DecryptionError as error:

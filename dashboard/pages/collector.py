@@ -9,7 +9,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.queries.collector.page import build_collector_page
 
@@ -19,7 +19,7 @@ from dashboard.queries.collector.page import build_collector_page
 def polling_status_page(request: HttpRequest) -> HttpResponse:
     """Show the polling status of each broker. Brokers where the user can access only some vhosts are left out."""
     rights = get_request_rights(request)
-    page = build_collector_page(rights, leases.now_ms())
+    page = build_collector_page(rights, clock.now_ms())
     return render(request, "pages/collector.html", {"collector": page, "live": page.cells, "rights": rights})
 
 

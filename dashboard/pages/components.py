@@ -8,10 +8,9 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.template import Context, Template
 from django.urls import path
-from django.utils import timezone
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard import formats
 from dashboard.cells import Cell, Cells
 from dashboard.charts.sparkline import render_sparkline
@@ -101,8 +100,8 @@ def build_example_cells(now_ms: int) -> Cells:
 
 @require_safe
 def component_gallery(request: HttpRequest) -> HttpResponse:
-    cells = build_example_cells(leases.now_ms())
-    drawn = Context({"live": cells, "now": timezone.now()})
+    cells = build_example_cells(clock.now_ms())
+    drawn = Context({"live": cells, "now": clock.now()})
     context = {
         "cells": cells,
         "written": [(source, Template(source).render(drawn)) for source in WRITTEN],

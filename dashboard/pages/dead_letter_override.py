@@ -12,7 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
@@ -29,7 +29,7 @@ def dead_letter_override_dialog(request: HttpRequest, broker_id: int) -> HttpRes
     """Show whether Warren considers a queue a dead-letter queue, and let the user override that."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), leases.now_ms())
+    queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), clock.now_ms())
     if queue is None:
         raise Http404("This queue does not exist, or you don't have access to it.")
     back_url, choice = build_queue_url(broker_id, queue.vhost, queue.name), request.POST.get("dead_letter_queue")

@@ -18,6 +18,7 @@ from django.utils.http import urlencode
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
+from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
 from brokers.rabbitmq.definitions.comparison import Comparison, Status, Target, compare_definitions
@@ -235,7 +236,7 @@ def export_definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
         status = HTTPStatus.BAD_GATEWAY if backup is None else HTTPStatus.NOT_FOUND
         return HttpResponse(str(error), status=status, content_type="text/plain; charset=utf-8")
     if backup is None:
-        name = _build_file_name(broker.name, request.GET.get("vhost", ""), timezone.now())
+        name = _build_file_name(broker.name, request.GET.get("vhost", ""), clock.now())
     else:
         name = _build_file_name(
             broker.name, "", DefinitionsCopy.objects.defer("sealed").get(pk=_parse_id(backup)).created_at

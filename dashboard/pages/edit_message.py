@@ -12,7 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.models import InboxLetter, Place
@@ -83,7 +83,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         else:
             messages.success(request, "Published the edited message and kept the original.")
             return redirect(get_dialog_parent_url(request) or back_url)
-    queue = find_queue(rights, broker.pk, vhost, original.queue, leases.now_ms())
+    queue = find_queue(rights, broker.pk, vhost, original.queue, clock.now_ms())
     context = {
         "broker": broker,
         "original": original,

@@ -17,7 +17,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.messages.models import FailureGroup
 from brokers.teams.ownership import get_user_team_ids, load_owners
 from dashboard.accounts.audit import get_request_actor
@@ -170,7 +170,7 @@ def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLe
             routes=selected.counts_by_route,
             last_failure_s=details.last_failure_timestamp,
             scanned_ms=scan.scanned_ms or 0,
-            now_ms=now_ms(),
+            now_ms=clock.now_ms(),
             is_partial=bool(scan.limit_reason),
         )
     return context

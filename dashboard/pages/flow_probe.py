@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from http import HTTPStatus
 
 from django.contrib import messages
@@ -13,6 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
+from brokers import clock
 from brokers.probe.flow import PROTOCOLS
 from brokers.probe.services import ProbeSettings
 from brokers.registry.models import Broker
@@ -59,7 +59,7 @@ def flow_probe_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _render_probe_page(request: HttpRequest, broker: Broker, problem: str = "") -> HttpResponse:
-    rights, now_ms = get_request_rights(request), time.time_ns() // 1_000_000
+    rights, now_ms = get_request_rights(request), clock.now_ms()
     planned = acting.get_probe_schedule(broker)
     vhosts = list_visible_vhosts(rights, broker)
     rounds = build_latest_probe_diagrams(rights, broker, now_ms)

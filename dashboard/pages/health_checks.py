@@ -16,7 +16,7 @@ from django.views.decorators.gzip import gzip_page
 from django.views.decorators.http import require_safe
 from prometheus_client.exposition import choose_encoder
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.disk import get_disk_space
 from brokers.collect.state import get_broker_state
 from brokers.registry.models import Broker
@@ -63,7 +63,7 @@ def readyz(_request: HttpRequest) -> HttpResponse:
     The endpoint is public, so the response contains no broker names, hosts or numbers. A failure of the collector,
     which polls the brokers, is reported but doesn't cause a 503, because pages can still show stored data.
     """
-    checks = run_readiness_checks(leases.now_ms())
+    checks = run_readiness_checks(clock.now_ms())
     ready = all(check.ok for check in checks if check.required)
     return JsonResponse(
         {"ready": ready, "checks": [asdict(check) for check in checks]},
@@ -91,7 +91,7 @@ def prometheus_metrics(request: HttpRequest) -> HttpResponse:
     except RefusedError as error:
         return build_error_response(403, str(error))
     encode, content_type = choose_encoder(request.headers.get("Accept", ""))
-    collectors = build_prometheus_registry(leases.now_ms(), QueueSelection.from_query(request.GET))
+    collectors = build_prometheus_registry(clock.now_ms(), QueueSelection.from_query(request.GET))
     return HttpResponse(encode(collectors), content_type=content_type)
 
 

@@ -15,7 +15,7 @@ from django.utils.cache import patch_vary_headers
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, get_request_rights
@@ -35,7 +35,7 @@ def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpRespon
     def list_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
         rights = get_request_rights(request)
         params = dict(request.GET.lists())
-        query, now_ms = listing.parse_query(params), leases.now_ms()
+        query, now_ms = listing.parse_query(params), clock.now_ms()
         if request.GET.get("format") == "csv":
             lines = export_list_csv(listing, rights, query, now_ms, broker_id)
             if lines is None:

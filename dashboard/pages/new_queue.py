@@ -11,7 +11,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.operations.arguments import TYPES
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -36,7 +36,7 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhosts = list_allowed_vhosts(rights, broker.pk, _DECLARE)
-    [facts] = list_broker_states(rights, leases.now_ms(), [broker.pk])
+    [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])
     form = NewQueueForm((request.POST or request.GET).dict(), vhosts, facts.version)
     is_valid = form.is_valid()
     vhost, name = form.cleaned_data.get("vhost", ""), form.cleaned_data.get("name", "")

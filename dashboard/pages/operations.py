@@ -15,7 +15,7 @@ from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.operation import Field, InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -90,7 +90,7 @@ def _render_operation_form(
     allowed = can_run_operation(rights, operation, broker.pk, vhost)
     asked = rejected or (state.preview_deletion() if allowed and state.is_delete_confirmation else None)
     vhosts = list_allowed_vhosts(rights, broker.pk, operation)
-    [facts] = list_broker_states(rights, leases.now_ms(), [broker.pk])
+    [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])
     fixed = {field.name: field for field in state.list_read_only_fields(request.GET)}
     form = OperationForm.build_for_display(
         operation.fields,
@@ -145,7 +145,7 @@ def operation_list_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    [facts] = list_broker_states(rights, leases.now_ms(), [broker.pk])
+    [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])
     offered = [
         operation
         for operation in OPERATIONS.values()

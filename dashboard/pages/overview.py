@@ -13,7 +13,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
@@ -30,7 +30,7 @@ from dashboard.shell.scope import Scope
 @require_safe
 def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """Show the Overview page. Respond with 404 if the user isn't allowed to see the requested broker."""
-    rights, now_ms, vhost = get_request_rights(request), leases.now_ms(), request.GET.get("vhost", "")
+    rights, now_ms, vhost = get_request_rights(request), clock.now_ms(), request.GET.get("vhost", "")
     page = build_overview(rights, broker_id, vhost, now_ms)
     if page is None:
         raise build_broker_not_found_error()
@@ -54,7 +54,7 @@ def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpRes
 @require_safe
 def overview_points_json(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """Return the points of Overview's charts as JSON, for the time range in the URL."""
-    now_ms, vhost = leases.now_ms(), request.GET.get("vhost", "")
+    now_ms, vhost = clock.now_ms(), request.GET.get("vhost", "")
     problems = list_open_problems(get_request_rights(request), broker_id, vhost, now_ms, live=True)
     if broker_id is not None and not problems.facts:
         raise build_broker_not_found_error()

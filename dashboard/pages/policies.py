@@ -12,7 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.structs import Policy
@@ -43,7 +43,7 @@ _TARGETS_SHOWN = 200
 def _load_policies(rights: Rights, broker: Broker, vhost: str) -> Policies:
     if vhost:
         require_vhost_access(rights, broker, vhost)
-    [facts] = list_broker_states(rights, leases.now_ms(), [broker.pk])
+    [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])
     return fetch_policies(rights, broker, facts, vhost)
 
 

@@ -13,7 +13,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST
 
-from brokers import leases
+from brokers import clock
 from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
@@ -41,7 +41,7 @@ def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str 
     problems = _get_requested_problems(request, broker_id, key, group)
     form = AcknowledgeForm(request.POST if request.method == "POST" else None)
     if form.is_valid() and group:
-        until_ms = form.cleaned_data["until"] or leases.now_ms()
+        until_ms = form.cleaned_data["until"] or clock.now_ms()
         problems = [problem for problem in problems if (problem.since_ms or 0) <= until_ms]
     if not problems:
         messages.info(request, _GONE)
@@ -83,7 +83,7 @@ def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = ""
         messages.success(request, f"Silenced until {formats.format_time_of_day(ends_ms)}.")
         return _redirect_back(request, broker_id)
     scopes, vhost = acting.list_silence_scopes(problems), problems[0].fault.vhost
-    around = list_open_problems(get_request_rights(request), broker_id, vhost, leases.now_ms()).active
+    around = list_open_problems(get_request_rights(request), broker_id, vhost, clock.now_ms()).active
     count = sum(not vhost or problem.fault.vhost == vhost for problem in around)
     return _render_dialog(request, "problems/silence.html", form, problems, scopes=scopes, open_count=count)
 
@@ -99,7 +99,7 @@ def _get_requested_problems(request: HttpRequest, broker_id: int, key: str, grou
         filters = Filters.from_query_params(
             {name: request.GET.get(name) for name in ("severity", "status")} | {"group": group}
         )
-        problems = filters.filter_problems(list_open_problems(rights, broker_id, None, leases.now_ms()).all)
+        problems = filters.filter_problems(list_open_problems(rights, broker_id, None, clock.now_ms()).all)
     if problems and request.method == "GET":
         require_role(rights, Role.OPERATOR, broker, problems[0].fault.vhost)
     return problems
@@ -117,7 +117,7 @@ def _render_dialog(
     title = (
         first.title
         if problems[1:]
-        else build_problem_page(get_request_rights(request), first, leases.now_ms()).row.title
+        else build_problem_page(get_request_rights(request), first, clock.now_ms()).row.title
     )
     context |= {
         "form": form,

@@ -9,7 +9,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.models import Rule
 from brokers.health.problem import Severity
 from brokers.problems.models import Source
@@ -34,7 +34,7 @@ _SELECTS = (
 @require_safe
 def problem_list_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the problems of one broker or all brokers. The `open` query parameter names a problem to show expanded."""
-    rights, now_ms = get_request_rights(request), leases.now_ms()
+    rights, now_ms = get_request_rights(request), clock.now_ms()
     vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
     page = build_problem_list_page(rights, broker_id, vhost, filters, request.GET.get("page", ""), now_ms)
     if page is None:
@@ -63,7 +63,7 @@ def problem_list_page(request: HttpRequest, broker_id: int | None = None) -> Htt
 @require_safe
 def problem_detail_page(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
     """Show one problem, even after it is resolved. Notifications link to this page."""
-    rights, now_ms = get_request_rights(request), leases.now_ms()
+    rights, now_ms = get_request_rights(request), clock.now_ms()
     page = build_problem_page(rights, get_problem_or_404(rights, broker_id, key), now_ms)
     context = {
         "page": page,
@@ -79,7 +79,7 @@ def problem_detail_page(request: HttpRequest, broker_id: int, key: str) -> HttpR
 def get_problem_or_404(rights: Rights, broker_id: int, key: str) -> Problem:
     """Return a problem, or raise Http404 if it doesn't exist or the user can't see it."""
     get_broker_or_404(rights, broker_id)
-    problem = find_problem(rights, broker_id, key, leases.now_ms())
+    problem = find_problem(rights, broker_id, key, clock.now_ms())
     if problem is None:
         raise Http404(
             "This problem doesn’t exist, or you don’t have access to it. Resolved problems are kept for 30 days."

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from http import HTTPStatus
 from urllib.parse import urlencode
 
@@ -17,7 +16,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.csrf import csrf_exempt, csrf_protect
 from django.views.decorators.http import require_http_methods
 
-from brokers import leases
+from brokers import clock
 from brokers.messages.publish import PublishOutcome
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError
 from brokers.registry.models import Broker
@@ -88,8 +87,8 @@ def _publish_message(request: HttpRequest, broker: Broker, vhost: str, form: Pub
         )
     except ActionRefusedError as error:
         title = "Not confirmed. The message may have arrived." if outcomes else "Nothing was published."
-        return PublishResult("critical", title, str(error), to, dt.datetime.now(dt.UTC))
-    return build_publish_result(outcomes[0], to, dt.datetime.now(dt.UTC))
+        return PublishResult("critical", title, str(error), to, clock.now())
+    return build_publish_result(outcomes[0], to, clock.now())
 
 
 def _render_publish_form(
@@ -115,7 +114,7 @@ def _render_publish_form(
         "missing": "" if may else describe_missing_permission(rights, Power.REPLAY, broker, vhost),
         "form": form,
         "queues": list_target_queue_names(broker.pk, vhost) if may else [],
-        "receivers": describe_receiving_consumers(rights, broker.pk, vhost, queue, leases.now_ms()) if queue else "",
+        "receivers": describe_receiving_consumers(rights, broker.pk, vhost, queue, clock.now_ms()) if queue else "",
         "reached": _find_destination_queues(broker, vhost, form) if may else None,
         "done": done,
         "unread": unread,

@@ -13,7 +13,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.lag.state import ConsumerState
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
@@ -57,7 +57,7 @@ from dashboard.queries.timeline import TimelineTarget, list_chart_markers
 @require_safe
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a queue's Overview tab. Consumers and bindings are loaded in a second request, to keep the page fast."""
-    rights, now_ms, zone = get_request_rights(request), leases.now_ms(), timezone.get_current_timezone()
+    rights, now_ms, zone = get_request_rights(request), clock.now_ms(), timezone.get_current_timezone()
     queue = _find_requested_queue(request, broker_id)
     if queue is None:
         return _render_queue_not_found_page(request, broker_id)
@@ -205,7 +205,7 @@ def queue_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
     figures, cadence_ms = select_queue_charts(params), int(queue.facts.cadence_s * 1000)
     return JsonResponse(
         read_chart_points_for_window(
-            build_queue_chart_target(queue, figures), figures, params, leases.now_ms(), cadence_ms
+            build_queue_chart_target(queue, figures), figures, params, clock.now_ms(), cadence_ms
         )
     )
 
@@ -231,7 +231,7 @@ def _fetch_stream_consumer_table(queue: VisibleQueue) -> ReaderTable | None:
 
 def _find_requested_queue(request: HttpRequest, broker_id: int) -> VisibleQueue | None:
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
-    return find_queue(get_request_rights(request), broker_id, vhost, name, leases.now_ms())
+    return find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())
 
 
 def _get_queue_or_404(request: HttpRequest, broker_id: int) -> VisibleQueue:
@@ -243,7 +243,7 @@ def _get_queue_or_404(request: HttpRequest, broker_id: int) -> VisibleQueue:
 
 def _render_queue_not_found_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights, vhost, name = get_request_rights(request), request.GET.get("vhost", ""), request.GET.get("name", "")
-    brokers = list_broker_states(rights, leases.now_ms(), [broker_id])
+    brokers = list_broker_states(rights, clock.now_ms(), [broker_id])
     if not brokers:
         raise build_broker_not_found_error()
     [facts] = brokers

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from django.http import HttpRequest
 from django.utils import timezone
 
-from brokers import leases
+from brokers import clock
 from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.operation_permissions import list_allowed_operations
@@ -28,9 +28,7 @@ def build_header_context(
 
     If the caller already has a `QueuePage`, it can pass it as `page` to avoid building it again.
     """
-    page = page or build_queue_page(
-        get_request_rights(request), queue, timezone.get_current_timezone(), leases.now_ms()
-    )
+    page = page or build_queue_page(get_request_rights(request), queue, timezone.get_current_timezone(), clock.now_ms())
     owners = load_owners()
     header = {
         "queue": queue,

@@ -5,7 +5,6 @@ The queue is read only when a user asks for it, and peeked messages are not stor
 
 from __future__ import annotations
 
-import datetime as dt
 from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlencode
@@ -19,6 +18,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages import archiving
 from brokers.messages.content import load_content_reader
@@ -81,7 +81,7 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         if do == "look" or (do == "peek_if_safe" and callout().is_safe):
             which = PeekFilter(text, skip=parse_message_count(params.get("skip", "")), keep=SHOWN)
             read = _peek_messages(get_request_actor(request), broker, queue, count, params.get("from", ""), which)
-            messages = build_peek_page(read, dt.datetime.now(dt.UTC), which, queue.name)
+            messages = build_peek_page(read, clock.now(), which, queue.name)
         elif do == "take":
             return _archive_messages(request, broker, queue, count, text)
     except (ActionRefusedError, JobError) as error:
@@ -239,7 +239,7 @@ def _render_messages_tab(
 
 def _load_archived_messages(broker: Broker, queue: VisibleQueue) -> MessagesPage | None:
     rows = archiving.get_archived_messages(broker, queue.vhost, queue.name)
-    return build_archive_page(rows, dt.datetime.now(dt.UTC)) if rows.exists() else None
+    return build_archive_page(rows, clock.now()) if rows.exists() else None
 
 
 def _get_permission_error(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:

@@ -14,7 +14,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
-from brokers import leases
+from brokers import clock
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
@@ -104,7 +104,7 @@ def edit_queue_owner(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Edit a queue's owner, description and runbook."""
     rights, vhost, name = get_request_rights(request), request.GET.get("vhost", ""), request.GET.get("name", "")
     broker = get_broker_or_404(rights, broker_id)
-    if find_queue(rights, broker_id, vhost, name, leases.now_ms()) is None:
+    if find_queue(rights, broker_id, vhost, name, clock.now_ms()) is None:
         raise Http404("This queue doesn’t exist, or you don’t have permission to view it.")
     require_role(rights, Role.OPERATOR, broker, vhost)
     form = QueueProfileForm(

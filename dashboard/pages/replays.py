@@ -19,7 +19,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
 from brokers.registry.models import Broker
@@ -71,7 +71,7 @@ def replay_detail(request: HttpRequest, replay_id: int) -> HttpResponse:
         get_request_rights(request),
         replay_id,
         timezone.get_current_timezone(),
-        leases.now_ms(),
+        clock.now_ms(),
         open_only=request.GET.get("letters") == "open",
         number=parse_page_number(request.GET.get("page")),
     )
@@ -143,7 +143,7 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
         return _render_replay_form(request, broker, form)
     except (ActionRefusedError, JobError) as error:
         return _render_replay_form(request, broker, form, problem=str(error))
-    dry_run = summarize_dry_run(report, leases.now_ms(), first=spec.first if spec.select.selects_all else None)
+    dry_run = summarize_dry_run(report, clock.now_ms(), first=spec.first if spec.select.selects_all else None)
     prompt = replace(create_confirmation_prompt(request, preview_replay(broker, spec, report)), reason=reason)
     return _render_replay_form(request, broker, form, spec=spec, dry_run=dry_run, prompt=prompt)
 
@@ -189,7 +189,7 @@ def _render_replay_form(
 ) -> HttpResponse:
     signed = signing.dumps(msgspec.to_builtins(dry_run), salt=_SALT, compress=True) if dry_run else ""
     rights, entered = get_request_rights(request), dict(form.initial)
-    queue = find_queue(rights, broker.pk, entered["vhost"], entered["queue"], leases.now_ms())
+    queue = find_queue(rights, broker.pk, entered["vhost"], entered["queue"], clock.now_ms())
     dead = queue is None or queue.detail.is_dead_letter_queue
     if not dead and dry_run is None and entered["to"] == "own_queue":
         # Messages that were never dead-lettered have no source queue.

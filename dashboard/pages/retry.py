@@ -12,7 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
-from brokers import leases
+from brokers import clock
 from brokers.alerts.durations import parse_duration_seconds
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -80,7 +80,7 @@ def retry_setup_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "missing": "" if able else describe_missing_role(rights, Role.ADMINISTRATOR, broker, vhost),
     }
     if retry is not None:
-        [facts] = list_broker_states(rights, leases.now_ms(), [broker_id])
+        [facts] = list_broker_states(rights, clock.now_ms(), [broker_id])
         looks = NodeStyler(rights, facts, vhost, retry.after, {})
 
         def get_node_style(node: Node, members: tuple[str, ...]) -> NodeStyle:

@@ -14,6 +14,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_variables
 from django.views.decorators.http import require_http_methods
 
+from brokers import clock
 from brokers.messages import archiving
 from brokers.messages.scans import store
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -60,7 +61,7 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         except (ActionRefusedError, store.ScanUnavailableError) as error:
             form.add_error(None, str(error))
         else:
-            end = MessageEvent(timezone.now(), "ok", "ok", "Revealed by", rights.username, "")
+            end = MessageEvent(clock.now(), "ok", "ok", "Revealed by", rights.username, "")
             context["letter"] = build_message_view(_parse_message_position(request), reader.read(message), digest, end)
             context["download"] = build_download_url(message) if is_complete else ""
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK

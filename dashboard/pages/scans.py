@@ -18,7 +18,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import HttpResponseClientRefresh
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.messages import archiving
 from brokers.messages.content import load_content_reader
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
@@ -71,7 +71,7 @@ def retry_view_if_scan_is_replaced(view: View) -> View:
 def get_queue_or_404(request: HttpRequest, broker_id: int) -> tuple[VisibleQueue, Broker]:
     """Return the queue named in the `vhost` and `name` query parameters, and its broker."""
     rights = get_request_rights(request)
-    queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), now_ms())
+    queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), clock.now_ms())
     if queue is None:
         raise Http404("This queue does not exist, or you don't have access to it.")
     return queue, get_broker_or_404(rights, broker_id)

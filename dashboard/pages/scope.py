@@ -9,7 +9,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.ids import parse_id
 from dashboard.shell import menu
@@ -25,7 +25,7 @@ def choose_broker(request: HttpRequest, menu_page: str) -> HttpResponse:
     if page is None:
         raise Http404
     rights = get_request_rights(request)
-    nav = Navigation(rights, menu_page, parse_scope_from_url(request), None, leases.now_ms())
+    nav = Navigation(rights, menu_page, parse_scope_from_url(request), None, clock.now_ms())
     brokers = nav.list_allowed_brokers(page)
     if len(brokers) == 1:
         return redirect(brokers[0].url)
@@ -37,7 +37,7 @@ def choose_broker(request: HttpRequest, menu_page: str) -> HttpResponse:
 def search_vhosts(request: HttpRequest) -> HttpResponse:
     """Return the entries of the top bar's vhost menu that match a search."""
     scope = Scope(parse_id(request.GET.get("broker", "")) or None, parse_scope_from_url(request).vhost)
-    nav = Navigation(get_request_rights(request), request.GET.get("page", "")[:80], scope, scope, leases.now_ms())
+    nav = Navigation(get_request_rights(request), request.GET.get("page", "")[:80], scope, scope, clock.now_ms())
     return render(request, "shell/vhosts.html", {"vhosts": nav.find_vhosts(request.GET.get("q", ""))})
 
 

@@ -9,7 +9,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.ids import parse_id
 from dashboard.queries.find.entry import PaletteEntry
@@ -39,7 +39,7 @@ def search_page(request: HttpRequest) -> HttpResponse:
 
     If the text is exactly a queue's name, redirect to that queue, unless the URL has the `all` parameter.
     """
-    results = search_objects(get_request_rights(request), request.GET.get("q", ""), leases.now_ms(), _PER_CATEGORY)
+    results = search_objects(get_request_rights(request), request.GET.get("q", ""), clock.now_ms(), _PER_CATEGORY)
     if "all" not in request.GET and results.url_of_exactly_matching_queue:
         return redirect(results.url_of_exactly_matching_queue)
     return render(request, "pages/find.html", {"found": results})
@@ -49,7 +49,7 @@ def search_page(request: HttpRequest) -> HttpResponse:
 @require_safe
 def command_palette_results_view(request: HttpRequest) -> HttpResponse:
     """Render the command palette's results for the search text `q`."""
-    rights, now_ms = get_request_rights(request), leases.now_ms()
+    rights, now_ms = get_request_rights(request), clock.now_ms()
     scope = Scope(parse_id(request.GET.get("broker", "")) or None, parse_scope_from_url(request).vhost)
     nav = Navigation(rights, "", scope, scope, now_ms)
     pages = [

@@ -14,7 +14,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -121,7 +121,7 @@ def _collect_selected_rows(
     On the list page, the user can select all rows that match the filters. Once the confirmation dialog is submitted,
     only the objects that it listed are returned.
     """
-    brokers = list_broker_states(rights, leases.now_ms(), None if broker_id is None else [broker_id])
+    brokers = list_broker_states(rights, clock.now_ms(), None if broker_id is None else [broker_id])
     if broker_id is not None and not brokers:
         raise build_broker_not_found_error()
     rows = listing.load_rows(rights, brokers)

@@ -17,7 +17,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.replay.spec import HOLD_AFTER
 from brokers.messages.scans.store import ScanUnavailableError
@@ -104,7 +104,7 @@ def _preview_or_start_job(
 
     Raises ActionRefusedError or JobError.
     """
-    actor, reason, now_ms = get_request_actor(request), "", leases.now_ms()
+    actor, reason, now_ms = get_request_actor(request), "", clock.now_ms()
     report = acting.forecast_replay_from_stored_scan(actor, broker, job_request)
     summary = summarize_dry_run(report, now_ms)
     if request.POST.get("do") == "start":
@@ -168,7 +168,7 @@ def _run_pre_replay_checks(
         targets,
         found.find_last_failure_timestamp(),
         scan.scanned_ms or 0,
-        leases.now_ms(),
+        clock.now_ms(),
         is_partial=bool(scan.limit_reason),
     )
     checks += check_for_duplicate_deliveries(targets, selected.count)
@@ -204,7 +204,7 @@ def _build_dialog_context(context: dict[str, Any]) -> dict[str, Any]:
         facts.append(("Filter", f"{found.selection.field} = {found.selection.value}"))
     if found.selection.text:
         facts.append(("Containing", found.selection.text))
-    facts.append(("Scanned", formats.format_time_with_seconds(found.scan.scanned_ms, now_ms=leases.now_ms())))
+    facts.append(("Scanned", formats.format_time_with_seconds(found.scan.scanned_ms, now_ms=clock.now_ms())))
     return (
         dict.fromkeys(("form", "summary", "prompt", "problem", "todo", "button", "checks")) | context | {"facts": facts}
     )

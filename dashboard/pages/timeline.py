@@ -16,7 +16,7 @@ from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import leases
+from brokers import clock
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import RefusedError, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
@@ -90,7 +90,7 @@ def add_note(request: HttpRequest) -> HttpResponse:
     """Add a note to the timeline, for example about a deployment or an incident."""
     rights, data = get_request_rights(request), request.POST if request.method == "POST" else None
     initial = {"scope": request.GET.get("scope", ""), "kind": "deploy"}
-    form = NoteForm(rights, list_broker_states(rights, leases.now_ms()), data, initial=initial)
+    form = NoteForm(rights, list_broker_states(rights, clock.now_ms()), data, initial=initial)
     if not form.scopes:
         raise RefusedError("Adding a note requires the operator role.")
     back = get_dialog_parent_url(request) or TIMELINE.build_url(Scope())

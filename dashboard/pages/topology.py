@@ -11,7 +11,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.definitions.dead_letter_overrides import load_vhost_overrides
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -44,7 +44,7 @@ def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the topology diagram of the selected vhost, which defaults to the vhost with the most queues."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    [facts] = list_broker_states(rights, leases.now_ms(), [broker_id])
+    [facts] = list_broker_states(rights, clock.now_ms(), [broker_id])
     address, question = request.GET.dict(), parse_route_query(request.GET.dict())
     vhosts = [address["vhost"]] if address.get("vhost") else list_vhosts_by_size(facts)
     vhost = next(iter(vhosts), None)

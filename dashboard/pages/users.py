@@ -13,10 +13,10 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
+from brokers import clock
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.forms import GrantForm, NewMemberForm, PermissionsForm
@@ -260,7 +260,7 @@ def _render_member_page(
         "form": form or GrantForm(),
         "matches": _find_vhosts_for_grant_form(form) if form else None,
         "problem": problem,
-        "now": timezone.now(),
+        "now": clock.now(),
     }
     return render(request, "pages/users_person.html", context, status=status)
 

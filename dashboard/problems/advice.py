@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from brokers.clock import MINUTE_MS
 from brokers.collect.definitions.dead_letter_overrides import load_vhost_overrides
 from brokers.health.queues import group_rows_by_vhost
 from brokers.metrics.read import read_metrics
@@ -27,7 +28,7 @@ from dashboard.problems.advice_text import describe_advice
 from dashboard.problems.checks import CheckResult
 
 # The median of five minutes ignores a deploy, after which all clients connect at once.
-_MINUTE_MS, _MINUTES = 60_000, 5
+_MINUTES = 5
 _KINDS = {
     Advice.IDLE_POLICY: "policy",
     Advice.MIRRORED: "policy",
@@ -84,7 +85,7 @@ def _build_problem_record(broker: Broker, vhost: str, topology: Topology, item: 
 
 def _compute_metric_medians(broker_id: int, metrics: Sequence[str], now_ms: int) -> list[float]:
     series = read_metrics(
-        broker_id, Kind.BROKER, [0], metrics, now_ms - _MINUTES * _MINUTE_MS, now_ms, step_ms=_MINUTE_MS
+        broker_id, Kind.BROKER, [0], metrics, now_ms - _MINUTES * MINUTE_MS, now_ms, step_ms=MINUTE_MS
     )
     minutes = [series.values[name][~np.isnan(series.values[name])] for name in metrics]
     return [float(np.median(values)) if len(values) >= _MINUTES else math.nan for values in minutes]

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import datetime as dt
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from django.db import transaction
 
+from brokers import clock
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Check, Occurrence, Source
 from brokers.rabbitmq.errors import BrokerError
@@ -85,7 +85,7 @@ def run_check(check: Check, read: Callable[[Broker, int], CheckResult], now_ms: 
     row = Check.objects.filter(pk=check.pk)
     if not row.filter(began_ms=check.began_ms).update(began_ms=now_ms, due_ms=now_ms + _LEASE_MS, took_ms=None):
         return
-    began = time.monotonic()
+    began = clock.monotonic()
     outcome: dict[str, object]
     every_ms = EVERY_MS
     try:
@@ -99,7 +99,7 @@ def run_check(check: Check, read: Callable[[Broker, int], CheckResult], now_ms: 
         _store_result(check, result, now_ms)
         every_ms = result.every_ms
         outcome = {"error": result.error, "checked_ms": now_ms, "omitted": max(0, len(result.found) - MOST_STORED)}
-    took_ms = round((time.monotonic() - began) * 1000)
+    took_ms = round((clock.monotonic() - began) * 1000)
     row.update(took_ms=took_ms, due_ms=now_ms + max(every_ms, took_ms * _REST_FACTOR), **outcome)
 
 

@@ -11,6 +11,7 @@ from brokers.access.plans.regressions import (
     find_clients_broken_by_steps,
     find_recent_steps_that_reduced_access,
 )
+from brokers.clock import HOUR_MS
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import Broker
@@ -19,7 +20,7 @@ from dashboard.problems.permissions import find_permission_problems
 from dashboard.queries.wording import format_truncated_list
 
 # Checks run more often in the first hour after a narrowing, when most clients restart.
-_FIRST_HOUR_MS, _OFTEN_MS = 3_600_000, 20_000
+_FIRST_HOUR_MS, _OFTEN_MS = HOUR_MS, 20_000
 _NAMED: Final = 3
 
 

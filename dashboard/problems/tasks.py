@@ -7,8 +7,9 @@ import time
 
 from celery import shared_task
 
-from brokers.batch_delete import DAY_MS, delete_in_batches
-from brokers.leases import now_ms
+from brokers import clock
+from brokers.batch_delete import delete_in_batches
+from brokers.clock import DAY_MS
 from brokers.problems.models import Occurrence, Source
 from dashboard.problems.advice import collect_configuration_advice
 from dashboard.problems.checks import list_due_checks, run_check
@@ -27,12 +28,12 @@ _rests_until = 0.0
 def track() -> None:
     """Record the start and end of problems."""
     global _rests_until  # noqa: PLW0603 - each process keeps its own pace
-    if time.monotonic() < _rests_until or not _tracking.acquire(blocking=False):
+    if clock.monotonic() < _rests_until or not _tracking.acquire(blocking=False):
         return
     try:
         began = time.thread_time()
-        record_new_and_resolved_problems(now_ms())
-        _rests_until = time.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / TRACKING_SHARE)
+        record_new_and_resolved_problems(clock.now_ms())
+        _rests_until = clock.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / TRACKING_SHARE)
     finally:
         _tracking.release()
 
@@ -46,8 +47,8 @@ def check() -> None:
     if not _checking.acquire(blocking=False):
         return
     try:
-        for due in list_due_checks(now_ms()):
-            run_check(due, _READERS[due.source], now_ms())
+        for due in list_due_checks(clock.now_ms()):
+            run_check(due, _READERS[due.source], clock.now_ms())
     finally:
         _checking.release()
 
@@ -55,4 +56,4 @@ def check() -> None:
 @shared_task(name="dashboard.problems.tasks.delete_resolved", ignore_result=True)
 def delete_resolved() -> int:
     """Delete the records of problems that were resolved long ago."""
-    return delete_in_batches(Occurrence.objects.filter(ended_ms__lt=now_ms() - KEEP_RESOLVED_MS))
+    return delete_in_batches(Occurrence.objects.filter(ended_ms__lt=clock.now_ms() - KEEP_RESOLVED_MS))

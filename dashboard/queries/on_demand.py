@@ -6,13 +6,12 @@ All viewers share the cached result.
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
 from typing import Generic, TypeVar
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.read_cache import ReadCache
@@ -74,10 +73,10 @@ class OnDemandReader(Generic[R]):
         If a broker doesn't respond in time, its cached data is returned, or None if there is no recent data in the
         cache.
         """
-        ends = time.monotonic() + patience_s
+        ends = clock.monotonic() + patience_s
         threads = [self._cache.refresh(broker, partial(self._fetch_or_return_error, broker)) for broker in brokers]
         for thread in filter(None, threads):
-            thread.join(max(0.0, ends - time.monotonic()))
+            thread.join(max(0.0, ends - clock.monotonic()))
         return {broker.pk: entry.value if (entry := self._cache.peek(broker)) else None for broker in brokers}
 
     def get_cached_results(self, broker_ids: Collection[int]) -> dict[int, R]:
@@ -94,9 +93,9 @@ class OnDemandReader(Generic[R]):
             pools = get_http_clients(broker)
             return self._read(Management(pools.endpoint, client=pools.patient), broker)
         except BrokerError as error:
-            return self._reading_type(at_ms=leases.now_ms(), problem=error.sentence, remedy=error.remedy)
+            return self._reading_type(at_ms=clock.now_ms(), problem=error.sentence, remedy=error.remedy)
         except DecryptionError as error:
-            return self._reading_type(at_ms=leases.now_ms(), problem=str(error))
+            return self._reading_type(at_ms=clock.now_ms(), problem=str(error))
         except Exception:
             logger.exception("Reading from %s failed.", broker.name)
-            return self._reading_type(at_ms=leases.now_ms(), problem="This could not be read.")
+            return self._reading_type(at_ms=clock.now_ms(), problem="This could not be read.")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -28,6 +27,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_safe
 
+from brokers import clock
 from dashboard.accounts.audit import ActionRefusedError, act, get_request_actor
 from dashboard.accounts.middleware import allow_during_two_factor_setup
 from dashboard.accounts.models import User
@@ -169,7 +169,7 @@ def _audit_adding_second_factor(request: HttpRequest, user: User, name: str) -> 
 
 
 def _has_authenticated_recently(request: HttpRequest, seconds: int) -> bool:
-    return any(0 <= time.time() - one["at"] < seconds for one in get_authentication_records(request, request.user))
+    return any(0 <= clock.now_s() - one["at"] < seconds for one in get_authentication_records(request, request.user))
 
 
 def _get_local_user(request: HttpRequest) -> User:

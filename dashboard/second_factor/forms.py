@@ -18,8 +18,8 @@ from django.conf import settings
 from django.contrib.auth import authenticate
 from django.db import transaction
 from django.http import HttpRequest, QueryDict
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.throttle import format_wait_time, get_lockout_duration
 from dashboard.second_factor.models import CodeAttempts
@@ -65,7 +65,7 @@ class CodeForm(AuthenticateForm):  # type: ignore[misc] # allauth has no types
             return "Warren can't decrypt your second factor. Contact an administrator to reset it."
         except forms.ValidationError as invalid:
             error = invalid.messages[0]
-            attempts.failures, attempts.failed_at = attempts.failures + 1, timezone.now()
+            attempts.failures, attempts.failed_at = attempts.failures + 1, clock.now()
         else:
             attempts.failures = 0
             if self.authenticator.type == Authenticator.Type.TOTP:
@@ -81,7 +81,7 @@ def _get_lockout_error(attempts: CodeAttempts) -> str:
     """
     if attempts.failures < settings.AXES_FAILURE_LIMIT or attempts.failed_at is None:
         return ""
-    seconds = math.ceil((attempts.failed_at + get_lockout_duration() - timezone.now()).total_seconds())
+    seconds = math.ceil((attempts.failed_at + get_lockout_duration() - clock.now()).total_seconds())
     return f"Too many incorrect codes. Try again in {format_wait_time(seconds)}." if seconds > 0 else ""
 
 

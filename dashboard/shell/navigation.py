@@ -14,7 +14,7 @@ from django.urls import reverse
 from django.utils.functional import SimpleLazyObject
 from django.utils.http import urlencode
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.state import get_broker_state
 from dashboard import formats
 from dashboard.accounts.grant_labels import describe_scope
@@ -323,7 +323,7 @@ def build_navigation(request: HttpRequest) -> Navigation | None:
     match = request.resolver_match
     name = (match.url_name or "") if match and match.namespace == "pages" else ""
     return Navigation(
-        get_request_rights(request), name, parse_scope_from_url(request), get_remembered_scope(request), leases.now_ms()
+        get_request_rights(request), name, parse_scope_from_url(request), get_remembered_scope(request), clock.now_ms()
     )
 
 

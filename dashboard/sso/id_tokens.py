@@ -6,12 +6,12 @@ signature in the authorization code flow.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from typing import Any
 
 import jwt
 
+from brokers import clock
 from dashboard.sso.claims import SsoError, is_storable_claim
 
 CLOCK_SKEW_S = 300
@@ -63,7 +63,7 @@ def _decode_token(token: str, jwks: Mapping[str, Any], client_id: str) -> dict[s
 
 
 def _describe_clock_skew(token: str) -> str:
-    ahead_s = int(jwt.decode(token, options={"verify_signature": False})["iat"]) - time.time()
+    ahead_s = int(jwt.decode(token, options={"verify_signature": False})["iat"]) - clock.now_s()
     minutes = round(abs(ahead_s) / 60)
     if abs(ahead_s) <= CLOCK_SKEW_S:
         return "The identity provider sent an ID token that has expired or is not valid yet."

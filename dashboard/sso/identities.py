@@ -11,8 +11,8 @@ from cryptography.fernet import InvalidToken
 from django.conf import settings
 from django.db import IntegrityError, transaction
 from django.template.defaultfilters import pluralize
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.credentials import get_fernet
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
@@ -71,7 +71,7 @@ def link_account(actor: Actor, user: User, profile: Profile) -> None:
 
 def build_identity_updates(profile: Profile, identity: Identity) -> dict[str, Any]:
     """Return the `Identity` field values to save after the provider or proxy has confirmed an account."""
-    now = timezone.now()
+    now = clock.now()
     fields = {
         "groups": list(profile.groups),
         "groups_in_userinfo": profile.groups_in_userinfo or (identity.groups_in_userinfo and not profile.groups),
@@ -144,7 +144,7 @@ def _create_member(profile: Profile) -> Identity:
         with act(ACTOR, "user.add", needs=None, subject=username, intent=_build_audit_details(profile)):
             try:
                 with transaction.atomic():
-                    user = User(username=username, kind=_get_user_kind(profile), access_expires_at=timezone.now())
+                    user = User(username=username, kind=_get_user_kind(profile), access_expires_at=clock.now())
                     user.set_unusable_password()
                     user.save()
                     return _create_identity(user, profile)
@@ -184,7 +184,7 @@ def _convert_user_to_sso(user: User, profile: Profile) -> None:
 
 
 def _create_identity(user: User, profile: Profile) -> Identity:
-    now = timezone.now()
+    now = clock.now()
     return Identity.objects.create(
         user=user,
         issuer=profile.issuer,

@@ -12,9 +12,9 @@ from django.contrib.auth import logout
 from django.contrib.auth.models import AnonymousUser
 from django.core.exceptions import MiddlewareNotUsed
 from django.http import HttpRequest
-from django.utils import timezone
 from django.utils.deprecation import MiddlewareMixin
 
+from brokers import clock
 from dashboard.accounts.models import User
 from dashboard.sso.backend import audit_refused_sign_in, start_session
 from dashboard.sso.claims import Profile, SsoError, clean_group_names, is_storable_claim
@@ -100,7 +100,7 @@ def _verify_proxy_session(request: HttpRequest, user: User, *, is_page: bool) ->
         if profile is None or identity is None:
             return False
         groups_changed = identity.groups != list(profile.groups)
-        if is_page and (groups_changed or identity.confirmed_at < timezone.now() - _CONFIRM_INTERVAL):
+        if is_page and (groups_changed or identity.confirmed_at < clock.now() - _CONFIRM_INTERVAL):
             get_or_create_authorized_member(profile)
         elif groups_changed:
             request.user = AnonymousUser()

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import logging
-import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from cryptography.fernet import InvalidToken
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.credentials import get_fernet
 from dashboard.sso.claims import Profile, SsoError
 from dashboard.sso.config import OidcConfig
@@ -43,7 +42,7 @@ class _RefreshResult:
 def refresh_members_due_for_check(config: OidcConfig) -> None:
     """Refresh the groups of members who are due for a check, starting with the least recently checked."""
     due = (
-        Identity.objects.filter(checked_at__lte=timezone.now() - config.recheck_interval, user__is_active=True)
+        Identity.objects.filter(checked_at__lte=clock.now() - config.recheck_interval, user__is_active=True)
         .exclude(sealed_refresh_token=b"")
         .order_by("checked_at")
     )
@@ -55,10 +54,10 @@ def refresh_members_due_for_check(config: OidcConfig) -> None:
         logger.warning("Could not recheck single sign-on members: %s", error)
         due.update(check_error=str(error))
         return
-    deadline = time.monotonic() + _TIME_LIMIT_S
+    deadline = clock.monotonic() + _TIME_LIMIT_S
     with ThreadPoolExecutor(_CONCURRENCY) as pool:
         # Tokens from a previous provider are never sent to the current one.
-        while time.monotonic() < deadline and (batch := list(due.filter(issuer=client.issuer)[:_CONCURRENCY])):
+        while clock.monotonic() < deadline and (batch := list(due.filter(issuer=client.issuer)[:_CONCURRENCY])):
             claimed = list(filter(_try_reserve_identity, batch))
             outcomes = list(pool.map(partial(_refresh_profile, client), claimed))
             for identity, outcome in zip(claimed, outcomes, strict=True):
@@ -73,7 +72,7 @@ def _try_reserve_identity(identity: Identity) -> bool:
     If two workers used the same single-use refresh token, the provider would revoke it.
     """
     unclaimed = Identity.objects.filter(pk=identity.pk, checked_at=identity.checked_at)
-    identity.checked_at = timezone.now()
+    identity.checked_at = clock.now()
     return bool(unclaimed.update(checked_at=identity.checked_at))
 
 

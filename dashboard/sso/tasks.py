@@ -6,8 +6,8 @@ from datetime import timedelta
 
 from celery import shared_task
 from django.conf import settings
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import increment_epoch
 
@@ -18,7 +18,7 @@ def recheck_members() -> None:
 
     Also close the live-update connections of members whose access has just expired.
     """
-    now = timezone.now()
+    now = clock.now()
     if User.objects.filter(access_expires_at__range=(now - timedelta(minutes=5), now)).exists():
         increment_epoch()
     if settings.WARREN_SSO.oidc:

@@ -7,12 +7,12 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from brokers import clock
 from dashboard.json_logs import PROCESS_VARIABLE
 from dashboard.supervisor.forking import ForkedProcess
 from dashboard.supervisor.plan import Child
@@ -43,7 +43,7 @@ class ChildProcess:
 
     def start(self, environment: Mapping[str, str]) -> int:
         """Start the process and return a file descriptor for its output. Raises OSError if it can't be started."""
-        self.started_at = time.monotonic()
+        self.started_at = clock.monotonic()
         environment = {**environment, **self.child.environment, PROCESS_VARIABLE: self.child.name}
         bind = _build_preexec_hook(os.getpid(), self.child.parent_death_signal)
         if self.child.forked:
@@ -85,7 +85,7 @@ class ChildProcess:
         if self.output_pipe is not None:
             self.output_pipe.close()
         self.process = None
-        now = time.monotonic()
+        now = clock.monotonic()
         if now - self.started_at >= WELL_AFTER_S:
             self.restarts = 0
         wait = compute_restart_delay(self.restarts)

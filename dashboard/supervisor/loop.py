@@ -7,12 +7,12 @@ import json
 import os
 import selectors
 import signal
-import time
 from contextlib import suppress
 from logging import ERROR
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from brokers import clock
 from dashboard.supervisor.children import ChildProcess, describe_exit
 from dashboard.supervisor.output import Log
 from dashboard.supervisor.plan import ProcessPlan, build_child_environment
@@ -37,7 +37,7 @@ class Supervisor:
         self._ending = False
         self._ready = not plan.ready_url
         self._ask_at = 0.0
-        self._begun = time.monotonic()
+        self._begun = clock.monotonic()
 
     def run(self) -> int:
         """Run the child processes until a stop signal arrives, then stop them and return 0.
@@ -80,7 +80,7 @@ class Supervisor:
         self._ending = True
 
     def _start_scheduled_children(self) -> None:
-        now = time.monotonic()
+        now = clock.monotonic()
         due = [running for running in self.running if running.is_due_to_start(now)]
         for running in due:
             try:
@@ -97,7 +97,7 @@ class Supervisor:
             self._write_status()
 
     def _compute_select_timeout(self) -> float:
-        now = time.monotonic()
+        now = clock.monotonic()
         moments = [running.due_at for running in self.running if running.due_at is not None and running.due_at > now]
         if any(running.due_at is not None and running.child.after_file for running in self.running):
             moments.append(now + _LOOK_EVERY_S)
@@ -151,11 +151,11 @@ class Supervisor:
             self.log.flush_partial_line(running.child.name)
 
     def _print_welcome_if_ready(self) -> None:
-        if self._ready or time.monotonic() < self._ask_at:
+        if self._ready or clock.monotonic() < self._ask_at:
             return
-        self._ask_at = time.monotonic() + _READY_EVERY_S
+        self._ask_at = clock.monotonic() + _READY_EVERY_S
         waiting = bool(self.plan.ready_file) and not Path(self.plan.ready_file).exists()
-        given_up = time.monotonic() - self._begun > _READY_PATIENCE_S
+        given_up = clock.monotonic() - self._begun > _READY_PATIENCE_S
         self._ready = (not waiting or given_up) and _is_responding(self.plan.ready_url)
         if self._ready:
             late = ["Some processes are not ready yet. See their output above."] if waiting else []
@@ -189,7 +189,7 @@ class Supervisor:
         for line in self.plan.welcome if not self._ready else ():
             self.log.write_line(line)
         self.log.write_line("Ending.")
-        begun = time.monotonic()
+        begun = clock.monotonic()
         waiting = [running for running in self.running if running.child.ends_last]
         for running in self.running:
             if running not in waiting:
@@ -198,7 +198,7 @@ class Supervisor:
             running for running in self.running if running.process is not None and running.get_exit_code() is None
         ]:
             self._read_available_output(0.05)
-            passed = time.monotonic() - begun
+            passed = clock.monotonic() - begun
             if waiting and (passed > _LAST_AFTER_S or all(running in waiting for running in alive)):
                 for running in waiting:
                     running.send_signal(signal.SIGTERM)
@@ -209,7 +209,7 @@ class Supervisor:
         for running in self.running:
             self._drain_output(running)
             running.kill_process_group()
-        self.log.write_line(f"Stopped in {time.monotonic() - begun:.1f} s.")
+        self.log.write_line(f"Stopped in {clock.monotonic() - begun:.1f} s.")
 
 
 def _is_responding(url: str) -> bool:

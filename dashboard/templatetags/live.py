@@ -10,7 +10,7 @@ from django import template
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from brokers import leases
+from brokers import clock
 from dashboard.cell_markup import render_cell
 from dashboard.cells import Cell
 
@@ -38,5 +38,5 @@ def subscribe(topic: str, params: Mapping[str, Any] | None = None, shape: str = 
         topic,
         msgspec.json.encode(dict(params or {})).decode(),
         shape,
-        leases.now_ms(),
+        clock.now_ms(),
     )

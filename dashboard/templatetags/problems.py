@@ -8,7 +8,7 @@ from typing import Any
 from django import template
 from django.utils import timezone
 
-from brokers import leases
+from brokers import clock
 from dashboard import formats
 from dashboard.accounts.rights import get_request_rights
 from dashboard.queries.problems.open_problems import list_problems_for_object
@@ -20,7 +20,7 @@ register = template.Library()
 @register.inclusion_tag("problems/of_object.html", takes_context=True)
 def problems_of(context: template.Context, broker_id: int, kind: str, name: str, vhost: str = "") -> dict[str, Any]:
     """Render the list of an object's problems."""
-    request, now_ms = context["request"], leases.now_ms()
+    request, now_ms = context["request"], clock.now_ms()
     problems = list_problems_for_object(get_request_rights(request), broker_id, kind, vhost, name, now_ms)
     rows = build_problem_rows(
         get_request_rights(request), problems.facts, [(problem,) for problem in problems.all], now_ms

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from django import template
 from django.utils import timezone
 
+from brokers import clock
 from dashboard import formats
 
 register = template.Library()
@@ -31,6 +32,6 @@ def from_ms(at_ms: int | None) -> dt.datetime | None:
 @register.filter
 def ago(at: dt.datetime) -> str:
     """Return how long ago a time was, using a single unit, as in `43 min ago`."""
-    seconds = (timezone.now() - at).total_seconds()
+    seconds = (clock.now() - at).total_seconds()
     unit = next((size for size in (3600, 60) if seconds >= size), 1)
     return f"{formats.format_duration(seconds // unit * unit)} ago" if seconds >= 0 else ""

@@ -8,9 +8,10 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers import leases
+from brokers import clock
 from brokers.access.models import PlanStep
 from brokers.access.records import RecordKind
+from brokers.clock import HOUR_MS
 from brokers.rabbitmq.operations.calls import Change
 from brokers.rabbitmq.operations.operation import Step, Values
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -21,7 +22,7 @@ from dashboard.timeline.models import AffectedObject
 from dashboard.timeline.state import POLICY_KINDS, State, extract_policy_settings
 
 # An action that was interrupted never finishes. After this long, it no longer explains a change.
-_INTERRUPTED_MS: Final = 3_600_000
+_INTERRUPTED_MS: Final = HOUR_MS
 
 
 def record_affected_objects(
@@ -34,7 +35,7 @@ def record_affected_objects(
     """
     steps = [(OPERATIONS[step.operation].undo, step.values) for step in undo]
     steps += [(change.operation.name, change.values)] if change else []
-    now_ms = leases.now_ms()
+    now_ms = clock.now_ms()
     rows = {
         (action, vhost, kind, name): AffectedObject(
             entry_id=entry_id,

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from brokers import leases
+from brokers import clock
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
@@ -56,7 +56,7 @@ def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int
         own = OwnChanges(broker, baseline.at_ms)
         own.apply_policy_changes_made_by_warren(before, after, began_ms)
         findings = [finding for finding in compare.compare_states(before, after) if not own.is_made_by_warren(finding)]
-    now_ms = leases.now_ms()
+    now_ms = clock.now_ms()
     interval = min(baseline.at_ms if baseline else now_ms, now_ms), now_ms
     events = sorted(_group_similar_changes(findings), key=lambda finding: not (finding.client or finding.consumers))
     intervals = [

@@ -6,7 +6,7 @@ from typing import Final
 
 from celery import shared_task
 
-from brokers import leases
+from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.registry.models import Broker
 from dashboard.timeline.models import AffectedObject, ObservedChange
@@ -24,6 +24,6 @@ def delete_old_changes() -> None:
     for broker_id in Broker.objects.values_list("pk", flat=True):
         affected = AffectedObject.objects.filter(broker_id=broker_id)
         excess = affected.order_by("-at_ms").values_list("at_ms", flat=True)[MAX_AFFECTED_OBJECTS:][:1]
-        cutoff_ms = max([leases.now_ms() - KEEPS_MS, *excess])
+        cutoff_ms = max([clock.now_ms() - KEEPS_MS, *excess])
         delete_in_batches(affected.filter(at_ms__lt=cutoff_ms))
         delete_in_batches(ObservedChange.objects.filter(broker_id=broker_id, at_ms__lt=cutoff_ms))

@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 
+from brokers.clock import HOUR_MS
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.metrics.read import read_metrics
 from brokers.registry.models import Broker, BrokerObject
@@ -17,7 +18,7 @@ from dashboard.timeline.compare import DetectedChange
 
 # Each lookup reads stored history. Further changes in the same reading keep the reading's interval.
 MAX_LOOKUPS: Final = 10
-_LONGEST_INTERVAL_MS: Final = 3_600_000
+_LONGEST_INTERVAL_MS: Final = HOUR_MS
 
 
 def estimate_consumer_change_time(

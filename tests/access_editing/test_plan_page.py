@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from brokers import leases
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
+from brokers.clock import now_ms
 from dashboard.accounts.models import Role
 from dashboard.queries.access_edits.plan import format_plan_title
 from tests.api.conftest import make_api_client
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.django_db
 
 
 def test_page_shows_progress_and_offers_to_resume() -> None:
-    now = leases.now_ms()
+    now = now_ms()
     plan = Plan.objects.create(
         broker=make_broker("shop"),
         edits=[],

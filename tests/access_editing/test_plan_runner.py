@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from brokers import leases
 from brokers.access import history
 from brokers.access.models import AccessChange, Plan, PlanState, PlanStep
 from brokers.access.plans import plan_runner
@@ -18,6 +17,7 @@ from brokers.access.plans.plan_runner import PlanError, StalePlanError
 from brokers.access.plans.rollback import create_undo_plan
 from brokers.access.plans.steps import compute_plan_steps
 from brokers.access.records import Key, RecordKind, Records
+from brokers.clock import now_ms
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from dashboard.accounts.models import Role
@@ -154,7 +154,7 @@ def test_external_change_is_not_attributed_to_crashed_plan() -> None:
 
 @pytest.mark.django_db
 def test_running_plan_cannot_be_undone() -> None:
-    now = leases.now_ms()
+    now = now_ms()
     plan = Plan.objects.create(
         broker=make_broker("shop"),
         edits=[],
@@ -186,6 +186,6 @@ def test_pages_show_changes_applied_by_another_process() -> None:
         asked = f"/brokers/{broker.pk}/access?operation=connect&user=billing&vhost=/"
         assert "No." in browser.get(asked).content.decode()
         told["permissions"].append(row)
-        now = leases.now_ms()
+        now = now_ms()
         Plan.objects.create(broker=broker, edits=[], preview={}, state=PlanState.APPLIED, made_ms=now, ended_ms=now)
         assert "Yes." in browser.get(asked).content.decode()

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from brokers import leases
 from brokers.access import tasks
 from brokers.access.models import AccessChange, AccessSeen, Plan, PlanState, PlanStep
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.celery import app
 from tests.support.builders import make_broker
@@ -20,7 +20,7 @@ def change(broker: Broker, at_ms: int, plan: Plan | None = None) -> AccessChange
 
 
 def test_cleanup_deletes_expired_changes_and_plans() -> None:
-    now, broker = leases.now_ms(), make_broker()
+    now, broker = now_ms(), make_broker()
     AccessSeen.objects.create(broker=broker, first_ms=1, at_ms=now)
     plans = {}
     for name, days, applied, until_ms in (
@@ -53,7 +53,7 @@ def test_cleanup_deletes_expired_changes_and_plans() -> None:
 
 def test_cleanup_limits_the_number_of_stored_changes_per_broker(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tasks, "MOST_CHANGES", 3)
-    now, busy, other = leases.now_ms(), make_broker(), make_broker()
+    now, busy, other = now_ms(), make_broker(), make_broker()
     for broker in (busy, other):
         AccessSeen.objects.create(broker=broker, first_ms=1, at_ms=now)
     rows = [change(busy, now - number) for number in range(5)]

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from brokers import leases
 from brokers.access.models import AccessChange
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from dashboard.queries.access import permission_cache
@@ -100,7 +100,7 @@ def test_matrix_shows_permissions_per_vhost(operator: Client, shop: Broker) -> N
 
 
 def test_page_shows_the_number_of_external_changes(operator: Client, of_mail: Client, shop: Broker) -> None:
-    now = leases.now_ms()
+    now = now_ms()
     for at_ms, by_whom in ((now, ""), (now, "anna"), (now - 8 * 24 * 3_600_000, "")):
         AccessChange.objects.create(broker=shop, since_ms=at_ms, at_ms=at_ms, by_whom=by_whom, kind="user", user="eve")
     assert "1 change made outside Warren in the last 7 days." in words(page(operator, shop))

@@ -6,9 +6,9 @@ import re
 
 from django.test import Client
 
-from brokers import leases
 from brokers.access.models import AccessChange
 from brokers.access.plans.edits import OPERATIONS
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from dashboard.queries.access.visible_permissions import PermissionsUnavailableError
@@ -58,7 +58,7 @@ def test_tabs_are_filtered_by_the_selected_vhost(operator: Client, shop: Broker,
     assert "unused has full permissions in vhost mail-2" in findings
     assert not [other for other in ("shipping in", "user guest") if other in findings]
 
-    now = leases.now_ms()
+    now = now_ms()
     for user, vhost in (("anna", "mail"), ("bert", "shop")):
         change = {"kind": "permissions", "user": user, "vhost": vhost, "after": {"read": ".*"}}
         AccessChange.objects.create(broker=shop, since_ms=now - 2, at_ms=now - 1, **change)

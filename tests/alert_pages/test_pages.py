@@ -7,7 +7,7 @@ import pytest
 from django.test import Client
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role

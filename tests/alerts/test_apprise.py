@@ -18,7 +18,7 @@ from brokers.alerts.channels.form import FormError
 from brokers.alerts.delivery import attempt_delivery, send_due_notifications
 from brokers.alerts.message import Message
 from brokers.alerts.models import Channel, Notification, Rule
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.notifying.compose import create_due_notifications
 from tests.alerts.rows import end_alerts, make_alerts, make_rule, make_webhook

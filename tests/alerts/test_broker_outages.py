@@ -22,7 +22,7 @@ def create_event(broker: Broker, second: int, kind: str) -> None:
     BrokerEvent.objects.create(broker=broker, at_ms=START + second * 1000, kind=kind, severity="critical", sentence="")
 
 
-def test_pause_in_polling_is_not_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pause_in_polling_is_not_an_outage(clock) -> None:
     broker = make_broker()
     declare(broker, ["orders"])
     make_rule(name="No answer", measure="staleness", kind="broker", above=60)
@@ -34,26 +34,26 @@ def test_pause_in_polling_is_not_an_outage(monkeypatch: pytest.MonkeyPatch) -> N
     assert not Alert.objects.exists()
     # From here on, polls fail.
     create_event(broker, 3000, "unreachable")
-    monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda: START + 3_075_000)
+    clock.freeze(START + 3_075_000)
     evaluate_rules(broker.id, silent=True)
     assert not Alert.objects.exists()
-    monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda: START + 3_085_000)
+    clock.freeze(START + 3_085_000)
     evaluate_rules(broker.id, silent=True)
     assert Alert.objects.get().value == 70
 
 
-def test_new_rule_fires_for_an_ongoing_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_rule_fires_for_an_ongoing_outage(clock) -> None:
     broker = make_broker()
     create_event(broker, -200_000, "unreachable")
     PollState.objects.filter(broker=broker).update(failures=20_000)
     make_rule(name="No answer", measure="staleness", kind="broker", above=60, for_ms=60_000)
     assert has_unresponsive_brokers(START)
-    monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda: START)
+    clock.freeze(START)
     evaluate_rules(broker.id, silent=True)
     assert Alert.objects.get().state == "firing"
 
 
-def test_paused_time_does_not_count_as_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_paused_time_does_not_count_as_outage(clock) -> None:
     broker = make_broker("prod")
     declare(broker, ["orders"])
     make_rule(name="No answer", measure="staleness", kind="broker", above=60, for_ms=60_000)
@@ -62,7 +62,7 @@ def test_paused_time_does_not_count_as_outage(monkeypatch: pytest.MonkeyPatch) -
     create_event(broker, 10, "unreachable")
     PollState.objects.filter(broker=broker).update(failures=2, last_tick_ms=START + 40_000)
     # Paused at 40 s. Rules are evaluated 50 minutes later, before the next poll.
-    monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda: START + 3_000_000)
+    clock.freeze(START + 3_000_000)
     evaluate_rules(broker.id, silent=True)
     create_event(broker, 40, "unasked")
     create_event(broker, 3001, "back")
@@ -71,7 +71,7 @@ def test_paused_time_does_not_count_as_outage(monkeypatch: pytest.MonkeyPatch) -
     assert not Alert.objects.exists()
 
 
-def test_restarting_warren_during_an_outage_does_not_duplicate_alerts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restarting_warren_during_an_outage_does_not_duplicate_alerts(clock) -> None:
     broker = make_broker("prod")
     declare(broker, ["orders"])
     make_rule(name="No answer", measure="staleness", kind="broker", above=60, for_ms=60_000)
@@ -80,7 +80,7 @@ def test_restarting_warren_during_an_outage_does_not_duplicate_alerts(monkeypatc
 
     def evaluate_between(first: int, last: int) -> str:
         for second in range(first, last, 10):
-            monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda second=second: START + second * 1000)
+            clock.freeze(START + second * 1000)
             evaluate_rules(broker.id, silent=True)
         return Alert.objects.get().state
 
@@ -103,7 +103,7 @@ def test_restarting_warren_during_an_outage_does_not_duplicate_alerts(monkeypatc
     assert [(one.state, one.fired_ms > START + 3_000_000) for one in Alert.objects.all()] == [("ended", True)]
 
 
-def test_outage_alert_resolves_despite_a_polling_gap(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outage_alert_resolves_despite_a_polling_gap(clock) -> None:
     broker = make_broker("prod")
     declare(broker, ["orders"])
     make_rule(name="No answer", measure="staleness", kind="broker", above=60)
@@ -111,7 +111,7 @@ def test_outage_alert_resolves_despite_a_polling_gap(monkeypatch: pytest.MonkeyP
     evaluate_rules(broker.id)
     create_event(broker, 10, "unreachable")
     for second in range(20, 400, 10):
-        monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda second=second: START + second * 1000)
+        clock.freeze(START + second * 1000)
         evaluate_rules(broker.id, silent=True)
     create_event(broker, 400, "back")
     for place in (80, 400, 401):
@@ -129,7 +129,7 @@ def test_long_outage_is_sampled_every_five_minutes() -> None:
     assert broker_outages.get_downtime_seconds(broker.id, START) == 30 * day
 
 
-def test_outage_alert_resolves_when_polls_resume(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outage_alert_resolves_when_polls_resume(clock) -> None:
     broker = make_broker()
     declare(broker, ["orders"])
     make_rule(name="No answer", measure="staleness", kind="broker", above=60, for_ms=30_000)
@@ -138,7 +138,7 @@ def test_outage_alert_resolves_when_polls_resume(monkeypatch: pytest.MonkeyPatch
     evaluate_rules(broker.id)
     create_event(broker, 0, "unreachable")
     for second in range(20, 140, 10):
-        monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda second=second: START + second * 1000)
+        clock.freeze(START + second * 1000)
         evaluate_rules(broker.id, silent=True)
     alert = Alert.objects.get(rule__measure="staleness")
     assert (alert.state, alert.fired_ms) == ("firing", START + 100_000)
@@ -152,7 +152,7 @@ def test_outage_alert_resolves_when_polls_resume(monkeypatch: pytest.MonkeyPatch
     assert [after for name, *_, after in list_changes() if name == "orders"] == ["firing"]
 
 
-def test_future_timestamps_do_not_hide_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_future_timestamps_do_not_hide_an_outage(clock) -> None:
     broker = make_broker("ahead")
     declare(broker, ["orders"])
     make_rule(name="No answer", measure="staleness", kind="broker", above=60)
@@ -161,6 +161,6 @@ def test_future_timestamps_do_not_hide_an_outage(monkeypatch: pytest.MonkeyPatch
     create_event(broker, 100, "unreachable")
     for now in (START + 3_600_000, START + 3_630_000):
         PollState.objects.update(failures=50, last_tick_ms=now)
-        monkeypatch.setattr("brokers.alerts.evaluate.now_ms", lambda now=now: now)
+        clock.freeze(now)
         evaluate_rules(broker.id, silent=True)
         assert Alert.objects.count() == 1

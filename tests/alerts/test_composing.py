@@ -16,7 +16,7 @@ from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Alert, AlertPhase, Notification, Rule, Silence
 from brokers.alerts.rule_storage import save_rule
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.notifying.compose import create_due_notifications
@@ -178,8 +178,8 @@ def test_alerts_are_routed_to_the_right_channels() -> None:
     assert Alert.objects.get(told_ms=None).rule.notify == ["on-call"]
 
 
-def test_silenced_alerts_are_sent_after_the_silence_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(silences, "now_ms", lambda: NOW)
+def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
+    clock.freeze(NOW)
     make_webhook(fallback=True)
     shop = make_broker("shop")
     make_alerts(make_rule(), shop, "orders.paid", "orders[1]", "mails", vhost="shop")
@@ -194,7 +194,7 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(monkeypatch: pytest.Mon
     create_due_notifications(NOW + 12 * MINUTE)
     assert "orders.paid" in Notification.objects.last().message["title"]
     assert not Alert.objects.get(object="orders[1]").told_ms
-    monkeypatch.setattr(silences, "now_ms", lambda: NOW + 18 * MINUTE)
+    clock.freeze(NOW + 18 * MINUTE)
     silences.end_silence(one)
     create_due_notifications(NOW + 18 * MINUTE)
     assert "orders[1]" in Notification.objects.last().message["title"]
@@ -235,12 +235,12 @@ def test_undelivered_alert_gets_no_resolved_notification() -> None:
     assert list(Notification.objects.values_list("kind", "outcome")) == [("firing", "given_up")]
 
 
-def test_firing_alert_is_resent_when_its_silence_expires(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_firing_alert_is_resent_when_its_silence_expires(clock) -> None:
     make_webhook(fallback=True)
     shop = make_broker("shop")
     orders, mails = make_alerts(make_rule(), shop, "orders", "mails")
     create_due_notifications(NOW + MINUTE)
-    monkeypatch.setattr(silences, "now_ms", lambda: NOW + 2 * MINUTE)
+    clock.freeze(NOW + 2 * MINUTE)
     silences.create_silence(reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", object_="orders")
     assert not has_pending_notifications(NOW + 19 * MINUTE)
     assert has_pending_notifications(NOW + 20 * MINUTE)

@@ -11,8 +11,6 @@ from typing import Any
 
 import pytest
 
-from brokers import leases
-from brokers.alerts import delivery
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import (
@@ -24,10 +22,12 @@ from brokers.alerts.delivery import (
 )
 from brokers.alerts.message import Message, deserialize_notification, serialize_notification
 from brokers.alerts.models import Attempt, Channel, Notification
+from brokers.clock import now_ms
 from dashboard.notifying.compose import create_due_notifications
 from tests.alerts.receivers import Mailbox, Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
+from tests.support.clock import Clock
 from tests.support.dashboard_server import free_port
 
 SECOND, MINUTE = 1000, 60_000
@@ -46,22 +46,10 @@ def receiver() -> Iterator[Receiver]:
         yield found
 
 
-class Clock:
-    """A fake clock for leases and delivery."""
-
-    def __init__(self) -> None:
-        self.now = NOW
-
-    def __call__(self) -> int:
-        return self.now
-
-
 @pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    found = Clock()
-    monkeypatch.setattr(leases, "now_ms", found)
-    monkeypatch.setattr(delivery, "now_ms", found)
-    return found
+def clock(clock: Clock) -> Clock:
+    clock.freeze(NOW)
+    return clock
 
 
 def notify(channel: Channel, title: str, at_ms: int = NOW, **fields: Any) -> Notification:
@@ -85,16 +73,16 @@ def test_queued_notifications_are_delivered_after_an_outage(clock: Clock) -> Non
     port = free_port()
     channel = make_webhook(url=f"http://127.0.0.1:{port}/")
     for minute in range(10):
-        clock.now = NOW + minute * MINUTE
-        notify(channel, f"m{minute}", clock.now)
+        clock.now_ms = NOW + minute * MINUTE
+        notify(channel, f"m{minute}", clock.now_ms)
         send_due_notifications(channel.pk)
     channel.refresh_from_db()
     assert channel.failing_since_ms == NOW
     assert channel.last_error == f"127.0.0.1:{port} refused the connection."
     assert Attempt.objects.exclude(error="").count() >= 10
     with http_receiver(port) as receiver:
-        clock.now += MINUTE
-        notify(channel, "m10", clock.now)
+        clock.now_ms += MINUTE
+        notify(channel, "m10", clock.now_ms)
         send_due_notifications(channel.pk)
         assert sorted(list_titles(receiver)) == sorted(f"m{minute}" for minute in range(11))
     channel.refresh_from_db()
@@ -110,8 +98,8 @@ def test_retries_back_off_and_reuse_the_idempotency_key(clock: Clock, receiver: 
     one = notify(channel, "m")
     tried_at = []
     while one.outcome == Outcome.DUE:
-        clock.now = one.next_try_ms or 0
-        tried_at.append((clock.now - NOW) // SECOND)
+        clock.now_ms = one.next_try_ms or 0
+        tried_at.append((clock.now_ms - NOW) // SECOND)
         send_due_notifications(channel.pk)
         one.refresh_from_db()
     assert tried_at[:5] == [0, 10, 30, 70, 150]
@@ -134,10 +122,10 @@ def test_rejected_notification_does_not_block_others(clock: Clock, receiver: Rec
     send_due_notifications(channel.pk)
     assert list_titles(receiver) == ["bad", "good"]
     while bad.outcome == Outcome.DUE:
-        clock.now = bad.next_try_ms or 0
+        clock.now_ms = bad.next_try_ms or 0
         send_due_notifications(channel.pk)
         bad.refresh_from_db()
-    assert clock.now - NOW < 10 * MINUTE
+    assert clock.now_ms - NOW < 10 * MINUTE
     good.refresh_from_db()
     assert (bad.outcome, bad.tries, good.outcome) == (Outcome.GIVEN_UP, 6, Outcome.SENT)
 
@@ -148,8 +136,8 @@ def test_delivery_honors_the_retry_after_header(clock: Clock, receiver: Receiver
     one = notify(channel, "m")
     while one.outcome == Outcome.DUE:
         receiver.answer = status(429, **{"Retry-After": "3"}) if len(tried_at) < 4 else status(403)
-        clock.now = one.next_try_ms or 0
-        tried_at.append((clock.now - NOW) // SECOND)
+        clock.now_ms = one.next_try_ms or 0
+        tried_at.append((clock.now_ms - NOW) // SECOND)
         send_due_notifications(channel.pk)
         one.refresh_from_db()
     assert tried_at == [0, 3, 6, 9, 12, 172]
@@ -158,11 +146,13 @@ def test_delivery_honors_the_retry_after_header(clock: Clock, receiver: Receiver
 
 def deliver_until(channel: Channel, clock: Clock, until_ms: int) -> None:
     """Compose and deliver due notifications until `until_ms`."""
-    while clock.now < until_ms:
-        create_due_notifications(clock.now)
+    while clock.now_ms < until_ms:
+        create_due_notifications(clock.now_ms)
         send_due_notifications(channel.pk)
-        waiting = Notification.objects.filter(next_try_ms__gt=clock.now).order_by("next_try_ms")
-        clock.now = min(waiting.values_list("next_try_ms", flat=True).first() or until_ms, clock.now + 60 * MINUTE)
+        waiting = Notification.objects.filter(next_try_ms__gt=clock.now_ms).order_by("next_try_ms")
+        clock.now_ms = min(
+            waiting.values_list("next_try_ms", flat=True).first() or until_ms, clock.now_ms + 60 * MINUTE
+        )
 
 
 @pytest.mark.slow
@@ -171,11 +161,11 @@ def test_firing_alert_is_resent_after_long_channel_outage(clock: Clock) -> None:
     port = free_port()
     channel = make_webhook(url=f"http://127.0.0.1:{port}/", fallback=True)
     make_alerts(make_rule("Orders wait"), make_broker("shop"), "orders")
-    clock.now = NOW + MINUTE
+    clock.now_ms = NOW + MINUTE
     deliver_until(channel, clock, NOW + 25 * 60 * MINUTE)
     assert Notification.objects.filter(outcome=Outcome.GIVEN_UP).count() == 1
     with http_receiver(port) as receiver:
-        deliver_until(channel, clock, clock.now + 20 * MINUTE)
+        deliver_until(channel, clock, clock.now_ms + 20 * MINUTE)
         assert list_titles(receiver) == ["Warning: Orders wait (orders on shop)"]
 
 
@@ -184,19 +174,19 @@ def test_rejected_alert_is_resent_when_the_channel_recovers(clock: Clock, receiv
     receiver.answer = status(400)
     channel = make_webhook(url=receiver.url, fallback=True)
     make_alerts(make_rule("Orders wait"), make_broker("shop"), "orders")
-    clock.now = NOW + MINUTE
+    clock.now_ms = NOW + MINUTE
     deliver_until(channel, clock, NOW + 60 * MINUTE)
     assert len(receiver.requests) == 6
     receiver.requests.clear()
     receiver.answer = status(204)
     assert send_test(channel).is_delivered
-    deliver_until(channel, clock, clock.now + 60 * MINUTE)
+    deliver_until(channel, clock, clock.now_ms + 60 * MINUTE)
     assert list_titles(receiver) == ["Test from Warren", "Warning: Orders wait (orders on shop)"]
 
 
 @pytest.mark.django_db
 def test_changing_the_url_triggers_an_immediate_retry(receiver: Receiver) -> None:
-    channel, now = make_webhook(url=f"http://127.0.0.1:{free_port()}/"), leases.now_ms()
+    channel, now = make_webhook(url=f"http://127.0.0.1:{free_port()}/"), now_ms()
     for title in ("a", "b"):
         notify(channel, title, now)
     Notification.objects.update(next_try_ms=now + 15 * MINUTE)
@@ -214,7 +204,7 @@ def test_resolved_notification_is_never_delivered_before_the_alert(clock: Clock,
     notify(channel, "other", rule=make_rule(), broker=shop)
     send_due_notifications(channel.pk)
     assert list_titles(receiver) == ["other"]
-    clock.now += MINUTE
+    clock.now_ms += MINUTE
     send_due_notifications(channel.pk)
     assert list_titles(receiver) == ["other", "fires", "resolved"]
 
@@ -248,17 +238,17 @@ def test_email_is_retried_only_for_failed_recipients(clock: Clock, mailbox: Mail
     channel, rule, shop = make_mail(mailbox), make_rule(), make_broker("shop")
     make_alerts(rule, shop, "orders")
     mailbox.refuse["bob@b"] = "450 Greylisted"
-    clock.now += 20 * SECOND
-    create_due_notifications(clock.now)
+    clock.now_ms += 20 * SECOND
+    create_due_notifications(clock.now_ms)
     assert deliver_by_mail(channel, mailbox) == [("Warning", ["ann@a"])]
     channel.refresh_from_db()
     assert channel.last_error.endswith("accepted the message, but not for bob@b (450 Greylisted).")
-    clock.now += 10 * SECOND
+    clock.now_ms += 10 * SECOND
     assert deliver_by_mail(channel, mailbox) == []
     mailbox.refuse.clear()
-    clock.now += 10 * SECOND
+    clock.now_ms += 10 * SECOND
     assert deliver_by_mail(channel, mailbox) == []
-    clock.now += 10 * SECOND
+    clock.now_ms += 10 * SECOND
     assert deliver_by_mail(channel, mailbox) == [("Warning", ["bob@b"])]
     channel.refresh_from_db()
     assert (channel.last_error, channel.failing_since_ms) == ("", None)
@@ -270,18 +260,18 @@ def test_refused_recipient_does_not_block_others(clock: Clock, mailbox: Mailbox)
     channel, rule, shop = make_mail(mailbox), make_rule(), make_broker("shop")
     alerts = make_alerts(rule, shop, "orders")
     mailbox.refuse["bob@b"] = "452 Mailbox full"
-    clock.now += 20 * SECOND
-    create_due_notifications(clock.now)
+    clock.now_ms += 20 * SECOND
+    create_due_notifications(clock.now_ms)
     assert deliver_by_mail(channel, mailbox) == [("Warning", ["ann@a"])]
-    end_alerts(*alerts, at_ms=clock.now)
-    clock.now += 10 * SECOND
-    create_due_notifications(clock.now)
+    end_alerts(*alerts, at_ms=clock.now_ms)
+    clock.now_ms += 10 * SECOND
+    create_due_notifications(clock.now_ms)
     assert deliver_by_mail(channel, mailbox) == [("Resolved", ["ann@a"])]
     mailbox.refuse.clear()
-    clock.now += MINUTE
+    clock.now_ms += MINUTE
     # An alert that has since resolved is not sent as firing.
     assert deliver_by_mail(channel, mailbox) == [("Resolved", ["bob@b"])]
-    clock.now += 60 * MINUTE
+    clock.now_ms += 60 * MINUTE
     assert deliver_by_mail(channel, mailbox) == []
 
 
@@ -291,14 +281,14 @@ def test_full_mailbox_is_retried_for_one_day(clock: Clock, mailbox: Mailbox) -> 
     channel = make_mail(mailbox)
     make_alerts(make_rule(), make_broker("shop"), "orders")
     mailbox.refuse["bob@b"] = "452 Mailbox full"
-    clock.now += 20 * SECOND
-    create_due_notifications(clock.now)
+    clock.now_ms += 20 * SECOND
+    create_due_notifications(clock.now_ms)
     one = Notification.objects.get()
     while one.next_try_ms is not None:
-        clock.now = one.next_try_ms
+        clock.now_ms = one.next_try_ms
         send_due_notifications(channel.pk)
         one.refresh_from_db()
-    assert 24 * 60 <= (clock.now - NOW) // MINUTE < 24 * 60 + 16
+    assert 24 * 60 <= (clock.now_ms - NOW) // MINUTE < 24 * 60 + 16
     assert (one.outcome, len(mailbox.mails)) == (Outcome.SENT, 1)
 
 
@@ -307,8 +297,8 @@ def test_firing_alerts_are_resent_to_alertmanager(clock: Clock, receiver: Receiv
     url = f"http://127.0.0.1:{receiver.port}"
     channel = services.create_channel("prometheus", "alertmanager", {"url": url}, fallback=True)
     first, second = make_alerts(make_rule(), make_broker(), "a", "b")
-    clock.now = NOW + 20 * SECOND
-    create_due_notifications(clock.now)
+    clock.now_ms = NOW + 20 * SECOND
+    create_due_notifications(clock.now_ms)
 
     def deliver_and_list_objects() -> list[str]:
         send_due_notifications(channel.pk)
@@ -317,17 +307,17 @@ def test_firing_alerts_are_resent_to_alertmanager(clock: Clock, receiver: Receiv
         return [one["labels"]["object"] for one in found.json]
 
     assert deliver_and_list_objects() == ["a", "b"]
-    clock.now += 30 * SECOND
+    clock.now_ms += 30 * SECOND
     assert not get_due_notifications().exists()
-    clock.now += 30 * SECOND
+    clock.now_ms += 30 * SECOND
     assert deliver_and_list_objects() == ["a", "b"]
-    end_alerts(first, at_ms=clock.now)
-    clock.now += MINUTE
+    end_alerts(first, at_ms=clock.now_ms)
+    clock.now_ms += MINUTE
     assert deliver_and_list_objects() == ["b"]
-    end_alerts(second, at_ms=clock.now)
-    create_due_notifications(clock.now)
+    end_alerts(second, at_ms=clock.now_ms)
+    create_due_notifications(clock.now_ms)
     assert deliver_and_list_objects() == ["a", "b"]
-    clock.now += MINUTE
+    clock.now_ms += MINUTE
     send_due_notifications(channel.pk)
     assert receiver.requests == []
     assert not Notification.objects.exclude(next_try_ms=None).exists()

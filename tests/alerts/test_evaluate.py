@@ -10,8 +10,8 @@ from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
 from brokers.alerts.selection import RuleMatchCache, RuleScope, find_matching_object_ids
+from brokers.clock import now_ms
 from brokers.collect.models import PollState
-from brokers.leases import now_ms
 from brokers.registry import slots
 from brokers.registry.slots import ObjectIndex, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status

@@ -79,7 +79,7 @@ def test_silence_for_an_unknown_vhost_is_rejected() -> None:
     assert operator.get("/alerts/silences")["total"] == 3
 
 
-def test_alert_reports_the_current_value(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_alert_reports_the_current_value(clock) -> None:
     administrator = api_for(Role.ADMINISTRATOR)
     send_json(administrator, "POST", "/alerts/rules", RULE, 201)
     broker = make_broker("prod")
@@ -87,7 +87,7 @@ def test_alert_reports_the_current_value(monkeypatch: pytest.MonkeyPatch) -> Non
     poll(broker, 0, ready=[200])
     evaluate_rules(broker.pk)
     poll(broker, 60, ready=[9000])
-    monkeypatch.setattr("dashboard.api.alerts.now_ms", lambda: START + 60 * EVERY_MS)
+    clock.freeze(START + 60 * EVERY_MS)
     (alert,) = administrator.get("/alerts")["items"]
     assert alert == administrator.get(f"/alerts/{alert['id']}")
     assert (alert["value"], alert["says"]) == (

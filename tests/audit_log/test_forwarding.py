@@ -17,7 +17,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.utils import timezone
 
-from brokers import leases
+from brokers.clock import now_ms
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.audit_log import forwarding
@@ -61,12 +61,12 @@ def test_webhook_gets_each_entry_once_in_batches(webhook: Receiver, settings: An
     monkeypatch.setattr(forwarding, "BATCH_ENTRIES", 2)
     for name in "abc":
         write_entry(name)
-    assert has_entries_ready_to_forward(leases.now_ms())
+    assert has_entries_ready_to_forward(now_ms())
     forward_entries()
     forward_entries()
     assert list_received_entries(webhook) == [("a", "done"), ("b", "done"), ("c", "done")]
     assert [request.headers["Authorization"] for request in webhook.requests] == ["Bearer abc"] * 2
-    assert not has_entries_ready_to_forward(leases.now_ms())
+    assert not has_entries_ready_to_forward(now_ms())
 
 
 def test_failure_is_shown_and_retried_after_a_pause(webhook: Receiver) -> None:

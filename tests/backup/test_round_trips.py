@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from brokers.alerts.models import Alert, Notification
+from brokers.clock import now_ms
 from brokers.jobs.models import Job, JobState
-from brokers.leases import now_ms
 from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.definitions import refresh as definitions
 from brokers.collect.models import PollState
@@ -38,7 +39,7 @@ def tick() -> Poll:
 
     def poll_once(broker: Broker) -> poll.PollOutcome:
         _make_all_tiers_due(broker)
-        claimed = claims.claim_poll(broker.id, poll.now_ms())
+        claimed = claims.claim_poll(broker.id, now_ms())
         assert claimed is not None
         return poll.poll_broker_and_log_errors(broker.id, claimed.token)
 
@@ -86,7 +87,7 @@ def read() -> Poll:
 
     def read_now(broker: Broker) -> poll.PollOutcome:
         PollState.objects.filter(broker_id=broker.id).update(definitions_due_ms=0)
-        claimed = claims.claim_poll(broker.id, poll.now_ms(), claims.PollType.DEFINITIONS)
+        claimed = claims.claim_poll(broker.id, now_ms(), claims.PollType.DEFINITIONS)
         assert claimed is not None
         return definitions.refresh_definitions(broker.id, claimed.token)
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect import clock_reset
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.state import BrokerState, Condition, get_broker_state
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from brokers.series import store
 from brokers.series.codec import Snapshot

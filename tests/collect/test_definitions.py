@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from brokers import by_broker
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.models import PollState
 from brokers.collect.responses import costs
@@ -190,7 +191,7 @@ def test_only_changed_objects_are_written(
 
 
 def test_definitions_are_fetched_only_from_responsive_brokers(watched: Broker, tick: Poll) -> None:
-    now = poll.now_ms()
+    now = now_ms()
     assert claims.list_broker_ids_due_for_poll(now, claims.PollType.DEFINITIONS) == []
     tick(watched)
     assert claims.list_broker_ids_due_for_poll(now, claims.PollType.DEFINITIONS) == [watched.id]
@@ -202,7 +203,7 @@ def test_editing_a_broker_discards_definitions_being_fetched(
     watched: Broker, tick: Poll, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tick(watched)
-    claimed = claims.claim_poll(watched.id, poll.now_ms(), claims.PollType.DEFINITIONS)
+    claimed = claims.claim_poll(watched.id, now_ms(), claims.PollType.DEFINITIONS)
     assert claimed is not None
     from brokers.collect.definitions import refresh as definitions  # noqa: PLC0415
 
@@ -274,8 +275,8 @@ def test_definitions_timeout_is_reported_and_retried(monkeypatch: pytest.MonkeyP
         row = make_broker(management_url=there.url)
         assert tick(row) is poll.PollOutcome.STORED
         paths["/api/overview"] = never_respond
-        began = poll.now_ms()
+        began = now_ms()
         assert read(row) is poll.PollOutcome.FAILED
     state = PollState.objects.get(broker=row)
     assert "did not finish responding" in state.definitions_error
-    assert began <= state.definitions_due_ms - 60_000 <= poll.now_ms()
+    assert began <= state.definitions_due_ms - 60_000 <= now_ms()

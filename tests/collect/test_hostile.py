@@ -14,6 +14,7 @@ from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.models import PollState
 from brokers.collect.responses.families import PLAIN_NAMES
@@ -87,7 +88,7 @@ def fetch_collector_page() -> str:
 def poll_once(row: Broker) -> poll.PollOutcome:
     claims.list_broker_ids_due_for_poll(0)
     PollState.objects.filter(broker=row).update(next_due_ms=0)
-    claimed = claims.claim_poll(row.id, poll.now_ms())
+    claimed = claims.claim_poll(row.id, now_ms())
     assert claimed is not None
     return poll.poll_broker_and_log_errors(row.id, claimed.token)
 

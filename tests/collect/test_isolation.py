@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 from django.db import connection
 
-from brokers.collect import claims, poll, tasks
+from brokers.clock import now_ms
+from brokers.collect import claims, tasks
 from brokers.collect.claims import Claim, PollType
 from brokers.collect.models import PollState
 from brokers.collect.state import UNREACHABLE_FAILURES
@@ -152,6 +153,6 @@ def test_concurrent_definition_reads_are_limited(worker: Worker, monkeypatch: py
             tasks.dispatch()
             assert time.monotonic() < end, worker.sent
             time.sleep(0.1)
-        under_way = PollState.objects.filter(definitions_claimed_until_ms__gt=poll.now_ms()).count()
+        under_way = PollState.objects.filter(definitions_claimed_until_ms__gt=now_ms()).count()
         assert under_way == claims.READINGS_AT_ONCE
         assert [poll_type for poll_type, _ in worker.sent].count(PollType.DEFINITIONS) == claims.READINGS_AT_ONCE

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers import by_broker
-from brokers.collect import poll
+from brokers.clock import now_ms
 from brokers.collect.models import PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.collect.pacing import definitions_refresh
@@ -98,7 +98,7 @@ def quickly_read(read: Poll) -> Poll:
 
 def is_refresh_due(row: Broker) -> bool:
     """Return whether the definitions are due by the next poll."""
-    return PollState.objects.get(broker=row).definitions_due_ms <= poll.now_ms() + 5000
+    return PollState.objects.get(broker=row).definitions_due_ms <= now_ms() + 5000
 
 
 def test_queue_state_reflects_whether_its_node_is_up(tick: Poll, quickly_read: Poll) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.outcome import UNASKED_MS
-from brokers.leases import now_ms
 from tests.collect.conftest import Poll
 from tests.support.builders import make_broker
 from tests.support.misbehaving import misbehaving_server, respond_with, route_by_path

@@ -6,6 +6,7 @@ import math
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.models import PollState
 from brokers.collect.outcome import PollOutcome
@@ -117,7 +118,7 @@ def test_queue_list_is_reused_between_fetches(tick: Poll, monkeypatch: pytest.Mo
         asked = len(cluster.nodes[ONE].asked)
         monkeypatch.setattr(last_readings, "is_metric_group_due", lambda asked_ms, *_: not asked_ms)
         PollState.objects.filter(broker=row).update(next_due_ms=0)
-        claimed = claims.claim_poll(row.id, poll.now_ms())
+        claimed = claims.claim_poll(row.id, now_ms())
         assert claimed is not None
         assert poll.poll_broker_and_log_errors(row.id, claimed.token) is PollOutcome.STORED
         assert not [path for path in cluster.nodes[ONE].asked[asked:] if path.startswith("/api/queues")]

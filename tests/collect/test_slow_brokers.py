@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.fetching import prometheus_discovery, scrape
 from brokers.collect.fetching.capability_cache import PATIENCE
@@ -51,7 +52,7 @@ def poll_once(row: Broker) -> PollState:
     """Poll now, fetching only the tiers that are due."""
     claims.list_broker_ids_due_for_poll(0)
     PollState.objects.filter(broker=row).update(next_due_ms=0)
-    claimed = claims.claim_poll(row.id, poll.now_ms())
+    claimed = claims.claim_poll(row.id, now_ms())
     assert claimed is not None
     poll.poll_broker_and_log_errors(row.id, claimed.token)
     return PollState.objects.get(broker=row)

@@ -9,6 +9,7 @@ import pika
 import pytest
 from django.db.models import F
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.models import PollState
 from brokers.collect.pacing import last_readings
@@ -28,9 +29,9 @@ pytestmark = pytest.mark.django_db(transaction=True)
 
 def poll_once(broker: Broker) -> PollState:
     """Poll now, due or not. The poll may fail on a busy machine."""
-    claims.list_broker_ids_due_for_poll(poll.now_ms())  # makes its state
+    claims.list_broker_ids_due_for_poll(now_ms())  # makes its state
     PollState.objects.filter(broker_id=broker.id).update(next_due_ms=0)
-    claimed = claims.claim_poll(broker.id, poll.now_ms())
+    claimed = claims.claim_poll(broker.id, now_ms())
     assert claimed is not None
     poll.poll_broker_and_log_errors(broker.id, claimed.token)
     return PollState.objects.get(broker=broker)
@@ -89,11 +90,11 @@ def test_timeouts_lengthen_the_interval_up_to_thirty_seconds(any_broker: TestBro
         Broker.objects.filter(id=row.id).update(management_url=address, revision=F("revision") + 1)
         waits = []
         for _ in range(3):
-            began_ms = poll.now_ms()
+            began_ms = now_ms()
             waits.append(round((poll_once(row).next_due_ms - began_ms) / 1000))
         assert waits == [10, 20, 30]
         assert waits[-1] * 1000 <= RETRY_LONGEST_MS
-        state = get_broker_state(Broker.objects.get(id=row.id), poll.now_ms())
+        state = get_broker_state(Broker.objects.get(id=row.id), now_ms())
         assert state.condition is Condition.UNREACHABLE
         assert "Warren retries every 30 s." in state.remedy
         assert not state.collector_stopped
@@ -102,7 +103,7 @@ def test_timeouts_lengthen_the_interval_up_to_thirty_seconds(any_broker: TestBro
         state_after = poll_once(row)
         if not state_after.failures:
             break
-    assert state_after.next_due_ms - poll.now_ms() <= 5000
+    assert state_after.next_due_ms - now_ms() <= 5000
 
 
 def test_large_broker_gets_longer_poll_intervals(tick: Poll) -> None:

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.fetching.capability_cache import decode_capabilities
 from brokers.collect.models import PollState
@@ -49,12 +50,12 @@ def test_truncated_responses_trigger_backoff() -> None:
             for _ in range(4):
                 claims.list_broker_ids_due_for_poll(0)
                 PollState.objects.filter(broker=row).update(next_due_ms=0)
-                claimed = claims.claim_poll(row.id, poll.now_ms())
+                claimed = claims.claim_poll(row.id, now_ms())
                 assert claimed is not None
                 assert poll.poll_broker_and_log_errors(row.id, claimed.token) is poll.PollOutcome.FAILED
             state = PollState.objects.get(broker=row)
             assert (state.error_kind, state.failures) == ("truncated", 4)
-            assert RETRY_LONGEST_MS - 10_000 < state.next_due_ms - poll.now_ms() <= RETRY_LONGEST_MS
+            assert RETRY_LONGEST_MS - 10_000 < state.next_due_ms - now_ms() <= RETRY_LONGEST_MS
             assert "Warren retries every 30 s." in state.error_remedy
             # The overview isn't fetched again yet, but the cached capabilities are marked for a recheck.
             known = decode_capabilities(state.capabilities)

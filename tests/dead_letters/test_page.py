@@ -11,8 +11,8 @@ import numpy as np
 import pytest
 from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.collect.models import PollState
-from brokers.leases import now_ms
 from brokers.metrics import read as lag_read
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject

@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 from cryptography.fernet import Fernet
 
-from brokers import leases
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS, now_ms
 from brokers.topology import definition_backups, definition_uploads
 from brokers.topology.models import DefinitionsCopy
 from tests.collect.conftest import register
@@ -17,11 +16,11 @@ from tests.support.builders import make_broker
 
 
 @pytest.mark.django_db(transaction=True)
-def test_each_broker_is_backed_up_once_a_night(any_broker: TestBroker, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_broker_is_backed_up_once_a_night(any_broker: TestBroker, clock) -> None:
     register(any_broker)
-    now = leases.now_ms()
+    now = now_ms()
     assert [definition_backups.run_due_backups(), definition_backups.run_due_backups()] == [1, 0]
-    monkeypatch.setattr(leases, "now_ms", lambda: now + DAY_MS)
+    clock.freeze(now + DAY_MS)
     assert [definition_backups.run_due_backups(), definition_backups.run_due_backups()] == [1, 0]
 
 

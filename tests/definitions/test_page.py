@@ -7,7 +7,6 @@ import re
 
 import pytest
 
-from brokers import leases
 from brokers.jobs.models import Job
 from brokers.topology import definition_uploads
 from brokers.topology.models import DefinitionsUpload
@@ -97,14 +96,13 @@ def test_errors_explain_the_cause(shop, admin, any_broker, vhost, monkeypatch):
     assert queue_names(any_broker, vhost) == []
 
 
-def test_uploads_are_encrypted_and_private(shop, admin, vhost, monkeypatch):
+def test_uploads_are_encrypted_and_private(shop, admin, vhost, clock):
     file = {**with_queues("a"), "users": [{"name": "app", "password": PASSWORD, "tags": ""}]}
     fields = submit(admin, shop, vhost=vhost, file=upload(file)).fields("Import")
     assert PASSWORD not in json.dumps(fields)
     assert PASSWORD.encode() not in bytes(DefinitionsUpload.objects.get().sealed)
     assert "have expired" in submit(signed_in(make_user("ada", Role.ADMINISTRATOR)), shop, **fields).text
-    later = leases.now_ms() + definition_uploads.HOUR_MS
-    monkeypatch.setattr(leases, "now_ms", lambda: later)
+    clock.advance(3600)
     assert "have expired" in submit(admin, shop, **fields).text
     definition_uploads.delete_expired_uploads()
     assert not DefinitionsUpload.objects.exists()

@@ -16,10 +16,11 @@ from pathlib import Path
 import pytest
 import requests
 
+from brokers.clock import now_ms
 from brokers.collect.state import Condition
 from brokers.series.codec import decode_snapshot
 from tests.support.brokers import TestBroker
-from tests.support.collected import list_snapshot_times, now_ms, wait_for_condition, wait_until
+from tests.support.collected import list_snapshot_times, wait_for_condition, wait_until
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.postgres import Postgres
 

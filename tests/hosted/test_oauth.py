@@ -41,9 +41,9 @@ STORED = BrokerInput(
 class Issuer:
     """Issues numbered 60-second tokens to a cache, on a clock that the test sets."""
 
-    def __init__(self) -> None:
-        self.now, self.requests, self.is_down = 1000.0, 0, False
-        self.cache = TokenCache(self._issue, lambda: self.now)
+    def __init__(self, clock) -> None:
+        self.clock, self.requests, self.is_down = clock, 0, False
+        self.cache = TokenCache(self._issue)
 
     def _issue(self) -> Token:
         self.requests += 1
@@ -53,19 +53,19 @@ class Issuer:
 
     def get_at(self, second: float) -> str:
         """Get a token, and wait for the background renewal that this may start."""
-        self.now = 1000 + second
+        self.clock.freeze(round((1000 + second) * 1000))
         token = self.cache.get()
         self.cache.replace_rejected_token("")
         return token
 
 
-def test_token_is_renewed_halfway_through_its_lifetime() -> None:
-    issuer = Issuer()
+def test_token_is_renewed_halfway_through_its_lifetime(clock) -> None:
+    issuer = Issuer(clock)
     assert [issuer.get_at(second)[-1] for second in (0, 29, 31, 32, 500)] == ["1", "1", "1", "2", "3"]
 
 
-def test_cached_token_is_used_while_the_provider_is_down() -> None:
-    issuer = Issuer()
+def test_cached_token_is_used_while_the_provider_is_down(clock) -> None:
+    issuer = Issuer(clock)
     issuer.get_at(0)
     issuer.is_down = True
     assert {issuer.get_at(second) for second in (31, 32, 59)} == {"token-1"}
@@ -77,16 +77,16 @@ def test_cached_token_is_used_while_the_provider_is_down() -> None:
     assert issuer.get_at(63) == "token-4"
 
 
-def test_rejected_token_is_replaced_at_most_once_a_minute(monkeypatch: pytest.MonkeyPatch) -> None:
-    now, tokens = [0.0], iter(["old", "new"])
+def test_rejected_token_is_replaced_at_most_once_a_minute(monkeypatch: pytest.MonkeyPatch, clock) -> None:
+    tokens = iter(["old", "new"])
     rejected = server.respond_with({"error": "not_authorized", "reason": "Not_Authorized"}, 401)
     with server.misbehaving_server(rejected) as broker:
         settings = build_endpoint(replace(STORED, management_url=broker.url, oauth_url=f"{broker.url}/token"))
         cache = get_token_cache(settings.oauth_client)
         monkeypatch.setattr(cache, "_fetch", lambda: Token(next(tokens), 3600))
-        monkeypatch.setattr(cache, "_clock", lambda: now[0])
         with Client(settings) as client:
-            for now[0] in (1, 30, 62, 63):
+            for second in (1, 30, 62, 63):
+                clock.freeze(second * 1000)
                 assert client.get(f"{broker.url}/api/whoami").status == 401
         assert (len(broker.paths), cache.latest) == (5, "new")
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from django.core.management import call_command
 
+from brokers.clock import now_ms
 from brokers.collect import clock_reset
 from brokers.collect.models import PollState
 from brokers.collect.state import BrokerState, Condition
-from brokers.leases import now_ms
 from brokers.series import store
 from brokers.series.codec import Snapshot
 from brokers.series.models import Snapshot as StoredSnapshot

@@ -2,10 +2,9 @@
 
 import pytest
 
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS, now_ms
 from brokers.jobs import tasks
 from brokers.jobs.models import Job, JobState
-from brokers.leases import now_ms
 
 pytestmark = pytest.mark.django_db
 

@@ -8,23 +8,16 @@ from django.db.models import Q, QuerySet
 from brokers import leases
 from brokers.series.models import Upkeep
 from tests.support.builders import make_broker
+from tests.support.clock import Clock
 
 pytestmark = pytest.mark.django_db
 SPAN = 15_000
 
 
-class Clock:
-    """A fake clock, in Unix milliseconds."""
-
-    now = 1_800_000_000_000
-
-
 @pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    """The clock that leases read."""
-    made = Clock()
-    monkeypatch.setattr(leases, "now_ms", lambda: made.now)
-    return made
+def clock(clock: Clock) -> Clock:
+    clock.freeze()
+    return clock
 
 
 def row() -> QuerySet[Upkeep]:
@@ -47,11 +40,11 @@ def test_expired_lease_can_be_taken_over(clock: Clock) -> None:
     leased = row()
     first = leases.acquire_lease(leased, SPAN)
     assert first is not None
-    clock.now += SPAN - 1
+    clock.now_ms += SPAN - 1
     assert first.renew()
-    clock.now += SPAN - 1
+    clock.now_ms += SPAN - 1
     assert leases.acquire_lease(leased, SPAN) is None
-    clock.now += 1
+    clock.now_ms += 1
     second = leases.acquire_lease(leased, SPAN)
     assert second is not None
     assert not first.renew(raw_h=9)
@@ -63,14 +56,14 @@ def test_expired_lease_can_be_taken_over(clock: Clock) -> None:
 def test_expired_lease_can_be_renewed_if_still_unclaimed(clock: Clock) -> None:
     first = leases.acquire_lease(row(), SPAN)
     assert first is not None
-    clock.now += 3_600_000
+    clock.now_ms += 3_600_000
     assert first.renew()
 
 
 def test_lease_is_free_after_clock_is_set_back(clock: Clock) -> None:
     leased = row()
     assert leases.acquire_lease(leased, SPAN)
-    clock.now -= 3_600_000
+    clock.now_ms -= 3_600_000
     assert leases.acquire_lease(leased, SPAN) is not None
 
 
@@ -78,7 +71,7 @@ def test_lease_is_free_after_clock_is_set_back(clock: Clock) -> None:
 def test_lease_tolerates_small_clock_skew(difference: int, clock: Clock) -> None:
     leased = row()
     assert leases.acquire_lease(leased, SPAN)
-    clock.now += difference
+    clock.now_ms += difference
     assert leases.acquire_lease(leased, SPAN) is None
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 from django.db import OperationalError, connections
 
-from brokers import leases
+from brokers.clock import now_ms
 from brokers.jobs import kinds, services
 from brokers.jobs import worker as worker_module
 from brokers.jobs.due_check import has_waiting_jobs
@@ -52,13 +52,13 @@ def test_worker_runs_job_and_saves_its_counts(runs: Runs, worker: Worker) -> Non
 
     runs(run)
     job = services.create_job("test", title="Replay", params={"first": 3}, by_whom="anna")
-    assert has_waiting_jobs(leases.now_ms())
+    assert has_waiting_jobs(now_ms())
     assert worker.start_waiting_jobs() == 1
     wait_for(job, JobState.DONE)
     assert (job.counts, job.progress, job.sentence) == ({"sent": 3, "held": 1}, {"offset": 7}, "3 letters were sent.")
     assert job.created_ms <= job.started_ms <= job.ended_ms
     assert worker.start_waiting_jobs() == 0
-    assert not has_waiting_jobs(leases.now_ms())
+    assert not has_waiting_jobs(now_ms())
 
 
 def test_concurrent_workers_run_each_job_once(runs: Runs, make_worker: Callable[..., Worker]) -> None:
@@ -172,12 +172,12 @@ def test_worker_takes_over_job_from_dead_worker(runs: Runs, worker: Worker) -> N
     runs(lambda running: ran.append(running.progress["offset"]))
     job = services.create_job("test", title="Replay")
     Job.objects.update(
-        state=JobState.RUNNING, claim="dead", claimed_until_ms=leases.now_ms() + LEASE_MS, progress={"offset": 7}
+        state=JobState.RUNNING, claim="dead", claimed_until_ms=now_ms() + LEASE_MS, progress={"offset": 7}
     )
-    assert not has_waiting_jobs(leases.now_ms())
+    assert not has_waiting_jobs(now_ms())
     assert worker.start_waiting_jobs() == 0
-    Job.objects.update(claimed_until_ms=leases.now_ms() - 1)
-    assert has_waiting_jobs(leases.now_ms())
+    Job.objects.update(claimed_until_ms=now_ms() - 1)
+    assert has_waiting_jobs(now_ms())
     assert worker.start_waiting_jobs() == 1
     wait_for(job, JobState.DONE)
     assert ran == [7]
@@ -223,7 +223,7 @@ def test_lease_expires_when_a_step_takes_too_long(runs: Runs, worker: Worker, mo
     job = services.create_job("test", title="Stuck")
     worker.start_waiting_jobs()
     # Wait an extra second to rule out a late renewal on a busy machine.
-    wait_until(lambda: Job.objects.get().claimed_until_ms < leases.now_ms() - 1000, 20, "its lease runs out")
+    wait_until(lambda: Job.objects.get().claimed_until_ms < now_ms() - 1000, 20, "its lease runs out")
     job.refresh_from_db()
     assert job.claimed_until_ms - job.started_ms > 900
     stuck.set()

@@ -9,7 +9,7 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from brokers import leases
+from brokers.clock import now_ms
 from brokers.lag.state import ConsumerState
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
@@ -60,7 +60,7 @@ def compute_all(requests: list[Request], now_ms: int) -> list[View | str]:
 
 
 def test_batching_does_not_change_what_users_see() -> None:
-    broker, now_ms = make_broker(), leases.now_ms()
+    broker, at_ms = make_broker(), now_ms()
     member = Rights(2, "member", frozenset({Scope(Role.VIEWER, broker.pk, "mine")}))
     pages: list[tuple[str, dict[str, Any]]] = [
         ("queue", {"broker": broker.pk, "vhost": vhost, "name": f"{vhost}-{number}", "range": "1h"})
@@ -69,16 +69,16 @@ def test_batching_does_not_change_what_users_see() -> None:
     ]
     pages += [("list", {"list": "queues", "broker": broker.pk, "sort": sort}) for sort in ("name", "-ready")]
     requests = [(topic, params, rights) for topic, params in pages for rights in (ADMIN, member)]
-    poll(broker, now_ms - 10_000, 100)
-    poll(broker, now_ms - 5_000, 200)
-    compute_all(requests, now_ms - 4_000)
-    poll(broker, now_ms, 300)
+    poll(broker, at_ms - 10_000, 100)
+    poll(broker, at_ms - 5_000, 200)
+    compute_all(requests, at_ms - 4_000)
+    poll(broker, at_ms, 300)
 
     with CaptureQueriesContext(connection) as batched_queries:
-        batched = compute_all(requests, now_ms)
+        batched = compute_all(requests, at_ms)
     series.clear_series_cache()
     with CaptureQueriesContext(connection) as single_queries:
-        single = [compute_all([request], now_ms)[0] for request in requests]
+        single = [compute_all([request], at_ms)[0] for request in requests]
 
     assert batched == single
     assert "No consumers" in repr(batched)

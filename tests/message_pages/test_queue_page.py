@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.jobs import services as jobs
-from brokers.leases import now_ms
 from brokers.messages import facts
 from brokers.messages.models import InboxLetter, QueueHold
 from brokers.messages.peeking import plan_peek

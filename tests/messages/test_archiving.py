@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.messages import archive_storage, archiving, peeking, queue_lock
 from brokers.messages.models import InboxLetter, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod

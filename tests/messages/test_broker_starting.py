@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections import deque
-from types import SimpleNamespace
 
 import pytest
 
-from brokers.messages.replay import run
 from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import Target
@@ -47,19 +44,18 @@ def arrived(rabbit):
     return [message.body for message in rabbit.queues[b"back"].ready]
 
 
-def fail_first(monkeypatch, errors):
+def fail_first(monkeypatch, clock, errors):
     """Make the first passes fail. Each item of `errors` is a pair of elapsed seconds and the error to raise."""
-    errors, skipped_s, run_pass = deque(errors), [], QueueReplayAttempt.run
+    errors, run_pass = deque(errors), QueueReplayAttempt.run
 
     def fail_or_run(queue_pass):
         if not errors:
             return run_pass(queue_pass)
         seconds, error = errors.popleft()
-        skipped_s.append(seconds)
+        clock.advance(seconds)
         raise error
 
     monkeypatch.setattr(QueueReplayAttempt, "run", fail_or_run)
-    monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + sum(skipped_s)))
 
 
 def test_queue_without_statistics_is_not_considered_empty(rabbit, monkeypatch):
@@ -85,14 +81,14 @@ def test_queue_without_statistics_is_not_considered_empty(rabbit, monkeypatch):
     assert arrived(rabbit) == BODIES
 
 
-def test_downtime_does_not_count_toward_the_startup_timeout(rabbit, monkeypatch):
-    fail_first(monkeypatch, [(300, DOWN), (60, STARTING)])
+def test_downtime_does_not_count_toward_the_startup_timeout(rabbit, monkeypatch, clock):
+    fail_first(monkeypatch, clock, [(300, DOWN), (60, STARTING)])
     job = replay_all()
     assert (job.state, job.sentence) == ("done", "5 sent.")
     assert arrived(rabbit) == BODIES
 
 
-def test_replay_fails_if_broker_never_finishes_starting(rabbit, monkeypatch):
-    fail_first(monkeypatch, [(300, DOWN), (60, STARTING), (60, STARTING)])
+def test_replay_fails_if_broker_never_finishes_starting(rabbit, monkeypatch, clock):
+    fail_first(monkeypatch, clock, [(300, DOWN), (60, STARTING), (60, STARTING)])
     job = replay_all()
     assert (job.state, job.sentence, job.counts["left"]) == ("failed", STARTING.sentence, 5)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.jobs.models import Job
-from brokers.leases import now_ms
 from brokers.messages.replay import departures as found
 from brokers.messages.replay import ledger
 from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryCheckResult, load_redelivery_tracker

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pika
 import pytest
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.messages import peeking
 from brokers.messages.reader import Reader
 from brokers.messages.replay import queue_pass, run

@@ -6,8 +6,8 @@ import datetime as dt
 
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect.models import PollState
-from brokers.leases import now_ms
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.collect.steps.snapshot import _add_probe_metrics
-from brokers.leases import now_ms
 from brokers.probe.models import ProbeRound
 from brokers.series.codec import Snapshot, Table
 from brokers.series.metrics import Kind

@@ -7,7 +7,7 @@ from html import unescape
 import pytest
 from django.test import Client
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.probe import flow, services
 from brokers.probe.last_round import get_probe_metrics
 from brokers.probe.models import ProbePlan, ProbeRound

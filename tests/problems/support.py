@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind

@@ -11,7 +11,7 @@ from django.test import Client
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Silence
 from brokers.alerts.silences import is_alert_matched_by_silence
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.notifying.due_check import get_alerts_awaiting_notification, get_alerts_to_escalate
 from dashboard.queries.problems.filters import LISTED_SINGLY

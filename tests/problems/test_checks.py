@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import Check, Occurrence, Source
 from brokers.rabbitmq.errors import ErrorKind, ResponseError

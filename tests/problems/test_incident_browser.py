@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 ENVIRONMENT = {"WARREN_TRUSTED_ORIGINS": "http://warren.test", "WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}
 # Runs the notifier as if the escalation delay had passed.
 ESCALATE = (
-    "from brokers.alerts.models import Notification; from brokers.leases import now_ms;"
+    "from brokers.alerts.models import Notification; from brokers.clock import now_ms;"
     "from dashboard.notifying.compose import create_due_notifications;"
     "create_due_notifications(now_ms() + 2 * 3_600_000);"
     "print('escalations:', Notification.objects.filter(channel__name='managers').count())"

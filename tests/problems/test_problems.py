@@ -8,11 +8,11 @@ import pytest
 from django.template.loader import render_to_string
 
 from brokers.alerts.models import AlertPhase, Silence
+from brokers.clock import now_ms
 from brokers.health.filling import estimate_seconds_until_full
 from brokers.health.problem import Code
 from brokers.health.queue_capacity import LengthLimit
 from brokers.lag.state import ConsumerState
-from brokers.leases import now_ms
 from brokers.messages.models import QueueHold
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.series.metrics import Kind

@@ -6,8 +6,8 @@ import pytest
 
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase
+from brokers.clock import now_ms
 from brokers.collect.models import PollState
-from brokers.leases import now_ms
 from brokers.problems.models import Occurrence
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role

@@ -10,7 +10,7 @@ from django.test import Client
 
 from brokers.alerts.models import Alert, Rule, Silence
 from brokers.alerts.silences import create_silence
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import Check, Occurrence, Source
 from brokers.registry.models import Broker

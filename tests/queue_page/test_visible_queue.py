@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.rabbitmq.structs import Policy, Queue
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind

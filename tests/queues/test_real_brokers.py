@@ -12,8 +12,8 @@ import pika
 import pytest
 from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.collect import poll
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights

@@ -134,11 +134,11 @@ def test_requesting_different_metrics_parses_the_body_again() -> None:
     assert same(again.parse_samples(body, NAMES), exposition.parse_samples(body, NAMES))
 
 
-def test_parsers_are_cached_per_url() -> None:
-    now = 0.0
-    bodies = ParsersByUrl(lambda: now)
+def test_parsers_are_cached_per_url(clock) -> None:
+    bodies = ParsersByUrl()
     often, seldom = bodies.get_parser("http://a/metrics"), bodies.get_parser("http://b/metrics")
     assert often is not seldom
-    for now in (60.0, 120.0):  # noqa: B007 - the clock above
+    for _ in range(2):
+        clock.advance(60)
         assert bodies.get_parser("http://a/metrics") is often
     assert bodies.get_parser("http://b/metrics") is not seldom

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import csv
-import datetime as dt
 import io
 
 import pytest
 
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.structs import Exchange, FeatureFlag, Queue
 from brokers.readiness.inventory import Inventory, UncheckedItem
 from dashboard.accounts.models import Role
@@ -58,9 +58,9 @@ def test_limited_member_sees_only_own_vhosts(inventory):
     assert api.status(f"{path}-readiness?vhost=theirs") == browser.get(path, {"vhost": "theirs"}).status_code == 404
 
 
-def test_page_shows_when_support_has_ended(inventory, monkeypatch):
+def test_page_shows_when_support_has_ended(inventory, clock):
+    clock.now_ms += 20 * 365 * DAY_MS
     browser, path = signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{make_broker().pk}/upgrade"
-    monkeypatch.setattr("django.utils.timezone.localdate", lambda *_: dt.date(2099, 1, 1))
     page = browser.get(path, headers=FRAGMENT).content.decode()
     assert "Ended " in page
     assert "Until " not in page

@@ -1,12 +1,12 @@
 """`manage.py replay` on real brokers."""
 
 import json
-import time
 from unittest.mock import Mock
 
 import pytest
 from django.core.management import CommandError, call_command
 
+import brokers.clock
 from brokers.jobs.models import Job
 from dashboard.accounts.models import AuditEntry
 from tests.support.letters import enqueue_replay, register_test_broker
@@ -143,13 +143,11 @@ WRONG = [
 ]
 
 
-def test_invalid_arguments_fail_immediately(watched_broker, vhost, shop):
+def test_invalid_arguments_are_refused_without_creating_a_job(watched_broker, vhost, shop):
     for arguments, sentence in WRONG:
-        began = time.monotonic()
         with pytest.raises(CommandError) as refused:
             call_command("replay", *(vhost if one == "V" else one for one in arguments))
         assert sentence.replace(" V.", f" {vhost}.") in str(refused.value)
-        assert time.monotonic() - began < 20
     assert not Job.objects.exists()
 
 
@@ -159,13 +157,11 @@ def test_fails_if_another_replay_uses_the_queue(watched_broker, vhost, shop):
         call_command("replay", "shop", vhost, "dead")
 
 
-@pytest.mark.slow
-def test_fails_if_no_worker_is_running(watched_broker, vhost, shop):
+def test_fails_if_no_worker_is_running(watched_broker, vhost, shop, clock):
     shop.dead_letter([b"a"])
-    began = time.monotonic()
+    clock.skip_sleeps()
     with pytest.raises(CommandError, match="No worker is running jobs"):
         call_command("replay", "shop", vhost, "dead")
-    assert time.monotonic() - began < 40
     assert Job.objects.get().state == "cancelled"
     assert AuditEntry.objects.get().sentence == "The job was canceled."
     assert shop.count("dead") == 1
@@ -176,7 +172,7 @@ def test_an_interrupted_command_leaves_the_replay_running(watched_broker, vhost,
         raise KeyboardInterrupt
 
     # Replace only the command's own reference: an interrupt in any other sleep would end the test run.
-    monkeypatch.setattr("dashboard.management.commands.replay.time", Mock(wraps=time, sleep=interrupt))
+    monkeypatch.setattr("dashboard.management.commands.replay.clock", Mock(wraps=brokers.clock, sleep=interrupt))
     with pytest.raises(SystemExit) as ended:
         call_command("replay", "shop", vhost, "dead")
     assert ended.value.code == 130

@@ -6,8 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from brokers.batch_delete import DAY_MS
-from brokers.leases import now_ms
+from brokers.clock import DAY_MS, now_ms
 from brokers.usage import coverage, store
 from brokers.usage.models import UsageState
 from brokers.usage.operations import AMQP_091, UsageSource

@@ -15,7 +15,7 @@ from tests.support.browser import sign_in_page
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 # The real listener is tested in test_real_clients.py. This stores what it would have recorded in 90 days.
 STORE_USAGE = """
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.usage import coverage, store
 from brokers.usage.models import CoveredPeriod, UsageState
 UsageState.objects.get_or_create(broker_id=1)

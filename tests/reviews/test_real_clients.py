@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from brokers.reviews import decisions, lifecycle
 from brokers.reviews.lifecycle import NewReview

@@ -7,7 +7,7 @@ from dataclasses import replace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.rabbitmq.permissions.model import PermissionRow

@@ -8,7 +8,7 @@ import io
 from urllib.parse import urlencode
 
 from brokers.access.models import Plan
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.reviews.models import Review
 from brokers.usage import coverage
 from brokers.usage.operations import AMQP_091, UsageSource

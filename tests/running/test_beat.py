@@ -8,7 +8,8 @@ import pytest
 from celery import beat
 from django.db import connection
 
-from brokers.collect import claims, poll
+from brokers.clock import now_ms
+from brokers.collect import claims
 from brokers.collect.models import PollState
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
@@ -52,8 +53,8 @@ def test_polling_is_scheduled_only_if_a_broker_is_due(transactional_db: None, sc
     assert sent(scheduler) == [KEEP]
     services.add_broker(services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
     assert sent(scheduler) == [DISPATCH, KEEP]
-    claims.list_broker_ids_due_for_poll(poll.now_ms())
-    later = poll.now_ms() + 4_000
+    claims.list_broker_ids_due_for_poll(now_ms())
+    later = now_ms() + 4_000
     PollState.objects.update(next_due_ms=later, definitions_due_ms=later)
     assert sent(scheduler) == [KEEP]
 
@@ -66,7 +67,7 @@ def test_worker_task_is_scheduled_only_if_a_job_needs_one(
     jobs.pause_job(job.pk)
     assert sent(scheduler) == [KEEP]
     # The job's worker has stopped renewing its lease.
-    Job.objects.update(state=JobState.RUNNING, claimed_until_ms=poll.now_ms() - 1)
+    Job.objects.update(state=JobState.RUNNING, claimed_until_ms=now_ms() - 1)
     assert sent(scheduler) == [LOOK, KEEP]
 
 

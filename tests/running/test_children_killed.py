@@ -10,9 +10,10 @@ from itertools import pairwise
 import pytest
 import requests
 
+from brokers.clock import now_ms
 from brokers.collect.state import Condition
 from tests.support.brokers import TestBroker
-from tests.support.collected import list_snapshot_times, now_ms, read_poll_facts, wait_for_condition, wait_until
+from tests.support.collected import list_snapshot_times, read_poll_facts, wait_for_condition, wait_until
 from tests.support.dashboard_server import DashboardServer, sign_in
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(420)]

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import logging
 
-import pytest
-
-from dashboard import log_filter
 from dashboard.log_filter import RepeatedErrorFilter
 
 
@@ -16,31 +13,23 @@ def record(sentence: str, *arguments: object, error: Exception | None = None, na
     return logging.LogRecord(name, logging.ERROR, __file__, 1, sentence, arguments, info)
 
 
-@pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """A fake monotonic clock: a one-item list with the time in seconds."""
-    now = [1000.0]
-    monkeypatch.setattr(log_filter.time, "monotonic", lambda: now[0])
-    return now
-
-
-def test_records_without_a_traceback_are_never_filtered_out(clock: list[float]) -> None:
+def test_records_without_a_traceback_are_never_filtered_out() -> None:
     sparing = RepeatedErrorFilter()
     assert all(sparing.filter(record("The poll of %s failed", "a")) for _ in range(5))
 
 
-def test_repeated_error_is_logged_once_a_minute(clock: list[float]) -> None:
+def test_repeated_error_is_logged_once_a_minute(clock) -> None:
     sparing = RepeatedErrorFilter()
     assert sparing.filter(record("No room in %s", "x-1", error=OSError("full")))
     assert not sparing.filter(record("No room in %s", "x-2", error=OSError("full")))
     assert not sparing.filter(record("No room in %s", "x-3", error=OSError("full")))
-    clock[0] += 61
+    clock.advance(61)
     again = record("No room in %s", "x-4", error=OSError("full"))
     assert sparing.filter(again)
     assert again.getMessage() == "No room in x-4 (2 more like it since)"
 
 
-def test_different_errors_are_throttled_separately(clock: list[float]) -> None:
+def test_different_errors_are_throttled_separately() -> None:
     sparing = RepeatedErrorFilter()
     assert sparing.filter(record("No room", error=OSError("full")))
     assert sparing.filter(record("No room", error=ValueError("full")))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.series import upkeep
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind

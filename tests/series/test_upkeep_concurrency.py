@@ -31,20 +31,18 @@ from tests.support.builders import make_broker
 pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 
 
-def test_maintenance_stops_if_its_lock_is_lost(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
-    clock = leases.now_ms()
+def test_maintenance_stops_if_its_lock_is_lost(written: Written, monkeypatch: pytest.MonkeyPatch, clock) -> None:
+    clock.freeze()
     done = []
 
     def run_slow_step() -> None:
-        nonlocal clock
         done.append(upkeep.maintain_history(written.broker.id))
-        clock += upkeep.CLAIM_MS * 9 // 10
+        clock.now_ms += upkeep.CLAIM_MS * 9 // 10
 
     def lose_claim() -> None:
         run_slow_step()
         Upkeep.objects.update(claim="other")
 
-    monkeypatch.setattr(leases, "now_ms", lambda: clock)
     monkeypatch.setattr(
         upkeep,
         "iter_maintenance_steps",

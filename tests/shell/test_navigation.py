@@ -6,7 +6,7 @@ import re
 import pytest
 from django.urls import get_resolver
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.collect.models import PollState
 from brokers.collect.pacing import last_readings
 from brokers.collect.pacing.last_readings import LastFetches, MetricGroupFetch
 from brokers.collect.pacing.poll_schedule import Tier
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role

@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
+from brokers.clock import now_ms
 from brokers.collect.state import BrokerState, Condition, PollStatusInputs, determine_broker_state
 
 T = TypeVar("T")
@@ -65,11 +66,6 @@ def wait_for_condition(data_dir: Path, name: str, wanted: Condition, seconds: fl
         return found is not None and found.condition is wanted
 
     wait_until(has_condition, seconds, f"{name} is {wanted}", log)
-
-
-def now_ms() -> int:
-    """Return the current time in Unix milliseconds."""
-    return time.time_ns() // 1_000_000
 
 
 @contextmanager

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 from django.db import connection
 
+from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.definitions import refresh as definitions
 from brokers.collect.models import PollState
@@ -17,14 +18,14 @@ from tests.support.lag_judge import POLL_S
 def run_poll_now(broker_id: int) -> poll.PollOutcome:
     """Poll a broker once, even if no poll is due."""
     PollState.objects.filter(broker_id=broker_id).update(next_due_ms=0)
-    claimed = claims.claim_poll(broker_id, poll.now_ms())
+    claimed = claims.claim_poll(broker_id, now_ms())
     return poll.PollOutcome.LOST if claimed is None else poll.poll_broker_and_log_errors(broker_id, claimed.token)
 
 
 def read_definitions(broker_id: int) -> None:
     """Read a broker's definitions now."""
     PollState.objects.filter(broker_id=broker_id).update(definitions_due_ms=0)
-    claimed = claims.claim_poll(broker_id, poll.now_ms(), claims.PollType.DEFINITIONS)
+    claimed = claims.claim_poll(broker_id, now_ms(), claims.PollType.DEFINITIONS)
     if claimed is not None:
         definitions.refresh_definitions(broker_id, claimed.token)
 

@@ -10,8 +10,8 @@ from django.test import Client
 from brokers.access.models import AccessChange
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.clock import now_ms
 from brokers.collect.models import BrokerEvent
-from brokers.leases import now_ms
 from brokers.problems.models import Occurrence
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pika
 import pytest
 
+from brokers.clock import now_ms
 from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.leases import now_ms
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.structs import Consumer, Exchange, Queue, QueueRef, Vhost
 from brokers.series.metrics import Kind

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from django.test import Client
 
-from brokers import leases
 from brokers.topology import reading
 from dashboard.accounts.models import Role
 from tests.collect.conftest import register
@@ -22,7 +21,7 @@ from tests.support.builders import make_user
         (False, "", {}, False),
     ],
 )
-def test_only_large_diagrams_are_cached(any_broker, vhost, monkeypatch, large, query, headers, from_copy):
+def test_only_large_diagrams_are_cached(any_broker, vhost, monkeypatch, large, query, headers, from_copy, clock):
     if large:
         monkeypatch.setattr(reading, "_LARGE", 1)
     any_broker.api("PUT", f"queues/{vhost}/old", {"durable": True})
@@ -31,8 +30,7 @@ def test_only_large_diagrams_are_cached(any_broker, vhost, monkeypatch, large, q
     address = f"/brokers/{register(any_broker).pk}/topology?vhost={vhost}"
     assert "graph-age" not in client.get(address).content.decode()
     any_broker.api("PUT", f"queues/{vhost}/new", {"durable": True})
-    now_ms = leases.now_ms
-    monkeypatch.setattr(leases, "now_ms", lambda: now_ms() + 600_000)
+    clock.advance(600)
 
     page = client.get(address + query, headers=headers)
 

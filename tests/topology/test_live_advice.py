@@ -10,7 +10,7 @@ import pika
 import pytest
 from django.test import Client as Browser
 
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.rabbitmq.structs import Queue
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pika
 import pytest
 
-from brokers.batch_delete import DAY_MS
-from brokers.leases import now_ms
+from brokers.clock import DAY_MS, now_ms
 from brokers.usage import store
 from brokers.usage.models import CoveredPeriod, UsageState
 from brokers.usage.operations import UsageSource

@@ -8,9 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS, now_ms
 from brokers.collect.fetching.capability_cache import CachedCapabilities
-from brokers.leases import now_ms
 from brokers.usage import coverage, events, sampler, store
 from brokers.usage.authors import hash_object_identity
 from brokers.usage.channels import ChannelTracker, CounterKey, OpenChannel

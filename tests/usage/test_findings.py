@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.batch_delete import DAY_MS
-from brokers.leases import now_ms
+from brokers.clock import DAY_MS, now_ms
 from brokers.rabbitmq.permissions.model import Definitions, PermissionRow, Queue, User, Vhost, build_access_index
 from brokers.usage.models import CoveredPeriod
 from brokers.usage.operations import UsageSource

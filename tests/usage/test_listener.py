@@ -8,7 +8,7 @@ import pytest
 from brokers.access import history
 from brokers.access.models import AccessChange
 from brokers.access.state import fetch_records
-from brokers.leases import now_ms
+from brokers.clock import now_ms
 from brokers.usage import coverage, queue_limits, session
 from brokers.usage.evidence import read_refused_operations, read_user_activity
 from brokers.usage.listener import listen_in_background

@@ -2,10 +2,10 @@
 
 import numpy as np
 
+from brokers.clock import WEEK_MS
 from brokers.series.generated import write_synthetic_history
 from brokers.series.levels import Level, get_window_start
 from brokers.series.metrics import Kind
-from brokers.usual.method import WEEK_MS
 
 
 def store_weeks(broker, at_ms, slots=None, **weeks):

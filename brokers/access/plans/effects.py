@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
+from brokers import clock
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import RecordKind, Value
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
@@ -57,7 +57,7 @@ def compute_access_changes_per_user(
     Users whose access stays the same are omitted. `more` supplies each vhost's temporary queues and exchanges, which
     the definitions export leaves out.
     """
-    ends = time.monotonic() + _PATIENCE_S
+    ends = clock.monotonic() + _PATIENCE_S
     objects: dict[str, Objects] = {}
     all_effects = []
     for step in steps:
@@ -87,7 +87,7 @@ def _compute_gained_and_lost_access(step: PlannedChange, objects: Objects, engin
             continue
         gained, lost = [], []
         for kind, name in objects:
-            if time.monotonic() > ends:
+            if clock.monotonic() > ends:
                 undecided += 1
                 continue
             had, has = match_expression(old, name, engine).matches, match_expression(new, name, engine).matches

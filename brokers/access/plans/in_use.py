@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning
 from brokers.access.records import RecordKind, Value
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import FindingSeverity
 from brokers.registry.models import Broker
@@ -28,7 +28,7 @@ def warn_about_revoking_used_permissions(
         for step in steps
         if step.key.kind is RecordKind.PERMISSIONS and step.change.before is not None
     }
-    usages = read_activity_per_user_and_vhost(broker, changes, leases.now_ms() - _DAYS * DAY_MS) if changes else {}
+    usages = read_activity_per_user_and_vhost(broker, changes, clock.now_ms() - _DAYS * DAY_MS) if changes else {}
     texts = [
         text
         for key, (before, after) in changes.items()

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import secrets
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
 from django.db.models import Q
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.access import history
 from brokers.access.models import AccessChange, Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.calls import execute_step, generate_password
@@ -76,7 +75,7 @@ def get_plan_state(plan: Plan) -> PlanState:
     """Return the plan's state, treating a plan whose process died as stopped."""
     if plan.state != PlanState.APPLYING or (plan.job is not None and plan.job.is_live):
         return PlanState(plan.state)
-    now = leases.now_ms()
+    now = clock.now_ms()
     is_leased = now < plan.claimed_until_ms <= now + 2 * LEASE_MS
     return PlanState.APPLYING if is_leased else PlanState.STOPPED
 
@@ -94,7 +93,7 @@ def claim_plan(plan: Plan, by_whom: str) -> Lease:
     if state is not PlanState.APPLYING:
         rows = Plan.objects.filter(pk=plan.pk)
         changes = {"state": PlanState.APPLYING, "applied_by": by_whom[:150], "ended_ms": None, "sentence": ""}
-        first = {"applied_ms": leases.now_ms()} if plan.applied_ms is None else {}
+        first = {"applied_ms": clock.now_ms()} if plan.applied_ms is None else {}
         lease = leases.acquire_lease(rows, LEASE_MS, where=Q(state=plan.state), **changes, **first)
     if lease is None:
         raise PlanError("This plan is being applied.")
@@ -108,7 +107,7 @@ def take_over_plan(plan: Plan) -> Lease:
     The previous holder stops before running its next step.
     """
     lease = Lease(Plan.objects.filter(pk=plan.pk), secrets.token_hex(8), LEASE_MS)
-    lease.row.update(claim=lease.token, claimed_until_ms=leases.now_ms() + LEASE_MS, state=PlanState.APPLYING)
+    lease.row.update(claim=lease.token, claimed_until_ms=clock.now_ms() + LEASE_MS, state=PlanState.APPLYING)
     return lease
 
 
@@ -201,7 +200,7 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "") -> None:
     total, done = plan.steps.count(), plan.steps.filter(outcome=StepOutcome.DONE).count()
     sentence = f"{done:,} of {total:,} changes applied." if done < total else f"{_format_change_count(total)} applied."
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
-    lease.release(state=state, sentence=f"{sentence} {problem}".strip(), ended_ms=leases.now_ms())
+    lease.release(state=state, sentence=f"{sentence} {problem}".strip(), ended_ms=clock.now_ms())
     plan.refresh_from_db()
     plan_finished.send(Plan, plan=plan)
 
@@ -211,7 +210,7 @@ def _verify_steps_took_effect(plan: Plan, records: Records) -> None:
 
     Changes that RabbitMQ makes as a side effect of other steps are checked too.
     """
-    now = leases.now_ms()
+    now = clock.now_ms()
     done: list[int] = []
     undone: list[int] = []
     for row in plan.steps.exclude(outcome=StepOutcome.FAILED).filter(Q(outcome=StepOutcome.DONE) | Q(follows=True)):
@@ -286,16 +285,16 @@ class _PlanRunner:
 
     def _run_step_with_retries(self, row: PlanStep) -> None:
         """Run one step, retrying while the broker is unavailable. Raises BrokerError."""
-        ends = time.monotonic() + self.patience_s
+        ends = clock.monotonic() + self.patience_s
         while True:
             try:
                 self._record_changes_made_before_plan()
                 self._run_step(row)
             except (UnreachableError, ServerSideError):
                 self.was_away = True
-                if time.monotonic() > ends:
+                if clock.monotonic() > ends:
                     raise
-                time.sleep(_RETRY_S)
+                clock.sleep(_RETRY_S)
                 self.check(self._count_done_steps())
                 self.lease.renew()
             else:
@@ -307,7 +306,7 @@ class _PlanRunner:
         Calling this method again does nothing. Raises BrokerError.
         """
         if not self.begun:
-            began_ms = leases.now_ms()
+            began_ms = clock.now_ms()
             history.record_access_changes(self.plan.broker, fetch_records(self.plan.broker), began_ms=began_ms)
             self.begun = True
 
@@ -337,7 +336,7 @@ class _PlanRunner:
             self.before_delete(step.key)
         password = (self.password or generate_password()) if step.password else None
         if password is not None:
-            _mark_request_sent(row, leases.now_ms())
+            _mark_request_sent(row, clock.now_ms())
         try:
             execute_step(self.client, step, now, password)
         except (UnreachableError, ServerSideError, ForbiddenError, UnauthorizedError) as error:
@@ -356,7 +355,7 @@ class _PlanRunner:
 
     def _save_outcome(self, row: PlanStep, outcome: StepOutcome, sentence: str = "") -> None:
         PlanStep.objects.filter(pk=row.pk).update(
-            outcome=outcome, sentence=sentence, at_ms=leases.now_ms(), by_whom=self.plan.applied_by
+            outcome=outcome, sentence=sentence, at_ms=clock.now_ms(), by_whom=self.plan.applied_by
         )
 
 

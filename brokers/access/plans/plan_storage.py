@@ -9,7 +9,7 @@ from functools import partial
 import msgspec
 from django.db import transaction
 
-from brokers import leases
+from brokers import clock
 from brokers.access.history import get_record_key
 from brokers.access.models import Plan, PlanStep
 from brokers.access.plans.connections import can_affect_connections, fetch_open_connections, find_connections_at_risk
@@ -79,7 +79,7 @@ def create_access_plan(
             fingerprint=drawn.fingerprint,
             undo_of=undo_of,
             made_by=by_whom[:150],
-            made_ms=leases.now_ms(),
+            made_ms=clock.now_ms(),
         )
         PlanStep.objects.bulk_create(_build_step_rows(plan, drawn.steps), batch_size=500)
     return plan

@@ -15,7 +15,7 @@ from brokers.access.plans.effects import find_access_losses
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.access.records import RecordKind
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.registry.models import Broker
 from brokers.usage.evidence import Refusal, Usage, read_activity_per_user_and_vhost, read_refused_operations

@@ -9,7 +9,6 @@ from __future__ import annotations
 import socket
 import ssl
 import threading
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from urllib.parse import urlsplit
 
 from django.conf import settings
 
+from brokers import clock
 from brokers.alerts.address_guard import explain_why_address_is_blocked
 from brokers.alerts.channels.base import DeliveryError
 from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect_socket, resolve_host
@@ -68,13 +68,13 @@ def enforce_request_limits(url: str) -> Iterator[None]:
 
     `url` is only used in error messages.
     """
-    began = time.monotonic()
+    began = clock.monotonic()
     CALL.begin(TOTAL_S, TOTAL_S)
     _ANSWER.left = MOST_BYTES
     try:
         yield
     except (OSError, HTTPException) as error:
-        raise DeliveryError(translate_network_error(error, url, time.monotonic() - began).sentence) from error
+        raise DeliveryError(translate_network_error(error, url, clock.monotonic() - began).sentence) from error
 
 
 def open_socket(host: str, port: int) -> socket.socket:
@@ -162,7 +162,7 @@ def parse_retry_after(retry_after: str) -> int:
         seconds = float(retry_after)
     else:
         try:
-            seconds = parsedate_to_datetime(retry_after).timestamp() - time.time()
+            seconds = parsedate_to_datetime(retry_after).timestamp() - clock.now_s()
         except (ValueError, TypeError):
             return 0
     return int(min(max(seconds, 1.0), LONGEST_PAUSE_S) * 1000)

@@ -9,11 +9,11 @@ from cryptography.fernet import InvalidToken
 from django.db import IntegrityError, transaction
 from django.db.models import Exists, F, OuterRef, QuerySet
 
+from brokers import clock
 from brokers.alerts.channels.base import ChannelKind, DeliveryError, Settings
 from brokers.alerts.channels.form import FormError, parse_settings, redact_settings
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.models import OPEN, Alert, AlertSeverity, Channel, Notification, Rule
-from brokers.leases import now_ms
 from brokers.registry.credentials import get_fernet
 
 _NAME_MOST = 200
@@ -175,7 +175,7 @@ def _save_channel(
         channel.last_error, channel.failing_since_ms, channel.failure_told_ms = "", None, None
     if problems:
         raise FormError(problems)
-    channel.changed_ms, channel.changed_by = now_ms(), by_whom[:150]
+    channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]
     try:
         with transaction.atomic():
             is_renamed = channel.pk is not None and old_name != channel.name

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import TypeVar
 
+from brokers import clock
 from brokers.collect.definitions.clients import (
     Client,
     StuckConsumers,
@@ -106,14 +107,14 @@ def fetch_definitions(
     Raises BrokerError if no request succeeds, for example if the broker is unreachable or rejects the credentials.
     """
     declared = BrokerDefinitions(connections=known_connections or {})
-    ends = time.monotonic() + deadline_s
+    ends = clock.monotonic() + deadline_s
     left = max_bytes
 
     def record_request_stats(cost: RequestStats) -> None:
         nonlocal left
         declared.measures.append(RequestCost(cost.what, "", cost.seconds, cost.bytes, cost.wire_bytes))
         left -= cost.bytes
-        if time.monotonic() > ends:
+        if clock.monotonic() > ends:
             raise _LimitExceededError(
                 ErrorKind.TOO_SLOW,
                 f"{clients.endpoint.address} did not report its definitions within {deadline_s:g} s.",

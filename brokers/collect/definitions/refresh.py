@@ -14,6 +14,7 @@ from typing import TypeVar
 
 from django.db import DatabaseError
 
+from brokers import clock
 from brokers.by_broker import BrokerCache
 from brokers.collect.claims import PollType, is_claim_valid, release_claim
 from brokers.collect.definitions.clients import Client
@@ -28,7 +29,6 @@ from brokers.collect.responses import channels, costs, streams
 from brokers.collect.responses.costs import PollCosts, RequestCost
 from brokers.collect.snapshot.labels import count_polled_objects, get_label_cache
 from brokers.lag.time_lag_tracker import estimate_message_ages_by_queue
-from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry import slots
 from brokers.registry.connections import get_http_clients as clients_of
@@ -57,9 +57,9 @@ class _ClaimLostError(Exception):
 def refresh_definitions(broker_id: int, token: str) -> PollOutcome:
     """Refresh the definitions of a broker that this worker has claimed. Errors are saved in PollState."""
     broker = Broker.objects.filter(id=broker_id).first()
-    if broker is None or not is_claim_valid(broker_id, token, now_ms(), PollType.DEFINITIONS):
+    if broker is None or not is_claim_valid(broker_id, token, clock.now_ms(), PollType.DEFINITIONS):
         return PollOutcome.LOST
-    began_ms = now_ms()
+    began_ms = clock.now_ms()
     try:
         return _fetch_and_store_definitions(broker, token, began_ms)
     except _ClaimLostError:
@@ -98,7 +98,7 @@ def _fetch_and_store_definitions(broker: Broker, token: str, began_ms: int) -> P
     publishers = channels.summarize_publishers(
         declared.channels, began_ms, declared.channels_missing, declared.client_names_by_connection
     )
-    ended_ms = now_ms()
+    ended_ms = clock.now_ms()
     cost = PollCosts(
         calls=tuple(declared.measures),
         began_ms=began_ms,
@@ -129,7 +129,7 @@ def _get_refresh_interval_ms(broker: Broker, directory: ObjectIndex) -> int:
 
 
 def _summarize_stream_consumers(declared: BrokerDefinitions, directory: ObjectIndex) -> streams.StreamReaderSummary:
-    at_ms = now_ms()
+    at_ms = clock.now_ms()
 
     def estimate_message_ages(behind: Sequence[tuple[str, str, int]]) -> list[tuple[float, bool] | None]:
         slots_of = [directory.get_object_id(Kind.QUEUE, vhost, name) for vhost, name, _ in behind]
@@ -231,7 +231,7 @@ def _raise_if_claim_lost(broker: Broker, token: str) -> None:
     After an edit, the fetched definitions must be discarded, because the broker's URL may have changed.
     """
     revision = Broker.objects.filter(id=broker.id).values_list("revision", flat=True).first()
-    if revision != broker.revision or not is_claim_valid(broker.id, token, now_ms(), PollType.DEFINITIONS):
+    if revision != broker.revision or not is_claim_valid(broker.id, token, clock.now_ms(), PollType.DEFINITIONS):
         raise _ClaimLostError
 
 
@@ -244,7 +244,7 @@ def _finish_refresh(broker: Broker, token: str, **fields: object) -> PollOutcome
         broker_id=broker.id,
         broker__revision=broker.revision,
         definitions_claim=token,
-        definitions_claimed_until_ms__gt=now_ms(),
+        definitions_claimed_until_ms__gt=clock.now_ms(),
     )
     if not claimed.update(definitions_claim="", definitions_claimed_until_ms=0, **fields):
         release_claim(broker.id, token, PollType.DEFINITIONS)
@@ -263,7 +263,7 @@ def _record_failure(
     ended = _finish_refresh(
         broker,
         token,
-        definitions_due_ms=now_ms() + _get_refresh_interval_ms(broker, get_label_cache(broker.id).directory),
+        definitions_due_ms=clock.now_ms() + _get_refresh_interval_ms(broker, get_label_cache(broker.id).directory),
         definitions_error=sentence,
         definitions_measures=costs.encode_costs(cost),
     )

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
+from brokers import clock
 from brokers.collect.responses.costs import RequestCost
-from brokers.leases import now_ms
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 
 T = TypeVar("T")
@@ -55,7 +55,7 @@ class FetchJob(Generic[T]):
             self.fault = error
         self.measures = taken
         self.cpu_s = time.thread_time() - cpu
-        self.ended_ms = now_ms()
+        self.ended_ms = clock.now_ms()
         with wake:
             self.done.set()
             wake.notify_all()
@@ -75,7 +75,7 @@ def run_fetch_jobs(
     If a job raises BrokerError, the error is stored on the job. Any other exception is re-raised.
     """
     wake = threading.Condition()
-    began = time.monotonic()
+    began = clock.monotonic()
     for job in jobs:
         threading.Thread(target=job.run, args=(wake,), name=f"ask {job.what} {job.node}", daemon=True).start()
     if not _wait_for_jobs(jobs, wake, began + deadlines_s[0], enough):
@@ -90,7 +90,7 @@ def _wait_for_jobs(jobs: list[FetchJob[T]], wake: threading.Condition, ends: flo
     """Wait until all jobs finish or `enough` returns true. Return False if the deadline `ends` passes first."""
     with wake:
         while not all(job.done.is_set() for job in jobs) and not enough():
-            left = ends - time.monotonic()
+            left = ends - clock.monotonic()
             if left <= 0:
                 return False
             wake.wait(left)

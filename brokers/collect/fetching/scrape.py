@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from brokers import clock
 from brokers.collect.claims import POLL_DEADLINE_S
 from brokers.collect.fetching.calls import FetchJob, build_timeout_error, run_fetch_jobs
 from brokers.collect.pacing.plan import PollPlan
@@ -17,7 +18,6 @@ from brokers.collect.responses import management_metrics
 from brokers.collect.responses.costs import RequestCost
 from brokers.collect.responses.families import DETAILED_NAMES, PLAIN_NAMES
 from brokers.collect.responses.types import NodeReport, Samples, Scrape
-from brokers.leases import now_ms
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnauthorizedError
 from brokers.rabbitmq.http import Client
@@ -50,7 +50,7 @@ def scrape_broker(
     Raises BrokerError if authentication fails or queue depths can't be fetched.
     """
     now = frozenset(chosen.tiers if due is None else (*due, Tier.DEPTH))
-    ends = time.monotonic() + SLOW_DEADLINE_S
+    ends = clock.monotonic() + SLOW_DEADLINE_S
     api_jobs = _build_management_api_jobs(clients, chosen, now, ends)
     nodes = {
         name: FetchJob("Prometheus", name, _build_queue_depth_fetcher(clients, chosen, name, address))
@@ -97,7 +97,7 @@ def scrape_broker(
         [*nodes.values(), *counting.values()] if chosen.prometheus else list(api_jobs.values())
     )
     return Scrape(
-        at_ms=max((job.ended_ms for job in depth_jobs if job.answer is not None), default=now_ms()),
+        at_ms=max((job.ended_ms for job in depth_jobs if job.answer is not None), default=clock.now_ms()),
         nodes=listed,
         exposed={
             name: depths | (counts.get(name) or {}) | _get_samples_if_finished(behind.get(name))
@@ -227,7 +227,7 @@ def _build_request_stats_recorder(
 
     def record_request_stats(cost: RequestStats) -> None:
         taken.append(RequestCost(cost.what, node, cost.seconds, cost.bytes, cost.wire_bytes, tier=str(tier)))
-        if time.monotonic() > ends:
+        if clock.monotonic() > ends:
             raise build_timeout_error(
                 cost.what.partition("?")[0], endpoint.address, sum(call.seconds for call in taken)
             )
@@ -353,9 +353,9 @@ def _build_low_priority_metrics_fetcher(
         if not _wait_for_queue_depths(front, ends):
             return samples
         if counting is not None:
-            counting.done.wait(max(0.0, ends - time.monotonic()))
+            counting.done.wait(max(0.0, ends - clock.monotonic()))
         for tier in _list_low_priority_metric_groups(chosen, due):
-            if time.monotonic() > ends:
+            if clock.monotonic() > ends:
                 break  # the poll has stopped waiting, so avoid loading the broker
             endpoint = _build_prometheus_client(
                 clients, clients.patient_prometheus, address, front.node, taken, tier, chosen
@@ -375,7 +375,7 @@ def _build_low_priority_metrics_fetcher(
 
 def _wait_for_queue_depths(front: FetchJob[dict[str, Samples]], ends: float) -> bool:
     """Wait for a node's queue depths and return whether they arrived."""
-    front.done.wait(min(POLL_DEADLINE_S, max(0.0, ends - time.monotonic())))
+    front.done.wait(min(POLL_DEADLINE_S, max(0.0, ends - clock.monotonic())))
     return front.answer is not None
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Mapping
 
 from django.db import transaction
 
+from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.reader import Reader
@@ -37,7 +37,7 @@ def count_messages_that_failed_again(
 
     - `token` is the replay's ID, which each replayed message carries in a header.
     - `kept` is the number of messages that the replay left in the queue.
-    - `sent_at` is the value of `time.monotonic()` when the messages were sent.
+    - `sent_at` is the value of `clock.monotonic()` when the messages were sent.
     """
     harmless = (
         source.plan.guard in {CrashProtection.NONE, CrashProtection.RAISED_LIMIT}
@@ -47,8 +47,8 @@ def count_messages_that_failed_again(
         return None
     queue, end = source.queue.encode(), sent_at + _WAIT_S
     channel = connection.channel()
-    while time.monotonic() < end:
-        time.sleep(0.1)
+    while clock.monotonic() < end:
+        clock.sleep(0.1)
         connection.process_events()
     try:
         ready = channel.fetch_queue_counts(queue)[0]
@@ -61,9 +61,9 @@ def count_messages_that_failed_again(
     reader = Reader(
         connection, queue, ready, source.prefetch_count, parks=source.info.facts.is_unsafe_to_cancel_consumer
     )
-    died_again, end, in_time = 0, time.monotonic() + _READ_WITHIN_S, True
+    died_again, end, in_time = 0, clock.monotonic() + _READ_WITHIN_S, True
     while not reader.exhausted:
-        if in_time and time.monotonic() > end:
+        if in_time and clock.monotonic() > end:
             in_time = False
             reader.stop()
         came = reader.read()

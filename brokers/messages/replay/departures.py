@@ -17,8 +17,8 @@ from typing import Final
 
 from django.db.models import Q
 
+from brokers import clock
 from brokers.jobs.models import Job
-from brokers.leases import now_ms
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
@@ -159,7 +159,7 @@ def fetch_last_restart_ms(broker: Broker) -> int | None:
     except BrokerError:
         return None
     uptimes = [node.uptime for node in nodes if node.running and node.uptime is not None]
-    return now_ms() - min(uptimes) if uptimes and len(uptimes) == len(nodes) else None
+    return clock.now_ms() - min(uptimes) if uptimes and len(uptimes) == len(nodes) else None
 
 
 def _iter_redeliverable_messages(job: Job, restarted_ms: int | None) -> Iterator[LoggedMessage]:

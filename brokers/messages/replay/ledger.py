@@ -16,7 +16,7 @@ import msgspec
 from django.db import transaction
 from django.db.models import Q
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.messages.models import LedgerPage
 
 
@@ -128,13 +128,13 @@ _decoder = msgspec.msgpack.Decoder(list[Entry])
 def log_message_batch(job_id: int, number: int, entries: Sequence[Entry], outcomes: bytes) -> None:
     """Record a batch of messages in the replay's log before they are published."""
     LedgerPage.objects.create(
-        job_id=job_id, number=number, written_ms=now_ms(), entries=_encoder.encode(entries), outcomes=outcomes
+        job_id=job_id, number=number, written_ms=clock.now_ms(), entries=_encoder.encode(entries), outcomes=outcomes
     )
 
 
 def save_batch_outcomes(job_id: int, number: int, outcomes: bytes) -> None:
     """Record the outcome of each message in a batch."""
-    LedgerPage.objects.filter(job_id=job_id, number=number).update(outcomes=outcomes, settled_ms=now_ms())
+    LedgerPage.objects.filter(job_id=job_id, number=number).update(outcomes=outcomes, settled_ms=clock.now_ms())
 
 
 def delete_logged_batch(job_id: int, number: int) -> None:

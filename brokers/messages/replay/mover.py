@@ -8,7 +8,6 @@ batches are unconfirmed at a time.
 from __future__ import annotations
 
 import math
-import time
 from collections import Counter, deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,6 +15,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
+from brokers import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
@@ -110,7 +110,7 @@ class MessageMover:
         self._pages: deque[Page] = deque()
         # In-doubt messages that were found at their target. They are recorded as sent, then removed from the source.
         self._arrived: dict[tuple[int, int], SourceMessage] = {}
-        self._began_at = time.monotonic()
+        self._began_at = clock.monotonic()
         self._paged_at = -math.inf
 
     def run(self) -> None:
@@ -144,7 +144,7 @@ class MessageMover:
     @property
     def has_reached_time_limit(self) -> bool:
         """Whether the replay has run so long that it must requeue its unacked messages before they time out."""
-        return time.monotonic() - self._began_at > PASS_AT_MOST_S
+        return clock.monotonic() - self._began_at > PASS_AT_MOST_S
 
     @property
     def failed_count(self) -> int:
@@ -213,7 +213,7 @@ class MessageMover:
             self.running.save_progress(progress={"waits_for": f"The target is blocking publishers: {blocked}."})
             return 0
         allowed = self._pace.count_messages_allowed_now()
-        if allowed < _BATCH and time.monotonic() - self._paged_at < _BATCH_S and self.source.prefers_batches:
+        if allowed < _BATCH and clock.monotonic() - self._paged_at < _BATCH_S and self.source.prefers_batches:
             return 0
         room = min(PAGE if self.flight.proved else FIRST_PAGE, allowed)
         if self._limits.may_fail is not None:
@@ -315,7 +315,7 @@ class MessageMover:
 
         If `beside` is true, stop waiting once at most one batch is unconfirmed. Raises StopJob or BrokerError.
         """
-        end = time.monotonic() + _CONFIRMED_WITHIN_S
+        end = clock.monotonic() + _CONFIRMED_WITHIN_S
         self.flight.process_confirms()
         while sum(self.flight.is_awaiting_confirms(page) for page in self._pages) > beside:
             wait_for_io(self._connections, 0.02)
@@ -324,7 +324,7 @@ class MessageMover:
                 doubt_log.record_batches_blocked_by_alarm(self.running, [page.number for page in self._pages])
             self.running.raise_if_stop_requested()
             self.source.renew_lock()
-            if time.monotonic() > end:
+            if clock.monotonic() > end:
                 raise build_reply_timeout_error(self.flight.connection.where, _CONFIRMED_WITHIN_S)
 
     def _commit_progress_and_publish_batch(self, coming: list[ReplayMessage]) -> None:
@@ -350,7 +350,7 @@ class MessageMover:
         if coming:
             self._pages.append(following)
             self._number += 1
-            self._paged_at = time.monotonic()
+            self._paged_at = clock.monotonic()
         self.source.remove_messages(tuple(arrived.values()))
         for page in done:
             self._remove_or_keep_source_messages(page)
@@ -365,7 +365,7 @@ class MessageMover:
             self.counts[message.outcome] += 1
         gone = [letter.source for letter in page.letters if letter.outcome in GONE]
         if gone:
-            self.sent_at = time.monotonic()
+            self.sent_at = clock.monotonic()
             self.source.remove_messages(gone)
         for message in page.letters:
             if message.outcome not in GONE:
@@ -374,9 +374,9 @@ class MessageMover:
 
     def _finish_pending_batches(self) -> None:
         """Record the remaining confirms and requeue the unsent messages. Raises BrokerError."""
-        publishing, end = self.flight.connection, time.monotonic() + _LINGER_S
+        publishing, end = self.flight.connection, clock.monotonic() + _LINGER_S
         with suppress(BrokerError):
-            while self.flight and publishing.error is None and time.monotonic() < end:
+            while self.flight and publishing.error is None and clock.monotonic() < end:
                 wait_for_io((publishing,), 0.02)
                 self.flight.process_confirms()
         self.flight.stop_waiting_for_confirms()

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import LedgerPage
 
@@ -19,15 +18,15 @@ class ReplayRateLimiter:
         self.rate = rate
         self._job_id = job_id
         self._may_send = 0.0
-        self._read_at = self._counted_at = time.monotonic()
+        self._read_at = self._counted_at = clock.monotonic()
         last_ms = LedgerPage.objects.filter(job_id=job_id).order_by("-number").values_list("written_ms", flat=True)[:1]
         for written_ms in last_ms:
             # Credit the time since the last page, so that a restart doesn't delay a slow replay.
-            self._counted_at -= max(0.0, time.time() - written_ms / 1000)
+            self._counted_at -= max(0.0, clock.now_s() - written_ms / 1000)
 
     def count_messages_allowed_now(self) -> int:
         """Return how many messages may be sent now."""
-        now = time.monotonic()
+        now = clock.monotonic()
         if now - self._read_at > _READ_EVERY_S:
             self._read_at = now
             self.rate = Job.objects.filter(pk=self._job_id).values_list("params__rate", flat=True).first()

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import math
-import time
 
+from brokers import clock
 from brokers.jobs.running_job import RunningJob, StopJob
-from brokers.leases import now_ms
 from brokers.messages import facts, peeking, unacked
 from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
@@ -49,9 +48,9 @@ class QueueReplayAttempt(ReplayAttempt):
         self._has_read = False
         # When a connection last failed. The broker holds that connection's messages until it notices.
         self._broke_at = -math.inf
-        self._began_at = time.monotonic()
+        self._began_at = clock.monotonic()
         # When the current pass began, and whether all nodes were running then.
-        self._pass_began_ms, self._all_ran = now_ms(), False
+        self._pass_began_ms, self._all_ran = clock.now_ms(), False
         # Whether the broker had received all earlier acks when the current pass began.
         self._all_heard = True
         self._missing = 0
@@ -105,7 +104,7 @@ class QueueReplayAttempt(ReplayAttempt):
                 self._has_read = True
                 return self._replay_locked_queue(source, reading, publishing)
         except BrokerError:
-            self._broke_at = time.monotonic()
+            self._broke_at = clock.monotonic()
             raise
         finally:
             if self._missing and source is not None:
@@ -129,14 +128,16 @@ class QueueReplayAttempt(ReplayAttempt):
 
     def _replay_locked_queue(self, source: QueueSource, reading: Connection, publishing: Connection) -> bool:
         running, spec, job_id = self.running, self.spec, self.running.job.pk
-        self._pass_began_ms, self._all_ran = now_ms(), fetch_last_restart_ms(self.source) is not None
+        self._pass_began_ms, self._all_ran = clock.now_ms(), fetch_last_restart_ms(self.source) is not None
         counted_ms = running.progress.get("counted_ms", running.job.started_ms) if "there" in running.progress else None
         if "there" not in running.progress:
             at_start = self._count_messages_after_disk_write(source, reading)
             is_counted = spec.select.selects_all or spec.select.count is not None
             total = min(at_start, spec.first or at_start, spec.select.count or at_start) if is_counted else at_start
             held = self._count_initial_unacked_messages(source, at_start)
-            self.persist_progress({"total": total, "there": at_start, "counted_ms": now_ms(), "held_at_start": held})
+            self.persist_progress(
+                {"total": total, "there": at_start, "counted_ms": clock.now_ms(), "held_at_start": held}
+            )
         at_start, total = running.progress["there"], running.progress["total"]
         written = sum(line.entry.note != CAME_AGAIN for line in ledger.iter_logged_messages(job_id))
         # With a filter, every message that was in the queue must be read.
@@ -154,7 +155,7 @@ class QueueReplayAttempt(ReplayAttempt):
         source.open(reading, to_read, self._abort_if_node_restarted)
         limits = ReplayLimits(max(0, at_once), spec.stop_after, reads_all=departed.max_redeliveries > 0)
         self._all_heard = running.progress.get("heard", 0) == ledger.get_next_batch_number(job_id)
-        broke_lately = time.monotonic() - max(self._broke_at, self._began_at) < _HELD_AT_MOST_S
+        broke_lately = clock.monotonic() - max(self._broke_at, self._began_at) < _HELD_AT_MOST_S
         mover = self._move_messages_and_record_queue_depth(source, (reading, publishing), departed, total, limits)
         self._enforce_failure_limit(mover)
         if mover.has_reached_time_limit and not source.read_count:
@@ -199,7 +200,7 @@ class QueueReplayAttempt(ReplayAttempt):
 
         Call this after the replay has requeued its own messages, so that they are not counted.
         """
-        at_start, end = self.running.progress.get("held_at_start", 0), time.monotonic() + unacked.STATS_LAG_S
+        at_start, end = self.running.progress.get("held_at_start", 0), clock.monotonic() + unacked.STATS_LAG_S
         ready, consumers = peeking.fetch_queue_counts(reading, source.queue)
         held = 0
         while consumers or at_start:
@@ -207,7 +208,7 @@ class QueueReplayAttempt(ReplayAttempt):
                 facts.fetch_queue_info(self.source, self.spec.vhost, source.queue, 0).record, ready
             )
             # A higher count may still include messages that the replay held.
-            if held <= at_start or time.monotonic() > end:
+            if held <= at_start or clock.monotonic() > end:
                 break
             self._sleep_with_heartbeats(_ASKED_AGAIN_AFTER_S / 2, reading)
         if held:
@@ -278,16 +279,16 @@ class QueueReplayAttempt(ReplayAttempt):
             return source.info.facts.ready or 0
         if source.info.facts.queue_type != "classic":
             return ready
-        record, end = source.info.record, time.monotonic() + IDLE_WITHIN_S
-        while (not record.idle_since or (record.messages_ready or 0) < ready) and time.monotonic() < end:
+        record, end = source.info.record, clock.monotonic() + IDLE_WITHIN_S
+        while (not record.idle_since or (record.messages_ready or 0) < ready) and clock.monotonic() < end:
             # Even an AMQP count request would keep the queue from going idle.
             self._sleep_with_heartbeats(_IDLE_CHECK_S, reading)
             record = facts.fetch_queue_info(self.source, self.spec.vhost, self.spec.queue, 0).record
         return peeking.fetch_queue_counts(reading, source.queue)[0] or ready
 
     def _sleep_with_heartbeats(self, seconds: float, connection: Connection) -> None:
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
+        end = clock.monotonic() + seconds
+        while clock.monotonic() < end:
             self.running.raise_if_stop_requested()
             connection.process_events(0.1)
 
@@ -296,7 +297,7 @@ class QueueReplayAttempt(ReplayAttempt):
 
         Deliveries can pause if a broken connection still holds messages, or if a quorum queue has no leader.
         """
-        while time.monotonic() - max(self._broke_at, self._began_at, self.moved_at) < _HELD_AT_MOST_S:
+        while clock.monotonic() - max(self._broke_at, self._began_at, self.moved_at) < _HELD_AT_MOST_S:
             ready, _ = peeking.fetch_queue_counts(reading, source.queue)
             if (ready or 0) > source.kept:
                 return True
@@ -340,13 +341,13 @@ def count_remaining_messages(connection: Connection, queue: bytes, least: int) -
     permission to query the queue, return `least`.
     """
     channel = connection.channel()
-    back, since = -1, time.monotonic()
+    back, since = -1, clock.monotonic()
     try:
         # Keep waiting for as long as the count keeps rising.
-        while (ready := channel.fetch_queue_counts(queue)[0]) < least and time.monotonic() - since < _COUNTING_S:
+        while (ready := channel.fetch_queue_counts(queue)[0]) < least and clock.monotonic() - since < _COUNTING_S:
             if ready > back:
-                back, since = ready, time.monotonic()
-            time.sleep(0.05)
+                back, since = ready, clock.monotonic()
+            clock.sleep(0.05)
     except ForbiddenError:
         return least
     return ready

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
+from brokers import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
@@ -256,11 +256,11 @@ class QueueSource:
 
         A quorum queue keeps those messages in order only if all of them are requeued together.
         """
-        reader, end = self.reader, time.monotonic() + _REORDERING_S
+        reader, end = self.reader, clock.monotonic() + _REORDERING_S
         if not reader.held_count or self.read_count >= self.hold.requeued_count:
             return
         reader.request_more_messages(max(0, self.hold.requeued_count - self.read_count - reader.left))
-        while self.read_count < self.hold.requeued_count and not reader.exhausted and time.monotonic() < end:
+        while self.read_count < self.hold.requeued_count and not reader.exhausted and clock.monotonic() < end:
             came = reader.read()
             if came is None:
                 wait_for_io((reader.connection,), 0.02)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-import time
 
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import load_content_reader
@@ -55,7 +55,7 @@ class ReplayAttempt:
         self.pace = pace
         self.target_vhost = spec.vhost if spec.target.vhost is None else spec.target.vhost
         # Progress resets the time that the replay waits for a failed broker.
-        self.moved_at = time.monotonic()
+        self.moved_at = clock.monotonic()
         self._name = f"Warren: replay {running.job.pk}"
         self._routes = Routes(Topology({}, {}, ()))
         self._attachment = attachment.load_attachment(running.job, spec)
@@ -135,7 +135,7 @@ class ReplayAttempt:
                     progress=doubt_log.assign_cause_to_unconfirmed_batches(running.job.pk, running.progress, cause)
                 )
             if mover.sent_at is not None or mover.has_reached_time_limit:
-                self.moved_at = time.monotonic()
+                self.moved_at = clock.monotonic()
             flags = {"nacked": gate.doubts, "target_unavailable": gate.has_held_back}
             running.save_progress(
                 counts=self._build_job_counts(mover, total + extra),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 import sys
-import time
 
+from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError
@@ -88,10 +88,10 @@ def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | Q
             broke_off = True
             # A starting broker has no vhost or listener at first, and another user's peek ends within a minute.
             if isinstance(error, UnreachableError):
-                away_at, gives_up_at = time.monotonic(), one_pass.moved_at + GIVE_UP_AFTER_S
+                away_at, gives_up_at = clock.monotonic(), one_pass.moved_at + GIVE_UP_AFTER_S
             else:
                 gives_up_at = max(one_pass.moved_at, away_at) + _STARTING_S
-            if time.monotonic() > gives_up_at:
+            if clock.monotonic() > gives_up_at:
                 _save_remaining_count(running, one_pass)
                 raise
             running.save_progress(progress={"waits_for": error.sentence})
@@ -155,10 +155,10 @@ def _describe_messages_that_cannot_be_resent(
 
 
 def _sleep_interruptibly(running: RunningJob, seconds: float) -> None:
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
+    end = clock.monotonic() + seconds
+    while clock.monotonic() < end:
         running.raise_if_stop_requested()
-        time.sleep(0.1)
+        clock.sleep(0.1)
 
 
 def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
+from brokers import clock
 from brokers.messages.content import ContentReader
 from brokers.messages.death_history import restore_death_header
 from brokers.messages.identity import hash_message
@@ -114,7 +114,7 @@ class ReplayFilter:
             (not chosen.reason or last.reason == chosen.reason)
             and (not chosen.source_queue or died[0].queue == chosen.source_queue)
             and (chosen.died_after is None or (last.time or 0) >= chosen.died_after)
-            and (chosen.died_before is None or (last.time or int(time.time())) < chosen.died_before)
+            and (chosen.died_before is None or (last.time or int(clock.now_s())) < chosen.died_before)
         )
 
 

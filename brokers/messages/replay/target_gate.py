@@ -8,8 +8,8 @@ stops sending to that set of queues.
 from __future__ import annotations
 
 import logging
-import time
 
+from brokers import clock
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.page import ReplayMessage
 from brokers.messages.replay.routes import Route, Routes, describe_full_queue, describe_unavailable_queue
@@ -76,7 +76,7 @@ class TargetAvailabilityGuard:
         route = self._routes.get_route(message.outgoing)
         may_go = (
             route not in self._closed
-            and time.monotonic() >= self._recheck_at
+            and clock.monotonic() >= self._recheck_at
             and self._is_route_available(route, idle=idle)
             and self._reserve_queue_capacity(route, len(message.body), idle=idle)
         )
@@ -127,7 +127,7 @@ class TargetAvailabilityGuard:
         self._nacked.discard(route)
         self._down.add(route)
         # All queues share one timeout, because a node failure takes many down at once.
-        self._down_since = self._down_since or time.monotonic()
+        self._down_since = self._down_since or clock.monotonic()
         self._schedule_route_recheck_or_give_up(
             route, describe_unavailable_queue(down), self._down_since + DOWN_AT_MOST_S, _RECHECK_DOWN_S
         )
@@ -143,7 +143,7 @@ class TargetAvailabilityGuard:
                 return False
             room = self._rooms[queue.name] = self._probe.measure_free_space(queue, size)
             if not room.count_messages_that_fit(1, size):
-                self._full_since = self._full_since or time.monotonic()
+                self._full_since = self._full_since or clock.monotonic()
                 until = self._full_since + (FULL_AT_MOST_S if room.may_grow else 0)
                 self._schedule_route_recheck_or_give_up(route, describe_full_queue(queue), until, _RECHECK_FULL_S)
                 return False
@@ -153,7 +153,7 @@ class TargetAvailabilityGuard:
         return True
 
     def _schedule_route_recheck_or_give_up(self, route: Route, reason: str, until: float, recheck_s: float) -> None:
-        if time.monotonic() >= until:
+        if clock.monotonic() >= until:
             self._closed[route] = reason
         else:
-            self.waits_for, self._recheck_at = reason, time.monotonic() + recheck_s
+            self.waits_for, self._recheck_at = reason, clock.monotonic() + recheck_s

@@ -8,11 +8,11 @@ from typing import Final
 
 from django.db.models import Exists, OuterRef, QuerySet
 
+from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
-from brokers.leases import now_ms
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
@@ -56,7 +56,12 @@ def refresh_scan(scan: Scan) -> Scan:
         raise store.ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.")
     if scan.version != get_analysis_version(load_content_reader(scan.queue)):
         last = get_scan_jobs(scan.broker_id, scan.vhost, scan.queue).first()
-        if last and last.state == JobState.FAILED and "scan" in last.params and now_ms() - last.created_ms < _RETRY_MS:
+        if (
+            last
+            and last.state == JobState.FAILED
+            and "scan" in last.params
+            and clock.now_ms() - last.created_ms < _RETRY_MS
+        ):
             raise store.ScanUnavailableError("Warren could not apply new masking rules or schemas to this scan.")
         with suppress(jobs.BusyError):
             _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
@@ -78,7 +83,7 @@ def delete_old_scans() -> None:
 
     If the remaining scans exceed the storage limit, also delete the oldest of them.
     """
-    discard_scans(Scan.objects.filter(expires_ms__lte=now_ms()))
+    discard_scans(Scan.objects.filter(expires_ms__lte=clock.now_ms()))
     total = 0
     for pk, size in list(store.get_usable_scans().order_by("-pk").values_list("pk", "stored_bytes")):
         total += size
@@ -87,9 +92,9 @@ def delete_old_scans() -> None:
     unscanned = FailureGroup.objects.exclude(Exists(ScanGroup.objects.filter(group=OuterRef("pk"))))
     has_history = Exists(GroupEvent.objects.filter(group=OuterRef("pk")))
     # Links to a group keep working for a while after its scan has expired.
-    delete_in_batches(unscanned.filter(~has_history, silenced=False, read_ms__lt=now_ms() - 30 * store.KEPT_MS))
-    delete_in_batches(unscanned.filter(read_ms__lt=now_ms() - KEEPS_MS))
-    delete_in_batches(Job.objects.filter(kind=SCAN, ended_ms__lt=now_ms() - 7 * store.KEPT_MS))
+    delete_in_batches(unscanned.filter(~has_history, silenced=False, read_ms__lt=clock.now_ms() - 30 * store.KEPT_MS))
+    delete_in_batches(unscanned.filter(read_ms__lt=clock.now_ms() - KEEPS_MS))
+    delete_in_batches(Job.objects.filter(kind=SCAN, ended_ms__lt=clock.now_ms() - 7 * store.KEPT_MS))
 
 
 def run_scan(running: RunningJob) -> None:
@@ -136,7 +141,7 @@ def _read_queue_into_scan(running: RunningJob, broker: Broker) -> Scan:
 
     # A stop request doesn't interrupt the read: it has a time limit, and must requeue the messages in order.
     def store_message(message: PeekedMessage) -> None:
-        scan.scanned_ms = now_ms()
+        scan.scanned_ms = clock.now_ms()
         if message.inbox_id is None:
             writer.add(message)
         if message.position % 100 == 0:
@@ -151,7 +156,7 @@ def _read_queue_into_scan(running: RunningJob, broker: Broker) -> Scan:
         running.save_progress(progress={"broker_error": isinstance(error, BrokerError)})
         raise JobFailedError(f"{error.sentence} {error.remedy}".strip()) from error
     writer.flush()
-    scan.scanned_ms = scan.scanned_ms or now_ms()
+    scan.scanned_ms = scan.scanned_ms or clock.now_ms()
     scan.count, scan.archived = writer.count, report.taken
     scan.depth = None if report.facts.ready is None else max(0, report.facts.ready - report.taken)
     scan.limit_reason = _explain_why_scan_is_incomplete(report, writer, limit)

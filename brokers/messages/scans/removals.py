@@ -16,8 +16,8 @@ from django.db import transaction
 from django.db.models import Count, Max, Q, QuerySet
 from numpy.typing import NDArray
 
+from brokers import clock
 from brokers.jobs.models import Job, JobState
-from brokers.leases import now_ms
 from brokers.messages.models import GroupEvent, InboxLetter, LedgerPage, Scan, ScanGroup
 from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -100,7 +100,7 @@ def get_last_replay_ms(scan: Scan) -> int:
     no replay since the scan.
     """
     jobs = _get_replays_since_scan(scan).values_list("state", "ended_ms")
-    return max((now_ms() if state == JobState.RUNNING else ended_ms or 0 for state, ended_ms in jobs), default=0)
+    return max((clock.now_ms() if state == JobState.RUNNING else ended_ms or 0 for state, ended_ms in jobs), default=0)
 
 
 def _get_replays_since_scan(scan: Scan) -> QuerySet[Job]:

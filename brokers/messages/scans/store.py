@@ -16,9 +16,10 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.conf import settings
 from django.db.models import QuerySet
 
-from brokers.batch_delete import DAY_MS, delete_in_batches
+from brokers import clock
+from brokers.batch_delete import delete_in_batches
+from brokers.clock import DAY_MS
 from brokers.content.decoding.values import MAX_BYTES
-from brokers.leases import now_ms
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.peeking import PeekedMessage
@@ -105,13 +106,18 @@ def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str) -> Scan:
     """Create an empty scan with its own encryption key."""
     sealed_key = get_fernet().encrypt(AESGCM.generate_key(256))
     return Scan.objects.create(
-        broker=broker, vhost=vhost, queue=queue, by_whom=by_whom, sealed_key=sealed_key, expires_ms=now_ms() + KEPT_MS
+        broker=broker,
+        vhost=vhost,
+        queue=queue,
+        by_whom=by_whom,
+        sealed_key=sealed_key,
+        expires_ms=clock.now_ms() + KEPT_MS,
     )
 
 
 def get_usable_scans() -> QuerySet[Scan]:
     """Return the scans that are complete and have not expired. There is at most one per queue."""
-    return Scan.objects.filter(is_ready=True, expires_ms__gt=now_ms())
+    return Scan.objects.filter(is_ready=True, expires_ms__gt=clock.now_ms())
 
 
 def find_scan(broker_id: int, scan_id: int) -> Scan | None:

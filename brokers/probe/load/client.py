@@ -10,6 +10,7 @@ import multiprocessing.connection
 import sys
 import time
 
+from brokers import clock
 from brokers.probe.load.settings import LoadTestSettings
 from brokers.probe.load.tally import ClientCounters, compute_histogram_buckets
 from brokers.rabbitmq.amqp.address import build_address_from_url
@@ -108,7 +109,7 @@ def _run_client(parent: multiprocessing.connection.Connection) -> None:
             began = parent.recv()
             for second in range(1, load.seconds + 1):
                 tally, cpu_s = ClientCounters(), time.process_time()
-                while (elapsed_s := time.monotonic() - began) < second:
+                while (elapsed_s := clock.monotonic() - began) < second:
                     client.process_next_batch(tally, elapsed_s)
                     if channel.error is not None:
                         raise channel.error

@@ -7,8 +7,8 @@ from collections import defaultdict
 from contextlib import closing
 from dataclasses import asdict
 
+from brokers import clock
 from brokers.jobs.running_job import JobFailedError, RunningJob
-from brokers.leases import now_ms
 from brokers.metrics.read import read_metrics
 from brokers.probe.load import processes
 from brokers.probe.load.runs import INTERRUPTED, LoadTestRun
@@ -32,7 +32,7 @@ def run_load_test(running: RunningJob) -> None:
     job = running.job
     if job.interruptions or running.progress:
         raise JobFailedError(INTERRUPTED)
-    if now_ms() - job.created_ms > _BEGINS_WITHIN_MS:
+    if clock.now_ms() - job.created_ms > _BEGINS_WITHIN_MS:
         raise JobFailedError("No worker became available within a minute, so nothing was sent.")
     if job.broker is None:
         raise JobFailedError("The broker was removed.")
@@ -49,7 +49,7 @@ def _run_test_and_record_metrics(running: RunningJob, broker: Broker, load: Load
     total, seconds, began_ms = ClientCounters(), [], 0
     with closing(processes.generate_load(get_http_clients(broker).endpoint, url, load)) as tallies:
         for elapsed_s, tally in enumerate(tallies, 1):
-            began_ms = began_ms or now_ms() - 1000
+            began_ms = began_ms or clock.now_ms() - 1000
             total.add(tally)
             seconds.append(asdict(tally.compute_metrics(1, with_confirms=bool(load.window))))
             figures = asdict(total.compute_metrics(elapsed_s, with_confirms=bool(load.window)))
@@ -89,7 +89,7 @@ def _read_broker_metrics_since(broker: Broker, began_ms: int) -> list[dict[str, 
         (Kind.NODE, nodes, ["memory_used"]),
     )
     samples: defaultdict[int, dict[str, float]] = defaultdict(dict)
-    end_ms = now_ms()
+    end_ms = clock.now_ms()
     for kind, slots, names in sources:
         series = read_metrics(broker.pk, kind, slots, names, began_ms, end_ms, step_ms=1000)
         for name in names:

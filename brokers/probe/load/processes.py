@@ -7,12 +7,12 @@ import multiprocessing
 import secrets
 import subprocess
 import sys
-import time
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from multiprocessing.connection import Connection as Pipe
 from pathlib import Path
 
+from brokers import clock
 from brokers.probe.load.settings import MAX_LENGTH, MAX_LENGTH_BYTES, LoadTestSettings
 from brokers.probe.load.tally import ClientCounters
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
@@ -50,16 +50,16 @@ def generate_load(endpoint: Endpoint, url: str, load: LoadTestSettings) -> Gener
             for pipe, role in zip(pipes, roles, strict=True):
                 pipe.send((role, endpoint, url, queue, load))
             _collect_client_counters(pipes)
-            began = time.monotonic()
+            began = clock.monotonic()
             for pipe in pipes:
                 pipe.send(began)
             for _ in range(load.seconds):
                 yield _collect_client_counters(pipes)
         except (EOFError, ConnectionError) as error:
             raise LoadError("A client process exited unexpectedly. See Warren's log.") from error
-        deadline = time.monotonic() + _CLOSING_S
+        deadline = clock.monotonic() + _CLOSING_S
         for pipe in pipes:
-            pipe.poll(max(0.0, deadline - time.monotonic()))
+            pipe.poll(max(0.0, deadline - clock.monotonic()))
 
 
 def _collect_client_counters(pipes: Sequence[Pipe]) -> ClientCounters:

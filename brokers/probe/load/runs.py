@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from django.db import transaction
 from django.db.models import QuerySet
 
-from brokers import leases
+from brokers import clock, leases
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import LEASE_MS
@@ -92,7 +92,7 @@ def enqueue_load_test(broker: Broker, load: LoadTestSettings, by_whom: str) -> J
     """Queue a load test. Raises BusyError if another load test on the broker has not finished."""
     # A killed `warren load` leaves its job running, and there may be no worker to end it.
     abandoned = list_load_test_jobs(broker).filter(
-        leases.build_available_lease_filter(leases.now_ms(), LEASE_MS), state=JobState.RUNNING
+        leases.build_available_lease_filter(clock.now_ms(), LEASE_MS), state=JobState.RUNNING
     )
     for job in abandoned.select_for_update():
         jobs.end_job(job, JobState.FAILED, INTERRUPTED)

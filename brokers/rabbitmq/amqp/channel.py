@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import struct
-import time
 from collections import deque
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from itertools import takewhile
 
+from brokers import clock
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.errors import build_close_error, build_frame_too_large_error
 from brokers.rabbitmq.amqp.fields import Table, encode_table
@@ -112,10 +112,10 @@ class Channel:
         """
         request = b"\x00\x00" + f.encode_shortstr(queue) + b"\x01" + f.encode_longstr(b"")
         for _ in range(_COUNTED_AT_MOST):
-            began = time.monotonic()
+            began = clock.monotonic()
             _, reply = self.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
             ready, consumers = struct.unpack(">II", reply[-8:])
-            if ready or time.monotonic() - began < _LEADER_ANSWERS_WITHIN_S:
+            if ready or clock.monotonic() - began < _LEADER_ANSWERS_WITHIN_S:
                 break
         return ready, consumers
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import socket
 import struct
-import time
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
 
+from brokers import clock
 from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.address import Address
@@ -217,14 +217,14 @@ def _build_client_properties(name: str, nonce: str) -> Table:
 def open_socket(address: Address, timeout: float) -> socket.socket:
     """Connect and return a non-blocking socket, using TLS if configured. Raises BrokerError."""
     url = f"{'https' if address.tls else 'http'}://{address.host_and_port}"
-    started = time.monotonic()
+    started = clock.monotonic()
     deadline_sockets.CALL.begin(timeout, 2 * timeout)
     try:
         guarded = deadline_sockets.connect_socket(
             deadline_sockets.resolve_host(address.host, address.port, timeout), timeout
         )
     except OSError as error:
-        raise translate_network_error(error, url, time.monotonic() - started) from error
+        raise translate_network_error(error, url, clock.monotonic() - started) from error
     # Convert to a plain socket, because an AMQP connection outlives the deadline of the call that opened it.
     sock = socket.socket(fileno=guarded.detach())
     try:
@@ -233,6 +233,6 @@ def open_socket(address: Address, timeout: float) -> socket.socket:
             sock = address.tls.wrap_socket(sock, server_hostname=address.host)
     except OSError as error:
         sock.close()
-        raise translate_network_error(error, url, time.monotonic() - started) from error
+        raise translate_network_error(error, url, clock.monotonic() - started) from error
     sock.setblocking(False)
     return sock

@@ -20,6 +20,7 @@ from functools import cached_property
 from http import HTTPStatus
 from typing import Protocol
 
+from brokers import clock
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.errors import (
@@ -95,11 +96,11 @@ def sign_in_and_verify_broker(
 def _wait_until_api_shows_connection(
     api: _ConnectionFinder, queues: ExclusiveQueues, before: set[str] | None, socket_name: str, nonce: str
 ) -> None:
-    began, pause_s, marker = time.monotonic(), 0.005, MARKER_PREFIX + nonce
+    began, pause_s, marker = clock.monotonic(), 0.005, MARKER_PREFIX + nonce
     # None until declaring the marker queue has been attempted.
     declared: bool | None = None
     while True:
-        waited_s = time.monotonic() - began
+        waited_s = clock.monotonic() - began
         now = api.fetch_connection_names()
         # Only a new name counts, because an older connection in another network namespace can have the same endpoints.
         new = None if now is None or before is None else now - before
@@ -113,7 +114,7 @@ def _wait_until_api_shows_connection(
         needs_statistics = maybe_translated and not declared
         if waited_s >= _compute_verification_timeout(api.timeout, needs_statistics=needs_statistics):
             raise api.build_unverified_broker_error(needs_marker=needs_statistics)
-        time.sleep(pause_s)
+        clock.sleep(pause_s)
         pause_s = min(2 * pause_s, 0.4)
     if declared:
         queues.delete_queue(marker)

@@ -6,10 +6,10 @@ import select
 import socket
 import ssl
 import struct
-import time
 from collections.abc import Iterable
 from typing import Protocol
 
+from brokers import clock
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.errors import (
     build_close_error,
@@ -58,7 +58,7 @@ class FrameTransport:
         self._in = b""
         self._out: list[bytes] = []
         self._answer: tuple[int, bytes] | None = None
-        self._sent_at = self._heard_at = time.monotonic()
+        self._sent_at = self._heard_at = clock.monotonic()
 
     def fileno(self) -> int:
         """Return the socket's file descriptor, for use with `select.poll`."""
@@ -85,7 +85,7 @@ class FrameTransport:
             raise self._mark_connection_lost(error) from error
         self._out = [data[sent:]] if sent < len(data) else []
         if sent:
-            self._sent_at = time.monotonic()
+            self._sent_at = clock.monotonic()
 
     def process_events(self, timeout: float = 0.0) -> None:
         """Send buffered data and process any frames that arrive within `timeout` seconds.
@@ -115,7 +115,7 @@ class FrameTransport:
         self._answer = None
         if data:
             self.write(data)
-        end = time.monotonic() + self.timeout
+        end = clock.monotonic() + self.timeout
         replies = tuple(expected)
         while True:
             if channel is not None and channel.error is not None:
@@ -125,7 +125,7 @@ class FrameTransport:
                 self._answer = None
                 if number in replies:
                     return number, arguments
-            left = end - time.monotonic()
+            left = end - clock.monotonic()
             if left <= 0:
                 raise build_reply_timeout_error(self.where, self.timeout)
             self.process_events(min(left, 1.0))
@@ -149,7 +149,7 @@ class FrameTransport:
             if not data:
                 self._mark_connection_lost(None)
                 return
-            self._heard_at = time.monotonic()
+            self._heard_at = clock.monotonic()
             self._dispatch_frames(self._in + data if self._in else data)
             if len(data) < _READ and not (isinstance(self._socket, ssl.SSLSocket) and self._socket.pending()):
                 return
@@ -211,7 +211,7 @@ class FrameTransport:
     def _handle_heartbeats(self) -> None:
         if not self.heartbeat:
             return
-        now = time.monotonic()
+        now = clock.monotonic()
         if now - self._sent_at > self.heartbeat / 2 and not self._out:
             self.write(f.HEARTBEAT_FRAME)
             self.flush()

@@ -8,12 +8,12 @@ from __future__ import annotations
 import logging
 import re
 import struct
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from brokers import clock
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect, open_socket
 from brokers.rabbitmq.amqp.errors import (
@@ -268,7 +268,7 @@ class Session:
         )
 
     def _write(self, data: bytes) -> None:
-        self._deadline = time.monotonic() + self._timeout
+        self._deadline = clock.monotonic() + self._timeout
         with self._enforce_deadline():
             self._socket.sendall(data)
 
@@ -288,7 +288,7 @@ class Session:
 
         The timeout is measured from the last time that data was sent.
         """
-        left = self._deadline - time.monotonic()
+        left = self._deadline - clock.monotonic()
         if left <= 0:
             raise build_reply_timeout_error(self._address.host_and_port, self._timeout)
         self._socket.settimeout(left)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
+from brokers import clock
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 
@@ -187,11 +187,11 @@ def _audit_unanchored_expression(
         return
     meant: list[str] = []
     more: list[str] = []
-    ends = time.monotonic() + _PATIENCE_S
+    ends = clock.monotonic() + _PATIENCE_S
     for name in names:
         if match_expression(text, name, access.engine).matches:
             (more if match_expression(from_start, name, access.engine).matches is False else meant).append(name)
-        if time.monotonic() > ends:
+        if clock.monotonic() > ends:
             break
     if more and meant:
         alternatives = "|" in _GROUPS.sub("", text)
@@ -220,13 +220,13 @@ def _audit_erlang_28_compatibility(
         return
     after = Engine(old=False, bounded=True)
     differ = []
-    ends = time.monotonic() + _PATIENCE_S
+    ends = clock.monotonic() + _PATIENCE_S
     for name in names:
         now = match_expression(template.expression, name, access.engine).matches
         then = match_expression(template.expression, name, after).matches
         if now is not None and then is not None and now != then:
             differ.append(name)
-        if time.monotonic() > ends:
+        if clock.monotonic() > ends:
             break
     if differ:
         says = (

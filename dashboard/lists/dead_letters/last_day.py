@@ -12,12 +12,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
+from brokers.clock import DAY_MS
 from brokers.metrics.read import read_metrics_by_object
 from brokers.series.metrics import Kind
 from dashboard.queries.queues.arrays import Floats
 
 STEP_MS = 900_000
-POINTS = 86_400_000 // STEP_MS + 1
+POINTS = DAY_MS // STEP_MS + 1
 
 # By slot: the last step read, and the queue depth in each step up to that one.
 _cache: BrokerCache[dict[int, tuple[int, Floats]]] = BrokerCache(lambda _: {})

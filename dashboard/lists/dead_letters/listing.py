@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, Field
 
+from brokers.clock import HOUR_MS
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
@@ -46,7 +47,6 @@ from dashboard.queries.queues.urls import build_dead_letters_url, build_replay_f
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows
 
 OLD_S = 7 * 86_400
-_HOUR_MS = 3_600_000
 
 
 class Show(StrEnum):
@@ -315,7 +315,7 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
         def load_depths(part: BrokerQueues, slots: NDArray[np.uint32], places: Indices) -> Floats:
             at_ms = part.snapshot.at_ms if part.snapshot else 0
             # In a broker's first hour there are too few 15-minute steps to draw a line.
-            if part.snapshot and (find_history_start_ms(part.broker_id) or 0) > at_ms - _HOUR_MS:
+            if part.snapshot and (find_history_start_ms(part.broker_id) or 0) > at_ms - HOUR_MS:
                 return part.snapshot.build_sparklines(Kind.QUEUE, slots, "ready")
             return get_queue_depths_for_last_24h(
                 part.broker_id, slots.tolist(), at_ms, rows.get_metric("total")[places], read=live

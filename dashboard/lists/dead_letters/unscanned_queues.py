@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import get_mask_of_remaining_messages
 from dashboard.accounts.rights import Power, Rights
@@ -34,7 +34,8 @@ def list_unscanned_queues(
 ) -> list[UnscannedQueue]:
     """Return the dead-letter queues with unscanned messages that the user is allowed to scan, largest first."""
     brokers = {
-        facts.id: facts for facts in list_broker_states(rights, now_ms(), None if broker_id is None else [broker_id])
+        facts.id: facts
+        for facts in list_broker_states(rights, clock.now_ms(), None if broker_id is None else [broker_id])
     }
     scanned = {
         (scan.broker_id, scan.vhost, scan.queue): int(get_mask_of_remaining_messages(scan).sum()) for scan in scans

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import numpy as np
 import re2
 from numpy.typing import NDArray
 
+from brokers import clock
 from brokers.teams.document import NO_TEAM
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
@@ -81,13 +81,13 @@ def build_name_search_mask(names: TextColumn, search: str, *, expression: bool) 
         folded = search.casefold()
         return names.build_mask_of_matching_rows(lambda name: folded in name.casefold())
     pattern = compile_regex(search)
-    ends = time.monotonic() + _EXPRESSION_SECONDS
+    ends = clock.monotonic() + _EXPRESSION_SECONDS
     tested = 0
 
     def matches_regex(name: str) -> bool:
         nonlocal tested
         tested += 1
-        if tested % 32 == 0 and time.monotonic() > ends:
+        if tested % 32 == 0 and clock.monotonic() > ends:
             raise ExpressionError(f"This regular expression is too slow for {len(names.values):,} queue names.")
         return pattern.search(name) is not None
 

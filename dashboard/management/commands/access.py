@@ -12,8 +12,8 @@ from typing import Any, cast
 
 import msgspec
 from django.core.management.base import CommandError, CommandParser
-from django.utils import timezone
 
+from brokers import clock
 from brokers.access import definitions
 from brokers.access.file_findings import check_definitions_file
 from brokers.access.models import PlanState
@@ -208,7 +208,7 @@ class Command(WarrenCommand):
         findings = merge_usage_findings(index, compute_all_security_findings(index))
         if not broker:
             return findings
-        still, accepted = split_open_and_accepted_findings(get_broker_by_name(broker), findings, timezone.now())
+        still, accepted = split_open_and_accepted_findings(get_broker_by_name(broker), findings, clock.now())
         if accepted:
             self.write_note_to_stderr(f"{format_count_with_noun(len(accepted), 'accepted risk')} not shown.")
         return still

@@ -9,8 +9,8 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
+from brokers import clock
 from brokers.collect import clock_reset
-from brokers.leases import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.management.base import WarrenCommand
@@ -34,7 +34,7 @@ class Command(WarrenCommand):
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
         """List the brokers that have history in the future, and delete that history if `--yes` is given."""
-        at_ms = now_ms()
+        at_ms = clock.now_ms()
         brokers = list(Broker.objects.filter(poll_state__last_ok_ms__gt=at_ms).order_by("name"))
         what = f"history after {clock_reset.format_utc_datetime(at_ms)}"
         if not brokers:

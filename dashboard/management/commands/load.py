@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import fields
 from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
+from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
 from brokers.probe.load.runs import LoadTestRun
@@ -69,7 +69,7 @@ class Command(WarrenCommand):
                 self.stdout.write("--queue is ignored: the test always declares its own queue.")
             # Sleep instead of blocking in join: in Python 3.11, Ctrl-C during a join marks the thread as finished.
             while not worker.join(0):
-                time.sleep(0.25)
+                clock.sleep(0.25)
                 self._print_new_results(job)
         except (KeyboardInterrupt, BrokenPipeError):
             self._stop_load_test(job)

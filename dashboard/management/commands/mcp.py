@@ -7,8 +7,8 @@ from typing import Any
 
 from django.conf import settings
 from django.core.management.base import CommandError, CommandParser
-from django.utils import timezone
 
+from brokers import clock
 from dashboard.accounts import tokens
 from dashboard.accounts.rights import load_rights
 from dashboard.management.base import WarrenCommand
@@ -39,7 +39,7 @@ class Command(WarrenCommand):
         user = get_user_by_name(options["user"])
         if not user.is_active:
             raise CommandError(f"{user.username} is deactivated. Activate this user, or choose another one.")
-        expires = timezone.now() + _TOKEN_LIFETIME
+        expires = clock.now() + _TOKEN_LIFETIME
         token, row = tokens.create_token(user, "warren mcp", expires, assistants_act=options["may_act"])
         place = f"{settings.WARREN_HOST}:{settings.WARREN_PORT}"
         origin = settings.PUBLIC_URL or f"http://{place}"

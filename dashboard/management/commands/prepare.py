@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import sys
-import time
 from argparse import ArgumentParser
 from typing import Any
 
 from django.conf import settings
 from django.db import OperationalError, connection
 
+from brokers import clock
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
 from dashboard.management.service_command import ServiceCommand
 from dashboard.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
@@ -52,13 +52,13 @@ class Command(ServiceCommand):
 
 
 def _wait_for_database(seconds: float) -> None:
-    end = time.monotonic() + seconds
+    end = clock.monotonic() + seconds
     while True:
         try:
             connection.ensure_connection()
         except OperationalError:
-            if time.monotonic() >= end:
+            if clock.monotonic() >= end:
                 raise
-            time.sleep(0.5)
+            clock.sleep(0.5)
         else:
             return

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import Any
 
 import msgspec
 from django.conf import settings
 from django.core.management.base import CommandError
 
-from brokers import leases
+from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.registry.models import Broker
@@ -89,11 +88,11 @@ class Command(SharedCommand):
 
     def _wait_for_job(self, job: Job) -> None:
         """Wait for the job to finish. If it stops making progress, print the reason."""
-        last_sentence, began = "", time.monotonic()
+        last_sentence, began = "", clock.monotonic()
         while job.is_live:
-            time.sleep(_LOOK_S)
+            clock.sleep(_LOOK_S)
             job.refresh_from_db()
-            if not job.started_ms and time.monotonic() - began > NO_WORKER_AFTER_S and _is_worker_offline(job):
+            if not job.started_ms and clock.monotonic() - began > NO_WORKER_AFTER_S and _is_worker_offline(job):
                 self._cancel_unclaimed_job(job)
             sentence = _explain_why_job_is_waiting(job)
             if sentence and sentence != last_sentence:
@@ -128,7 +127,7 @@ def _explain_why_job_is_waiting(job: Job) -> str:
     """Return why a replay is not making progress, or "" if it is."""
     if job.state == JobState.PAUSED:
         return f"The replay is paused. To resume it, use {_build_replay_url(job)}"
-    if job.state == JobState.RUNNING and job.claimed_until_ms < leases.now_ms():
+    if job.state == JobState.RUNNING and job.claimed_until_ms < clock.now_ms():
         return "The worker has stopped. The replay will continue when another worker picks it up."
     waits_for = job.progress.get("waits_for", "")
     return f"Waiting: {waits_for}" if waits_for else ""

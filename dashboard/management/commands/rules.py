@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import Any
 
 from django.core.management.base import CommandError
 
+from brokers import clock
 from brokers.alerts import rule_import
 from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
@@ -67,7 +67,7 @@ class Command(SharedCommand):
             span_ms = round(parse_duration_seconds(span) * 1000)
         except ValueError as error:
             raise CommandError(f"--span: {error}") from error
-        now = time.time_ns() // 1_000_000
+        now = clock.now_ms()
         brokers = list(Broker.objects.order_by("name"))
         for document in documents:
             rule, count = compile_rule(document_to_rule(document)), 0

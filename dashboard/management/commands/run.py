@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
-import time
 from argparse import ArgumentParser
 from typing import Any
 
 from django.conf import settings
 from django.db import DatabaseError, connections
 
+from brokers import clock
 from dashboard import environment as env
 from dashboard.data_folder import BASE_DIR, COMMAND
 from dashboard.install.install_lock import hold_installation_lock
@@ -69,12 +69,12 @@ class Command(ServiceCommand):
 
     def _wait_for_tables(self) -> None:
         """Wait until the database is migrated, which `warren prepare` may do from another machine."""
-        say_at = time.monotonic() + 2 * _LOOK_EVERY_S
+        say_at = clock.monotonic() + 2 * _LOOK_EVERY_S
         while why := _describe_database_problem():
-            if time.monotonic() >= say_at:
-                say_at = time.monotonic() + _SAY_EVERY_S
+            if clock.monotonic() >= say_at:
+                say_at = clock.monotonic() + _SAY_EVERY_S
                 self.stderr.write(f"Waiting: {why}")
-            time.sleep(_LOOK_EVERY_S)
+            clock.sleep(_LOOK_EVERY_S)
 
 
 def _describe_database_problem() -> str:

@@ -6,8 +6,8 @@ from datetime import timedelta
 from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
-from django.utils import timezone
 
+from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import act, get_command_line_actor
@@ -61,7 +61,7 @@ class Command(WarrenCommand):
         if not user.is_active:
             raise CommandError(f"{user.username} is deactivated, so their token would not work.")
         try:
-            expires = timezone.now() + timedelta(days=days) if days else None
+            expires = clock.now() + timedelta(days=days) if days else None
         except OverflowError as error:
             raise CommandError(f"--days is {days}; the token would expire after the year 9999.") from error
         intent = tokens.build_token_audit_details(name, expires, role, broker)

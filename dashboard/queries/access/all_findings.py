@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from brokers import leases
+from brokers import clock
 from brokers.access.usage_findings import add_usage_findings
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, audit_permissions
@@ -37,7 +37,7 @@ def merge_usage_findings(index: PermissionIndex, findings: list[AccessFinding]) 
     """Return `findings` plus the findings derived from recorded permission usage, sorted by severity."""
     if index.broker is None:
         return findings
-    return sorted(add_usage_findings(index.broker, index.access, findings, leases.now_ms()), key=_get_sort_key)
+    return sorted(add_usage_findings(index.broker, index.access, findings, clock.now_ms()), key=_get_sort_key)
 
 
 def _get_sort_key(finding: AccessFinding) -> tuple[int, str, str, str, str]:

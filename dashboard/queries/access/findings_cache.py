@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import threading
-import time
 import weakref
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from concurrent.futures import TimeoutError as NotYetError
 
+from brokers import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.queries.access.all_findings import compute_all_security_findings, merge_usage_findings
 from dashboard.queries.access.index import PermissionIndex
@@ -42,10 +42,10 @@ def wait_for_findings(index: PermissionIndex, patience_s: float) -> Sequence[Acc
 
 
 def _add_cached_usage_findings(index: PermissionIndex, findings: list[AccessFinding]) -> list[AccessFinding]:
-    began, cached = time.monotonic(), _with_usage.get(index)
+    began, cached = clock.monotonic(), _with_usage.get(index)
     if cached is not None and began < cached[0]:
         return cached[1]
     result = merge_usage_findings(index, findings)
-    if (took_s := time.monotonic() - began) > _QUICK_S:
+    if (took_s := clock.monotonic() - began) > _QUICK_S:
         _with_usage[index] = began + min(100 * took_s, _LONGEST_S), result
     return result

@@ -10,7 +10,7 @@ from typing import Final
 
 from django.db.models import Max, QuerySet
 
-from brokers import leases
+from brokers import clock
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
 from brokers.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_vhost
@@ -150,7 +150,7 @@ def load_usage_status(broker: Broker) -> UsageStatus:
     Error messages in the status can name any vhost, so show them only to members with the operator role on the whole
     broker.
     """
-    state, now = UsageState.objects.filter(broker=broker).first() or UsageState(), leases.now_ms()
+    state, now = UsageState.objects.filter(broker=broker).first() or UsageState(), clock.now_ms()
     coverage = read_coverage(broker.pk, now - PERIOD_MS, now)
     sources = tuple(_build_usage_source_row(broker, state, one, now) for one in coverage.values())
     gaps = [
@@ -184,7 +184,7 @@ def get_user_activity(broker: Broker, user: str, vhosts: Collection[str] | None)
 
     Pass `vhosts=None` to cover the whole broker. Only then does the result include failed sign-ins.
     """
-    now = leases.now_ms()
+    now = clock.now_ms()
     rows = _get_recorded_actions_in_vhosts(broker, vhosts).filter(user=user.replace("\x00", "\ufffd"))
     recent = rows.filter(last_ms__gte=now - PERIOD_MS)
     used = sorted(recent.exclude(operation__in=FAILURES).values_list("vhost", flat=True).distinct())

@@ -14,6 +14,7 @@ from brokers.alerts.compiled_rule import CompiledRule, compile_rule
 from brokers.alerts.models import Rule
 from brokers.alerts.selection import find_matching_object_ids
 from brokers.by_broker import BrokerCache
+from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
@@ -31,7 +32,6 @@ SPANS = {
     "7d": ("7 d", "the last 7 days", 7),
     "30d": ("30 d", "the last 30 days", 30),
 }
-_DAY_MS = 86_400_000
 _LISTED = 30
 # Alternative thresholds are tried only if the rule's own backtest took less CPU time than this.
 _QUICK_S = 0.4
@@ -119,7 +119,7 @@ def _run_and_summarize_backtest(
         (broker, _load_object_index(broker.pk)) for broker in brokers if compiled.scope.matches_broker(broker.name)
     ]
     _, period_words, days = SPANS[span]
-    start_ms = now_ms - days * _DAY_MS
+    start_ms = now_ms - days * DAY_MS
     first_ms = min((_get_monitoring_start_ms(broker) for broker, _ in directories), default=start_ms)
     if start_ms < first_ms < now_ms:
         start_ms, period_words = first_ms, f"the last {formats.format_duration((now_ms - first_ms) / 1000)}"

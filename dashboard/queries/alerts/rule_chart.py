@@ -11,6 +11,7 @@ from itertools import groupby
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.clock import DAY_MS
 from dashboard.charts.scale import ScaleLine
 
 HEIGHT, WIDTH = 300, 1000
@@ -127,7 +128,7 @@ def _build_shaded_period(first_ms: int, last_ms: int, start_ms: int, span: int) 
 
 def _format_time_labels(start_ms: int, end_ms: int, zone: dt.tzinfo) -> tuple[str, ...]:
     """Return evenly spaced labels for the time axis, including both ends."""
-    short = end_ms - start_ms <= 2 * 86_400_000
+    short = end_ms - start_ms <= 2 * DAY_MS
     count = 7 if not short else 6
     moments = [start_ms + (end_ms - start_ms) * place // count for place in range(count + 1)]
     at = [dt.datetime.fromtimestamp(at_ms / 1000, zone) for at_ms in moments]

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from django.db.models import Count
 
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Rule, Watch
+from brokers.clock import WEEK_MS
 from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import choose_notification_channels
@@ -18,7 +19,6 @@ from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.queries.alerts.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
 from dashboard.queries.alerts.visible_alerts import FIRING
 
-_WEEK_MS = 7 * 24 * 3_600_000
 # Some metrics are read every ten minutes. A rule without a value for longer than this has no data.
 _UNKNOWN_MS = 1_500_000
 # The color of a state is named after its icon, except for these.
@@ -55,7 +55,7 @@ class RuleRow:
 
 def build_rule_rows(rules: Iterable[Rule], now_ms: int) -> list[RuleRow]:
     """Return a row for each rule, firing rules first."""
-    week = Alert.objects.filter(fired_ms__gte=now_ms - _WEEK_MS).order_by().values_list("rule_id")
+    week = Alert.objects.filter(fired_ms__gte=now_ms - WEEK_MS).order_by().values_list("rule_id")
     fired = dict(week.annotate(times=Count("fired_ms", distinct=True)))
     counts: dict[int, Counter[str]] = {}
     standing = Alert.objects.filter(state__in=OPEN).order_by().values_list("rule_id", "state")

@@ -9,13 +9,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
+from brokers.clock import DAY_MS
 from brokers.lag.state import ConsumerState
 from brokers.metrics.read import read_metrics_by_object
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 
 # The history is searched this far back, in steps of a minute. An older state is shown as "since before".
-SPAN_MS = 24 * 3_600_000
+SPAN_MS = DAY_MS
 STEP_MS = 60_000
 # Results are cached for this long. While a page is open, the full day is read once and then only new data.
 HOLDS_MS = 2 * STEP_MS

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from brokers import leases
+from brokers import clock
 from brokers.metrics.read import Series, SeriesByObject, read_metrics, read_metrics_by_object
 from brokers.series.metrics import Kind
 from dashboard.charts.window import Window
@@ -64,7 +64,7 @@ def read_chart_series(subject: ChartTarget, window: Window) -> Series:
         run_query_once_per_batch(("series", group), lambda: _refresh_similar_cached_series(subject, window))
         entry = _get_cache_entry((subject, window.step_ms, window.shift_ms))
         if entry is not None and entry.window == window:
-            entry.used_ms = leases.now_ms()
+            entry.used_ms = clock.now_ms()
             return entry.series
     start_ms, cached = _get_read_start_and_cached_series(subject, window)
     end_ms = window.end_ms + _CLOCKS_MS
@@ -79,7 +79,7 @@ def _refresh_similar_cached_series(subject: ChartTarget, window: Window) -> None
 
     Reading these series together is faster than reading each one when it is requested.
     """
-    used_since_ms = leases.now_ms() - _IN_USE_MS
+    used_since_ms = clock.now_ms() - _IN_USE_MS
     with _lock:
         similar = {
             other: entry.used_ms
@@ -159,7 +159,7 @@ def _extend_cached_series(subject: ChartTarget, window: Window, cached: Series |
     series = round_timestamps_down(new, window.step_ms)
     if cached is not None:
         series = concatenate_series(drop_points_before_time(cached, window.start_ms), series)
-    _store_cache_entry((subject, window.step_ms, window.shift_ms), _CachedSeries(window, series, leases.now_ms()))
+    _store_cache_entry((subject, window.step_ms, window.shift_ms), _CachedSeries(window, series, clock.now_ms()))
     return series
 
 

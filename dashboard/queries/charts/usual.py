@@ -8,7 +8,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.usual.method import WEEK_MS, UsualRange
+from brokers.clock import DAY_MS, WEEK_MS
+from brokers.usual.method import UsualRange
 from brokers.usual.read import get_usual_ranges_for_one_object
 from dashboard import formats
 from dashboard.cells import ChartPoints
@@ -18,7 +19,7 @@ from dashboard.charts.window import Window
 from dashboard.queries.charts.series import ChartTarget
 
 # A longer chart shows the weekly pattern by itself.
-_MAX_BAND_MS = WEEK_MS + 86_400_000
+_MAX_BAND_MS = WEEK_MS + DAY_MS
 _METHOD = "The band shows typical values for this weekday and time of day, based on {weeks}."
 
 

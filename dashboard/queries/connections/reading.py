@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.clients import ClientConnection, summarize_connections
 from brokers.rabbitmq.management import Management
@@ -52,7 +52,7 @@ def _fetch_connections(api: Management, broker: Broker) -> FetchedConnections:
     connections, channels = api.list_connections(), api.list_client_channels()
     lasts = compute_cache_ttl_seconds(len(connections) + len(channels), broker.budget_percent)
     return FetchedConnections(
-        at_ms=leases.now_ms(),
+        at_ms=clock.now_ms(),
         connections=summarize_connections(connections, channels),
         connection_infos=connections,
         channel_infos=channels,

@@ -10,6 +10,7 @@ from typing import Final
 from django.db.models import Exists, OuterRef
 from django.urls import reverse
 
+from brokers.clock import HOUR_MS
 from brokers.messages.models import FailureGroup, GroupEvent
 from dashboard import formats
 from dashboard.annotations.models import Annotation
@@ -21,7 +22,7 @@ FIRST_SEEN: Final = "first_seen"
 CAME_BACK_ELSEWHERE: Final = "came_back_elsewhere"
 _MAX_EVENTS: Final = 200
 # A deploy is mentioned if it happened at most this long before the first failure.
-DEPLOY_WINDOW_MS: Final = 3_600_000
+DEPLOY_WINDOW_MS: Final = HOUR_MS
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,10 @@ import datetime as dt
 from dataclasses import dataclass
 from typing import Final
 
+from brokers import clock
+from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import get_worker_last_seen
-from brokers.leases import now_ms
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import get_mask_of_remaining_messages
 from brokers.messages.scans.job import ScanOutdatedError, get_scan_jobs, refresh_scan
@@ -18,7 +19,7 @@ from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
 
 _NO_WORKER_MS: Final = 10_000
-_SHOW_FAILURE_MS: Final = 3_600_000
+_SHOW_FAILURE_MS: Final = HOUR_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +85,7 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str) -> S
         scan, error = None, unavailable.sentence
     if job is not None and job.is_live:
         return ScanStatus(scan, get_scan_progress(job))
-    if job is not None and job.state == JobState.FAILED and now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:
+    if job is not None and job.state == JobState.FAILED and clock.now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:
         error = describe_scan_failure(rights, broker, job)
     return ScanStatus(scan, error=error)
 
@@ -103,7 +104,10 @@ def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
 def get_scan_progress(job: Job) -> ScanProgress:
     """Describe what a scan job is doing."""
     counts, is_update = job.counts, "scan" in job.params
-    if job.state == JobState.QUEUED and now_ms() - max(job.created_ms, get_worker_last_seen() or 0) > _NO_WORKER_MS:
+    if (
+        job.state == JobState.QUEUED
+        and clock.now_ms() - max(job.created_ms, get_worker_last_seen() or 0) > _NO_WORKER_MS
+    ):
         return ScanProgress(job, "The scan can’t start because no jobs worker is running.")
     if counts.get("total"):
         verb = "Applying new masking rules or schemas" if is_update else "Grouping messages"

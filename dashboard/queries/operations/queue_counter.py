@@ -6,12 +6,12 @@ possible. Messages in a stream and unacked messages in a quorum queue can only b
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
+from brokers import clock
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError
@@ -61,7 +61,7 @@ class QueueCounter:
     def __init__(self, broker: Broker, *, patient: bool = False) -> None:
         self.broker = broker
         self.calls = OperationCalls(get_management_user_client(broker))
-        self._patient, self._began = patient, time.monotonic()
+        self._patient, self._began = patient, clock.monotonic()
         self._lists: dict[tuple[str, str], tuple[float, Any]] = {}
         self._is_cluster: bool | None = None
         self._owners: dict[tuple[str, str], str] = {}
@@ -241,15 +241,15 @@ class QueueCounter:
         Give up when RabbitMQ has had time to refresh its statistics twice.
         """
         deadline, has_waited = self._began + 2 * STATISTICS_INTERVAL_S, False
-        while not is_reported() and self._sleep_until(min(deadline, time.monotonic() + 1)):
+        while not is_reported() and self._sleep_until(min(deadline, clock.monotonic() + 1)):
             has_waited = True
         return has_waited
 
     def _sleep_until(self, until: float) -> bool:
         """Sleep until the given time, unless waiting is disabled. Return whether any sleeping took place."""
-        remaining = until - time.monotonic() if self._patient else 0
+        remaining = until - clock.monotonic() if self._patient else 0
         if remaining > 0:
-            time.sleep(remaining)
+            clock.sleep(remaining)
             self._lists.clear()
         return remaining > 0
 
@@ -266,10 +266,10 @@ class QueueCounter:
 
     def _get_cached_or_fetch_list(self, what: str, vhost: str, read: Callable[[], Any]) -> Any:
         expires, value = self._lists.get((what, vhost), (0.0, None))
-        began = time.monotonic()
+        began = clock.monotonic()
         if began >= expires:
             value = read()
-            ended = time.monotonic()
+            ended = clock.monotonic()
             self._lists[what, vhost] = ended + _REUSE_FACTOR * (ended - began), value
         return value
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.clock import MINUTE_MS
 from brokers.health.dead_letters import DeadLetters
 from brokers.metrics.current_values import get_metric_column
 from dashboard import formats
@@ -22,8 +23,6 @@ from dashboard.queries.overview.broker_rows import count_dead_letters
 from dashboard.queries.overview.headline_values import sum_broker_totals
 from dashboard.queries.overview.page import Overview
 from dashboard.queries.wording import format_quantity
-
-MINUTE_MS = 60_000
 
 
 def build_live_overview_values(page: Overview, zone: dt.tzinfo) -> Cells:

@@ -9,7 +9,7 @@ from copy import copy
 from dataclasses import dataclass
 from statistics import median
 
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.probe.flow import SIZE, Step
 from brokers.probe.models import ProbeRound
 from brokers.probe.step_statistics import compute_percentile, compute_step_medians, is_slow

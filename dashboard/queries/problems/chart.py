@@ -11,6 +11,7 @@ import numpy as np
 from django.utils import timezone
 
 from brokers.alerts.models import Rule
+from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
 from brokers.problems.faults import BACKLOG
@@ -23,7 +24,6 @@ from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.timeline import Event
 
-_MINUTE_MS, _HOUR_MS = 60_000, 3_600_000
 _WIDTH, _POINTS = 600, 120
 # The metric to plot for each fault code, if the problem has no alert rule with a plottable metric.
 _METRICS = {
@@ -78,9 +78,9 @@ def compute_chart_window(since_ms: int, ended_ms: int | None, now_ms: int) -> tu
 
     The chart spans 1 to 24 hours, and reaches back to the start of the problem if possible.
     """
-    end_ms = now_ms if ended_ms is None else min(now_ms, ended_ms + 15 * _MINUTE_MS)
-    hours = math.ceil((end_ms - since_ms + 15 * _MINUTE_MS) / _HOUR_MS)
-    return end_ms - min(24, max(1, hours)) * _HOUR_MS, end_ms
+    end_ms = now_ms if ended_ms is None else min(now_ms, ended_ms + 15 * MINUTE_MS)
+    hours = math.ceil((end_ms - since_ms + 15 * MINUTE_MS) / HOUR_MS)
+    return end_ms - min(24, max(1, hours)) * HOUR_MS, end_ms
 
 
 def build_problem_chart(
@@ -100,8 +100,8 @@ def build_problem_chart(
         return None
     # A new object has less history than the time range.
     first_ms = int(history.times_ms[np.isfinite(values)][0])
-    if (minutes := next((span for span in _SHORT_MINUTES if end_ms - first_ms <= span * _MINUTE_MS), None)) is not None:
-        start_ms = end_ms - minutes * _MINUTE_MS
+    if (minutes := next((span for span in _SHORT_MINUTES if end_ms - first_ms <= span * MINUTE_MS), None)) is not None:
+        start_ms = end_ms - minutes * MINUTE_MS
     limit = rule.above if rule.above is not None else rule.below
     highest, lowest = max(float(known.max()), limit or 0), min(float(known.min()), limit or 0, 0)
     spec = get_metric_definition(Kind(rule.kind), metric)
@@ -129,7 +129,7 @@ def build_problem_chart(
             path = "M" + "L".join(f"{at:.1f} {height}" for at, height in run)
             line += f"{path}h.01"
             area += f"{path}V{scale_y(0)}H{run[0][0]:.1f}z"
-    label, hours = words.get_metric_label_for_sentence(rule), (end_ms - start_ms) // _HOUR_MS
+    label, hours = words.get_metric_label_for_sentence(rule), (end_ms - start_ms) // HOUR_MS
     title = _TITLES.get(metric) or f"{label[:1].upper()}{label[1:]}"
     period = f"Last {minutes} minutes" if minutes else "Last hour" if hours == 1 else f"Last {hours} hours"
     return ProblemChart(
@@ -195,7 +195,7 @@ def _round_up_axis_step(least: float, unit: str) -> float:
 
 
 def _build_time_axis_labels(start_ms: int, end_ms: int) -> list[tuple[int, str]]:
-    step_ms = next(step for step in _TICK_MINUTES if (end_ms - start_ms) / (step * _MINUTE_MS) <= 6) * _MINUTE_MS
+    step_ms = next(step for step in _TICK_MINUTES if (end_ms - start_ms) / (step * MINUTE_MS) <= 6) * MINUTE_MS
     zone = timezone.get_current_timezone()
     margin_ms, local = (end_ms - start_ms) // 25, formats.to_datetime(end_ms, zone)
     offset = local.utcoffset() if local else None

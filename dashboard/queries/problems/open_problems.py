@@ -13,6 +13,7 @@ from itertools import chain, islice
 
 from django.db.models import F
 
+from brokers import clock
 from brokers.alerts import silences
 from brokers.by_broker import BrokerCache
 from brokers.collect.state import Condition
@@ -102,11 +103,11 @@ def list_open_problems(
     build, so live updates can pass `live=True` to accept a recently cached list.
     """
     key, entries = (rights.scopes, vhost or ""), _long_lists[broker_id or 0]
-    if live and (entry := entries.get(key)) and time.monotonic() < entry[0] and entry[1] == _get_last_audit_entry_id():
+    if live and (entry := entries.get(key)) and clock.monotonic() < entry[0] and entry[1] == _get_last_audit_entry_id():
         return entry[2]
     began, last_action = time.thread_time(), _get_last_audit_entry_id()
     problems = _load_open_problems(rights, broker_id, ProblemSelection(vhost or ""), now_ms)
-    took_s, now = time.thread_time() - began, time.monotonic()
+    took_s, now = time.thread_time() - began, clock.monotonic()
     for expired in [other for other, (until, *_) in list(entries.items()) if until < now or other == key]:
         entries.pop(expired, None)
     if len(problems.active) + len(problems.inactive) > _LONG_LIST:

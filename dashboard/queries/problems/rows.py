@@ -12,7 +12,7 @@ from django.urls import reverse
 
 from brokers.alerts.models import Alert, Silence
 from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
-from brokers.batch_delete import DAY_MS
+from brokers.clock import DAY_MS
 from brokers.health.problem import Severity
 from brokers.problems.faults import BACKLOG
 from brokers.problems.models import Occurrence, Source

@@ -9,8 +9,8 @@ from functools import cache
 
 import numpy as np
 from django.db.models import Q, QuerySet
-from django.utils import timezone
 
+from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.alerts.causes import BrokerWideCauses
 from brokers.alerts.models import OPEN, Alert, Rule
@@ -167,7 +167,7 @@ def load_broker_wide_problems(
 
 
 def _load_accepted_risk_codes(broker_id: int) -> frozenset[str]:
-    risks = AcceptedRisk.objects.filter(broker_id=broker_id, until__gt=timezone.now())
+    risks = AcceptedRisk.objects.filter(broker_id=broker_id, until__gt=clock.now())
     return frozenset(build_problem_code_for_permission_issue(key) for key in risks.values_list(*KEY))
 
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
+from brokers.clock import HOUR_MS
 from brokers.series.read import Series
 from dashboard import formats
 from dashboard.cells import Cell, Cells
@@ -23,7 +24,7 @@ STRIP_METRICS = (*STOCKS.values(), *FLOWS.values(), "time_lag")
 DERIVED = ("lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
 SIZES = ("message_bytes", "memory", "capacity", "prefetch", "stream_lag")
 METRICS = (*STRIP_METRICS, *DERIVED, *SIZES, "held_back", "uncounted", "consumer_state")
-STRIP_MS, STRIP_STEP_MS = 3_600_000, 60_000
+STRIP_MS, STRIP_STEP_MS = HOUR_MS, 60_000
 
 
 def build_metric_tile_values(

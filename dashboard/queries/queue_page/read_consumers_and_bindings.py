@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import json
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
 from urllib.parse import urlencode
 
+from brokers import clock
 from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.management import Management
@@ -145,7 +145,7 @@ def build_effective_settings(answer: FetchedQueueDetails, detail: QueueDetail, v
 
 
 def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails:
-    began = time.monotonic()
+    began = clock.monotonic()
     try:
         pool = clients_of(broker)
         management = Management(pool.endpoint, client=pool.management)
@@ -168,7 +168,7 @@ def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails
         _add_stream_publishers,
     )
     for read in reads:
-        if time.monotonic() - began > _PATIENCE_S:
+        if clock.monotonic() - began > _PATIENCE_S:
             problem = f"{broker.name} didn't return this queue's details within {_PATIENCE_S:g} s."
             return replace(answer, problem=problem)
         try:

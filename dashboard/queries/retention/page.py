@@ -9,6 +9,7 @@ from itertools import pairwise
 from django.db.models import Min, Sum
 from django.db.models.functions import Length
 
+from brokers.clock import DAY_MS, HOUR_MS
 from brokers.registry.models import Broker
 from brokers.series.levels import Level
 from brokers.series.models import Snapshot, Span
@@ -40,7 +41,7 @@ class RetentionField:
     @property
     def max_value(self) -> int:
         """The maximum allowed value, in the field's unit."""
-        return MOST_DAYS * _DAY_MS // self.unit_ms
+        return MOST_DAYS * DAY_MS // self.unit_ms
 
     @property
     def problem(self) -> str:
@@ -48,12 +49,11 @@ class RetentionField:
         return f"Enter a whole number of {self.unit} from 1 to {self.max_value:,}."
 
 
-_HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
 FIELDS = (
-    RetentionField(Level.RAW, "raw_h", "Every poll", "hours", _HOUR_MS),
-    RetentionField(Level.MINUTE, "minute_d", "1 minute", "days", _DAY_MS),
-    RetentionField(Level.TEN_MINUTES, "ten_minutes_d", "10 minutes", "days", _DAY_MS),
-    RetentionField(Level.HOUR, "hour_d", "1 hour", "days", _DAY_MS),
+    RetentionField(Level.RAW, "raw_h", "Every poll", "hours", HOUR_MS),
+    RetentionField(Level.MINUTE, "minute_d", "1 minute", "days", DAY_MS),
+    RetentionField(Level.TEN_MINUTES, "ten_minutes_d", "10 minutes", "days", DAY_MS),
+    RetentionField(Level.HOUR, "hour_d", "1 hour", "days", DAY_MS),
 )
 
 

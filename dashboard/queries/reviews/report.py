@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 from django.db.models import Q
-from django.utils import timezone
 
+from brokers import clock
 from brokers.access.history import get_record_key
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
@@ -126,7 +126,7 @@ def build_report(review: Review, findings: Sequence[AccessFinding] | None, backe
     ]
     users = {entry.user for entry in entries}
     in_scope = [finding for finding in findings or () if _is_finding_in_review_scope(finding, review.vhost, users)]
-    unaccepted, accepted = split_open_and_accepted_findings(review.broker, in_scope, timezone.now())
+    unaccepted, accepted = split_open_and_accepted_findings(review.broker, in_scope, clock.now())
     risks = [
         ReportRisk(
             TITLES.get(risk.code, risk.code),

@@ -13,7 +13,7 @@ from functools import cached_property
 import numpy as np
 from django.http import Http404
 
-from brokers.leases import now_ms
+from brokers import clock
 from brokers.teams.document import PatternDocument
 from brokers.teams.models import Team
 from brokers.teams.ownership import get_user_team_ids, load_owners
@@ -34,7 +34,7 @@ class VisibleTeams:
     @cached_property
     def rows(self) -> QueueRows:
         """The queues that the user can see."""
-        return build_visible_queue_rows(self.rights, list_broker_states(self.rights, now_ms()))
+        return build_visible_queue_rows(self.rights, list_broker_states(self.rights, clock.now_ms()))
 
     @cached_property
     def queue_counts(self) -> Counter[str]:

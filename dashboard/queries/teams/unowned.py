@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.management import Management
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
@@ -39,7 +39,7 @@ def _fetch_consumers(api: Management, broker: Broker) -> FetchedConsumers:
         service = QueueConsumer.from_connection(clients.get(channel.connection_name or "", ""), channel.user or "")
         by_queue[ObjectName(consumer.queue.vhost, consumer.queue.name)].add(service)
     cache_s = max(_MIN_CACHE_S, compute_cache_ttl_seconds(len(consumers) + len(clients), broker.budget_percent))
-    return FetchedConsumers(at_ms=leases.now_ms(), by_queue=dict(by_queue), kept_s=cache_s)
+    return FetchedConsumers(at_ms=clock.now_ms(), by_queue=dict(by_queue), kept_s=cache_s)
 
 
 CONSUMERS = OnDemandReader(FetchedConsumers, _fetch_consumers)

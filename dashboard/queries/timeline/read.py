@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from brokers.clock import DAY_MS, HOUR_MS
 from dashboard.accounts.rights import Rights
 from dashboard.queries.timeline.actions import read_audit_log_events
 from dashboard.queries.timeline.alerts import read_alert_events
@@ -20,9 +21,9 @@ from dashboard.queries.timeline.selection import EventSelection, TimelineTarget,
 ALL: Final = frozenset(Category)
 # An object's activity omits events that concern its whole vhost or broker.
 OF_OBJECTS: Final = ALL - {Category.NODES, Category.ACCESS}
-LOOKBACK_MS: Final = 3_600_000
+LOOKBACK_MS: Final = HOUR_MS
 # A note with a duration can reach into the lookback period. If it began longer ago than this, it is not a change.
-_MAX_LEAD_TIME_MS: Final = 86_400_000
+_MAX_LEAD_TIME_MS: Final = DAY_MS
 MAX_MARKERS: Final = 200
 _SOURCES: Final = (
     read_audit_log_events,

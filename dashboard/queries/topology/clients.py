@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers import leases
+from brokers import clock
 from brokers.rabbitmq.management import Management
 from brokers.registry.models import Broker
 from brokers.topology.clients import Client, fetch_clients
@@ -23,7 +23,7 @@ def _fetch_clients(api: Management, broker: Broker) -> FetchedClients:
     clients = fetch_clients(api)
     objects = sum(client.connections + client.channels + len(client.queues) for client in clients)
     return FetchedClients(
-        at_ms=leases.now_ms(), clients=clients, kept_s=compute_cache_ttl_seconds(objects, broker.budget_percent)
+        at_ms=clock.now_ms(), clients=clients, kept_s=compute_cache_ttl_seconds(objects, broker.budget_percent)
     )
 
 

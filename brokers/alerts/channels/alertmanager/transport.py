@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import datetime as dt
 import logging
-import time
 from base64 import b64encode
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 
+from brokers import clock
 from brokers.alerts.channels.alertmanager.settings import Alertmanager
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
@@ -38,7 +38,7 @@ def send_to_alertmanager(settings: Alertmanager, message: Message, key: str) -> 
     if settings.username:
         pair = f"{settings.username}:{settings.password}".encode()
         headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
-    content = msgspec.json.encode(list(build_alerts(message, time.time_ns() // 1_000_000)))
+    content = msgspec.json.encode(list(build_alerts(message, clock.now_ms())))
 
     def post_to_instance(base: str) -> str | DeliveryError:
         url = f"{base.rstrip('/').removesuffix('/api/v2')}/api/v2/alerts"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import html
 import re
-import time
 from typing import Any
 from urllib.parse import quote
 
 import requests
 
+from brokers import clock
 from brokers.alerts.channels.apprise.services import build_apprise_client, get_service_scheme, list_incident_keys
 from brokers.alerts.channels.apprise.settings import Service, describe_destination
 from brokers.alerts.channels.base import DeliveryError
@@ -35,9 +35,9 @@ def send_with_apprise(service: Service, message: Message, _key: str) -> str:
     error's `missing` attribute lists the incidents that are still open.
     """
     name, incidents = describe_destination(service), list_incident_keys(service.url, message)
-    began = time.monotonic()
+    began = clock.monotonic()
     for done, incident in enumerate(incidents):
-        if done and time.monotonic() - began >= CLOSES_S:
+        if done and clock.monotonic() - began >= CLOSES_S:
             sentence = f"{name} closed {done:,} of {len(incidents):,} incidents. The rest will be closed next."
             raise DeliveryError(sentence, missing=incidents[done:])
         try:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import hmac
-import time
 
+from brokers import clock
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.alerts.channels.webhook.settings import Webhook
@@ -22,7 +22,7 @@ def send_webhook(webhook: Webhook, message: Message, key: str) -> str:
     if webhook.header:
         headers[webhook.header] = webhook.header_value
     if webhook.signing_secret:
-        headers["Warren-Signature"] = sign_body(webhook.signing_secret, content, int(time.time()))
+        headers["Warren-Signature"] = sign_body(webhook.signing_secret, content, int(clock.now_s()))
     return summarize_response_or_raise(webhook.url, post(webhook.url, content, headers, webhook.ca_pem))
 
 
