@@ -10,12 +10,12 @@ from django.core.management import call_command
 from django.db import connection
 from django.db.models import Sum
 
-from benchmarks.simulated_frames import SnapshotSimulator
 from brokers.registry.models import Broker
 from brokers.series import retention, store, upkeep
 from brokers.series.levels import Level
 from brokers.series.models import Span
 from brokers.series.retention import Retention
+from tests.support.simulated_snapshots import SnapshotSimulator
 
 # Keep raw polls and minute rollups for a day, which is the length of the run.
 KEPT = Retention(raw_h=24, minute_d=1, ten_minutes_d=3, hour_d=3)

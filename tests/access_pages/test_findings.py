@@ -13,7 +13,6 @@ from django.core.management import call_command
 from django.test import Client
 from django.utils import timezone
 
-from benchmarks.access_audit import generate_definitions as large
 from brokers.access.accepted_risks import AcceptedRisk
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
@@ -29,6 +28,7 @@ from tests.access_pages.conftest import definitions
 from tests.access_pages.test_page import page, words
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
+from tests.support.large_definitions import generate_definitions as large
 from tests.support.played_cluster import SimulatedCluster
 
 RISK = {"code": "unanchored", "user": "shipping", "vhost": "shop", "permission": "read", "expression": "orders"}

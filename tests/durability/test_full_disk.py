@@ -204,7 +204,7 @@ def _assert_database_intact(file: Path, times_ms: list[int]) -> None:
 def test_compaction_and_rollups_survive_a_full_disk(small_disk: Path) -> None:
     # A transaction that runs out of space must be rolled back completely.
     done = subprocess.run(
-        [sys.executable, "-m", "benchmarks.durability.on_full_disk", str(small_disk)],
+        [sys.executable, "-m", "tests.soak.durability.on_full_disk", str(small_disk)],
         cwd=Path(__file__).resolve().parents[2],
         env={name: value for name, value in os.environ.items() if not name.startswith("WARREN_")},
         capture_output=True,

@@ -1,4 +1,4 @@
-"""Tests for how `benchmarks.kills` counts lost and duplicated messages."""
+"""Tests for how `tests.soak.kills` counts lost and duplicated messages."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from benchmarks.kills.count import (
+from tests.soak.kills.count import (
     FoundCounts,
     PublishedMessage,
     ReportedOutcomes,

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 import pytest
 
-from benchmarks.simulated_frames import SnapshotSimulator
 from brokers.registry.models import Broker
 from brokers.series import blocks, codec, compact, store
 from brokers.series.codec import Snapshot
@@ -16,6 +15,7 @@ from brokers.series.models import Block
 from brokers.series.models import Snapshot as StoredSnapshot
 from tests.series.histories import BEGIN, encode_block
 from tests.support.builders import make_broker
+from tests.support.simulated_snapshots import SnapshotSimulator
 
 pytestmark = pytest.mark.django_db
 OBJECTS = 200

@@ -33,14 +33,14 @@ def _run_on_full_disk(place: Path) -> dict[str, object]:
     from django.core.management import call_command
     from django.db import OperationalError, connection
 
-    from benchmarks.durability import figures
-    from benchmarks.durability.judge import verify_storage
-    from benchmarks.durability.ledger import Ledger
     from brokers.disk_full import is_disk_full
     from brokers.registry.models import Broker
     from brokers.series import tasks, upkeep
     from brokers.series.models import Snapshot, Span
     from brokers.series.store import save_snapshot
+    from tests.soak.durability import figures
+    from tests.soak.durability.judge import verify_storage
+    from tests.soak.durability.ledger import Ledger
 
     call_command("migrate", verbosity=0, interactive=False)
     broker_id = Broker.objects.create(name="simulated", management_url="http://127.0.0.1:9", paused=True).id

@@ -11,8 +11,8 @@ from typing import Any
 
 import pika
 
-from benchmarks.kills.count import PublishedMessage
-from benchmarks.kills.plan import Replay
+from tests.soak.kills.count import PublishedMessage
+from tests.soak.kills.plan import Replay
 from tests.support.brokers import TestBroker
 
 # The default for quorum queues in 4.x.

@@ -1,7 +1,7 @@
 """Kills a polling worker and PostgreSQL at random, and checks that committed samples survive.
 
-    python -m benchmarks.killed --times 200 --database sqlite
-    python -m benchmarks.killed --times 200 --database postgresql
+    python -m tests.soak.durability --times 200 --database sqlite
+    python -m tests.soak.durability --times 200 --database postgresql
 
 Prints what was killed in which phase, and the results. Exits with 1 if a sample is lost, duplicated or changed.
 """
@@ -49,7 +49,7 @@ def _run_kill_test(asked: argparse.Namespace, folder: Path, server: Postgres | N
         "WARREN_LOG_LEVEL": "CRITICAL",
     }
     django.setup()
-    from benchmarks.durability import killing, prepared
+    from tests.soak.durability import killing, prepared
 
     simulated, real = prepared.prepare_brokers(broker)
     report = killing.KillTest(simulated, real, server, asked.seed).run(asked.times, asked.judge_every)

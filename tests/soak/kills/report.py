@@ -10,10 +10,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from benchmarks.kills.count import Verdict
-from benchmarks.kills.plan import Plan
-from benchmarks.kills.round import Round
-from benchmarks.kills.warren import Warren
+from tests.soak.kills.count import Verdict
+from tests.soak.kills.plan import Plan
+from tests.soak.kills.round import Round
+from tests.soak.kills.warren import Warren
 
 
 @dataclass

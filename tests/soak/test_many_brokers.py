@@ -31,7 +31,7 @@ from tests.support.dashboard_server import free_port
 from tests.support.played_cluster import SimulatedCluster
 from tests.support.postgres import Postgres, make_cluster
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 CADENCE_S = 10
 PROCESSES = ("web", "web", "worker", "worker", "jobs", "beat")
 # Time allowed for polling to recover after a fault.

@@ -17,9 +17,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from benchmarks.durability.judge import verify_storage
-from benchmarks.durability.ledger import Ledger, PipeReader, send_to_parent
-from benchmarks.durability.life import KillableWorker
+from tests.soak.durability.judge import verify_storage
+from tests.soak.durability.ledger import Ledger, PipeReader, send_to_parent
+from tests.soak.durability.life import KillableWorker
 from tests.support.postgres import Postgres
 
 PHASES = ("append", "poll", "compact", "roll up")

@@ -17,8 +17,6 @@ from typing import Any
 import psycopg
 from django.db import DatabaseError, InterfaceError, connection
 
-from benchmarks.durability import figures
-from benchmarks.durability.ledger import send_to_parent
 from brokers.clock import now_ms
 from brokers.collect import poll
 from brokers.collect.claims import claim_poll
@@ -27,6 +25,8 @@ from brokers.series import store
 from brokers.series.codec import Snapshot
 from brokers.series.models import Snapshot as StoredSnapshot
 from brokers.series.store import save_snapshot
+from tests.soak.durability import figures
+from tests.soak.durability.ledger import send_to_parent
 
 # Limits the simulated polls per worker, so that the database stays small enough to verify often.
 POLLS_A_LIFE = 25
@@ -166,7 +166,7 @@ class KillableWorker:
             send_to_parent(self._pipe, "polled", self._stored[-1])
 
     def _run_upkeep(self) -> None:
-        from benchmarks.durability import tending
+        from tests.soak.durability import tending
 
         for phase, work in tending.iter_upkeep_steps(self._simulated, self._real):
             with self._track_phase(phase):

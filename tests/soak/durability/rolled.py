@@ -7,11 +7,11 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import NDArray
 
-from benchmarks.durability import figures
 from brokers.series.history import open_history_at_resolution
 from brokers.series.levels import ROLLED, Level
 from brokers.series.metrics import Kind
 from brokers.series.spans import list_history_periods
+from tests.soak.durability import figures
 
 _EVER_MS = 2**62
 _METRICS = ("ready", "published")

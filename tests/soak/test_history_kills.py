@@ -1,6 +1,6 @@
 """Tests that killing a worker or PostgreSQL neither loses nor duplicates committed samples.
 
-This is a short run of `python -m benchmarks.killed`, which kills 200 times.
+This is a short run of `python -m tests.soak.durability`, which kills 200 times.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def test_committed_samples_survive_a_killed_process(
     seed = str(int.from_bytes(os.urandom(2)))
     arguments = ["--times", str(TIMES), "--database", database, "--seed", seed, "--json", str(result)]
     done = subprocess.run(
-        [sys.executable, "-m", "benchmarks.killed", *arguments],
+        [sys.executable, "-m", "tests.soak.durability", *arguments],
         cwd=_ROOT,
         capture_output=True,
         text=True,

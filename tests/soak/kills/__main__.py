@@ -1,6 +1,6 @@
 """Kills brokers and Warren during replays, and counts every message afterward.
 
-    python -m benchmarks.kills --rounds 100 --seed 1 --versions 3.10,4.0,4.3
+    python -m tests.soak.kills --rounds 100 --seed 1 --versions 3.10,4.0,4.3
 
 Each version has its own broker and Warren. They run in parallel, and each takes the next seed when it is free. The same
 seed and version repeat a round (`--rounds 1`), as far as timing allows. Exits with 1 if a message was silently lost or
@@ -27,11 +27,11 @@ from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
 
-from benchmarks.kills.broker import create_node
-from benchmarks.kills.plan import make_plan
-from benchmarks.kills.report import Result, format_round, format_totals, save_failed_round
-from benchmarks.kills.round import Round
-from benchmarks.kills.warren import Warren
+from tests.soak.kills.broker import create_node
+from tests.soak.kills.plan import make_plan
+from tests.soak.kills.report import Result, format_round, format_totals, save_failed_round
+from tests.soak.kills.round import Round
+from tests.soak.kills.warren import Warren
 
 
 def main() -> int:

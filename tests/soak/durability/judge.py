@@ -8,14 +8,14 @@ from collections.abc import Iterator
 import numpy as np
 from django.db import connection
 
-from benchmarks.durability import figures
-from benchmarks.durability.ledger import Ledger
-from benchmarks.durability.rolled import verify_rollups
 from brokers.series.levels import Level
 from brokers.series.metrics import SELDOM, Kind
 from brokers.series.models import Snapshot
 from brokers.series.read import SeriesByObject, read_series_by_object
 from brokers.series.spans import list_history_periods
+from tests.soak.durability import figures
+from tests.soak.durability.ledger import Ledger
+from tests.soak.durability.rolled import verify_rollups
 
 MOST_TOLD = 5
 _EVER_MS = 2**62

@@ -10,8 +10,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
-from benchmarks.kills.broker import Node
-from benchmarks.kills.count import (
+from tests.soak.kills.broker import Node
+from tests.soak.kills.count import (
     FoundCounts,
     PublishedMessage,
     ReportedOutcomes,
@@ -19,7 +19,7 @@ from benchmarks.kills.count import (
     count_outcomes,
     reconcile_messages,
 )
-from benchmarks.kills.letters import (
+from tests.soak.kills.letters import (
     Queues,
     count_ready,
     create_dead_letters,
@@ -27,8 +27,8 @@ from benchmarks.kills.letters import (
     fetch_queue_counts,
     parse_message_name,
 )
-from benchmarks.kills.plan import Kill, Plan, Replay
-from benchmarks.kills.warren import ENDED, Warren
+from tests.soak.kills.plan import Kill, Plan, Replay
+from tests.soak.kills.warren import ENDED, Warren
 from tests.support.brokers import TestBroker
 
 # Time allowed for a replay to finish after the last kill.

@@ -7,7 +7,7 @@ from multiprocessing.connection import Connection
 
 from django.core.management import call_command
 
-from benchmarks.durability import figures
+from tests.soak.durability import figures
 from tests.support.brokers import TestBroker
 
 

@@ -1,4 +1,4 @@
-"""A short run of `benchmarks.kills`."""
+"""A short run of `tests.soak.kills`."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.kills.__main__ import run_version
-from benchmarks.kills.report import Result, format_round
 from dashboard.demo.local_rabbitmq import detect_server_version, find_rabbitmq_server_executable
+from tests.soak.kills.__main__ import run_version
+from tests.soak.kills.report import Result, format_round
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from urllib.parse import quote
 import psutil
 import requests
 
-from benchmarks.kills.broker import STARTS_WITHIN_S
+from tests.soak.kills.broker import STARTS_WITHIN_S
 from tests.support.brokers import TestBroker
 from tests.support.dashboard_server import DashboardServer, free_port, start_dashboard
 from tests.support.processes import list_process_tree
