@@ -7,7 +7,6 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import hypothesis
 import pika
@@ -15,13 +14,13 @@ import pytest
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
-from xdist.scheduler import LoadFileScheduling
 
 from brokers import by_broker
 from brokers.series import snapshots
 from dashboard.queries.charts import series as chart_series
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker
+from tests.support.rabbitmq_versions import parse_version
 
 # Hypothesis is slow on a busy machine, which says nothing about the code. Every run uses the same examples.
 hypothesis.settings.register_profile(
@@ -77,7 +76,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     A test is slow if it kills processes, needs a running Warren or starts its own RabbitMQ, unless it is marked
     `promise`.
     """
-    newest = max(brokers.list_broker_versions(), key=_parse_version, default="none")
+    newest = max(brokers.list_broker_versions(), key=parse_version, default="none")
     for item in items:
         names = set(getattr(item, "fixturenames", ()))
         if "any_broker" in names:
@@ -95,35 +94,23 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileScheduling:
-    """Give all files with a browser to one worker, which starts the shared Warren once."""
-    return _BrowserFileScheduling(config, log)
-
-
-class _BrowserFileScheduling(LoadFileScheduling):
-    def _split_scope(self, nodeid: str) -> str:
-        file = str(super()._split_scope(nodeid))
-        return "browser" if file.endswith("_browser.py") else file
-
-
 @pytest.fixture(scope="session")
 def broker(request: pytest.FixtureRequest) -> TestBroker:
     """A real broker; the test runs once for each version."""
-    return _get_running_broker(str(request.param))
+    return _get_running_broker(request, str(request.param))
 
 
 @pytest.fixture(scope="session")
-def any_broker() -> TestBroker:
+def any_broker(request: pytest.FixtureRequest) -> TestBroker:
     """The newest available real broker, for tests that don't depend on the version."""
     found = brokers.list_broker_versions()
-    return _get_running_broker(max(found, key=_parse_version) if found else "none")
+    return _get_running_broker(request, max(found, key=parse_version) if found else "none")
 
 
 @pytest.fixture(scope="session")
-def brokers_by_version() -> Callable[[str], TestBroker | None]:
+def brokers_by_version(request: pytest.FixtureRequest) -> Callable[[str], TestBroker | None]:
     """Return a function that gives the broker for a version, or None if that version is unavailable."""
-    return lambda version: _get_running_broker(version) if version in brokers.list_broker_versions() else None
+    return lambda version: _get_running_broker(request, version) if version in brokers.list_broker_versions() else None
 
 
 @pytest.fixture
@@ -197,15 +184,14 @@ def _get_test_broker(request: pytest.FixtureRequest) -> TestBroker:
     return found
 
 
-def _get_running_broker(version: str) -> TestBroker:
+def _get_running_broker(request: pytest.FixtureRequest, version: str) -> TestBroker:
     if version == "none":
         pytest.fail(
             "No broker to test against: set WARREN_TEST_BROKERS, start a Docker engine, or install rabbitmq-server "
             "(`make test` does where it may).",
             pytrace=False,
         )
-    return brokers.get_test_broker(version)
-
-
-def _parse_version(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split(".") if part.isdigit())
+    # Slow tests compare lag, rates and states with the truth, so they need the interval that users' brokers have.
+    if any(item.get_closest_marker("slow") for item in request.session.items):
+        return brokers.get_test_broker(version)
+    return brokers.get_test_broker(version, statistics_interval_ms=500)

@@ -23,7 +23,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from types import FrameType
@@ -135,11 +135,12 @@ class LocalRabbitMQ:
         conf.write_text(_render_config(broker))
         return broker
 
-    def enable_event_and_log_exchanges(self) -> None:
-        """Enable RabbitMQ's event and log exchanges. Call this after `prepare`."""
-        (self.folder / "enabled_plugins").write_text(_PLUGINS.replace("]", ",rabbitmq_event_exchange]"))
+    def extend_configuration(self, config: str, plugins: Sequence[str]) -> None:
+        """Append lines to rabbitmq.conf, and enable more plugins. Call this after `prepare`."""
+        names = "".join(f",{name}" for name in plugins)
+        (self.folder / "enabled_plugins").write_text(_PLUGINS.replace("]", f"{names}]"))
         with (self.folder / "rabbitmq.conf").open("a") as file:
-            file.write("log.exchange = true\nlog.exchange.level = warning\n")
+            file.write(f"{config}\n")
 
     def start(self, broker: LocalBroker) -> None:
         """Start epmd and the node as child processes that exit with this process."""
@@ -328,7 +329,7 @@ def is_broker_responding(broker: LocalBroker) -> bool:
     return True
 
 
-def _run_node(folder: Path, watched: int | None, server: Path | None, *, events: bool) -> int:
+def _run_node(folder: Path, watched: int | None, server: Path | None, config: str, plugins: Sequence[str]) -> int:
     """Run the RabbitMQ node until a stop signal arrives or the process with the PID `watched` exits.
 
     Return the exit status: 1 if the node failed, or else 0.
@@ -348,8 +349,7 @@ def _run_node(folder: Path, watched: int | None, server: Path | None, *, events:
     (folder / "ready").unlink(missing_ok=True)
     try:
         broker = node.prepare()
-        if events:
-            node.enable_event_and_log_exchanges()
+        node.extend_configuration(config, plugins)
         node.start(broker)
         ready = False
         while True:
@@ -378,8 +378,13 @@ def main() -> int:
     parser.add_argument("--watch", type=int, default=None, metavar="PID")
     parser.add_argument("--server", type=Path, default=None, help="default: the installed rabbitmq-server")
     parser.add_argument("--events", action="store_true", help="enable the event and log exchanges")
+    parser.add_argument("--config", default="", help="lines to append to rabbitmq.conf")
+    parser.add_argument("--plugins", nargs="*", default=[], help="more plugins to enable")
     arguments = parser.parse_args()
-    return _run_node(arguments.folder, arguments.watch, arguments.server, events=arguments.events)
+    if arguments.events:
+        arguments.config += "\nlog.exchange = true\nlog.exchange.level = warning"
+        arguments.plugins.append("rabbitmq_event_exchange")
+    return _run_node(arguments.folder, arguments.watch, arguments.server, arguments.config, arguments.plugins)
 
 
 if __name__ == "__main__":

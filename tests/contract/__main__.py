@@ -13,8 +13,8 @@ import sys
 import time
 from pathlib import Path
 
-from dashboard.demo.local_rabbitmq import detect_server_version
-from tests.support import conda
+from tests.support.downloads import UnavailableError
+from tests.support.rabbitmq_versions import install_rabbitmq
 
 ROOT = Path(__file__).resolve().parents[2]
 SUITE = (
@@ -43,19 +43,21 @@ SUITE = (
 def run_version(version: str) -> tuple[bool, str]:
     """Return whether the suite failed, and the version's line in the summary."""
     try:
-        release = detect_server_version(conda.install_rabbitmq(version) / conda.RABBITMQ_SERVER)
-    except conda.UnavailableError as error:
+        release = install_rabbitmq(version).release
+    except UnavailableError as error:
         return False, f"RabbitMQ {version}: NOT TESTED. {error}"
     print(f"Contract suite on RabbitMQ {release}", flush=True)
     started = time.monotonic()
     command = [sys.executable, "-m", "pytest", "--quiet", "-m", f"version(number='{version}') and not slow", *SUITE]
-    status = subprocess.run(command, cwd=ROOT, env=os.environ | {"WARREN_TEST_CONDA": version}, check=False).returncode
+    status = subprocess.run(
+        command, cwd=ROOT, env=os.environ | {"WARREN_TEST_RABBITMQ": version}, check=False
+    ).returncode
     return status != 0, f"RabbitMQ {release}: {'FAILED' if status else 'passed'} in {time.monotonic() - started:.0f} s"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("versions", nargs="*", default=conda.RABBITMQ_VERSIONS, metavar="VERSION")
+    parser.add_argument("versions", nargs="*", default=("3.12", "3.13", "4.1", "4.2"), metavar="VERSION")
     results = [run_version(version) for version in parser.parse_args().versions]
     print("\n".join(line for _, line in results))
     return int(any(failed for failed, _ in results))

@@ -16,6 +16,7 @@ from brokers.registry.services import load_broker_settings
 from dashboard.settings_catalog import VARIABLES
 from tests.kubernetes.control_plane import PACKAGES, Tools, control_plane
 from tests.support import conda
+from tests.support.downloads import UnavailableError
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +29,7 @@ PRODUCTION = str(ROOT / "docker/helm/examples/production.yaml")
 def tools(tmp_path: Path) -> Tools:
     try:
         return Tools(conda.install("k8s", *PACKAGES), tmp_path)
-    except conda.UnavailableError as error:
+    except UnavailableError as error:
         pytest.skip(f"Helm and Kubernetes are not available: {error}")
 
 

@@ -1,24 +1,23 @@
-"""Provides real brokers from WARREN_TEST_BROKERS, an installed rabbitmq-server or Docker, in that order.
+"""Provides real brokers from the first available source.
 
-With WARREN_TEST_LOCAL_BROKER=1, an installed rabbitmq-server is started in addition to the configured brokers.
-WARREN_TEST_CONDA, such as "3.12 4.1", replaces all of these sources with conda-forge's builds of those versions.
+1. WARREN_TEST_RABBITMQ: versions to download and start, such as "3.10 4.3".
+2. WARREN_TEST_BROKERS: brokers that are already running.
+3. The machine's own rabbitmq-server.
+4. Docker.
 
 A session's brokers are shared by its xdist workers, and are stopped however the session ends.
 """
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import secrets
 import shutil
 import signal
 import subprocess
-import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, ClassVar
@@ -28,12 +27,24 @@ import pika
 import pytest
 import requests
 
-from dashboard.demo.local_rabbitmq import LocalBroker, detect_server_version, find_rabbitmq_server_executable
-from tests.support import conda
+from dashboard.demo.local_rabbitmq import LocalBroker, find_rabbitmq_server_executable
+from tests.support.downloads import file_lock
+from tests.support.rabbitmq_node import read_node, start_node
+from tests.support.rabbitmq_versions import find_system_version, list_selected_versions, parse_version
+from tests.support.waiting import wait_until
 
 RUN_DIR = "WARREN_TEST_RUN_DIR"
 _SOURCE = "WARREN_TEST_SOURCE"
-_ROOT = Path(__file__).resolve().parents[2]
+# Enabled on 4.x only, so that tests see brokers with and without them.
+_OPTIONAL_PLUGINS = (
+    "rabbitmq_consistent_hash_exchange",
+    "rabbitmq_event_exchange",
+    "rabbitmq_federation",
+    "rabbitmq_federation_management",
+    "rabbitmq_shovel",
+    "rabbitmq_shovel_management",
+)
+DEFAULT_STATISTICS_INTERVAL_MS = 5000
 # The tags of the official Docker images to run, without `-management`.
 _IMAGES = tuple(os.environ.get("WARREN_TEST_VERSIONS", "4.0 4.1").split())
 
@@ -62,7 +73,7 @@ class TestBroker:
     @property
     def release(self) -> tuple[int, ...]:
         """The version as numbers: (3, 10), (4, 0)."""
-        return tuple(int(part) for part in self.version.split(".") if part.isdigit())
+        return parse_version(self.version)
 
     def api(self, method: str, path: str, body: Any = None, *, expect: tuple[int, ...] = ()) -> Any:
         """Call the management API as the administrator. `path` is URL-encoded and relative to `/api/`.
@@ -134,19 +145,15 @@ def list_broker_versions() -> list[str]:
     source = os.environ.get(_SOURCE) or choose_source()
     if source == "docker":
         return list(_IMAGES)
-    if source == "conda":
-        return os.environ["WARREN_TEST_CONDA"].split()
-    found = [str(one["version"]) for one in _load_configured_brokers()]
-    server = find_rabbitmq_server_executable()
-    if server is not None and (source == "local" or os.environ.get("WARREN_TEST_LOCAL_BROKER") == "1"):
-        found.append(".".join(detect_server_version(server).split(".")[:2]))
-    return list(dict.fromkeys(found))
+    if source == "local":
+        return list_selected_versions() or [find_system_version()]
+    return [str(one["version"]) for one in _load_configured_brokers()]
 
 
 def choose_source() -> str:
     """Choose the session's broker source, and store it in the environment for the workers."""
-    if os.environ.get("WARREN_TEST_CONDA"):
-        source = "conda"
+    if list_selected_versions():
+        source = "local"
     elif os.environ.get("WARREN_TEST_BROKERS"):
         source = "given"
     elif find_rabbitmq_server_executable() is not None:
@@ -159,10 +166,13 @@ def choose_source() -> str:
     return source
 
 
-def get_test_broker(version: str) -> TestBroker:
-    """Return the broker of a version, starting it if this session hasn't yet."""
+def get_test_broker(version: str, statistics_interval_ms: int = DEFAULT_STATISTICS_INTERVAL_MS) -> TestBroker:
+    """Return the broker of a version, starting it if this session hasn't yet.
+
+    The statistics interval applies only if this call starts a local node.
+    """
     found = next((one for one in _load_configured_brokers() if str(one["version"]) == version), None)
-    if found is not None and os.environ.get(_SOURCE) != "conda":
+    if found is not None and os.environ.get(_SOURCE) != "local":
         broker = TestBroker(
             version=version,
             **{name: found[name] for name in ("amqp", "management", "prometheus", "username", "password")},
@@ -173,7 +183,7 @@ def get_test_broker(version: str) -> TestBroker:
         return (
             _ensure_docker_broker(folder, version)
             if os.environ[_SOURCE] == "docker"
-            else _ensure_local_broker(folder, version)
+            else _ensure_local_broker(folder, version, statistics_interval_ms)
         )
 
 
@@ -222,47 +232,20 @@ def _is_docker_available() -> bool:
         return False
 
 
-@contextmanager
-def file_lock(path: Path) -> Iterator[None]:
-    """Hold an exclusive lock on a file."""
-    with path.open("a") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        yield
-
-
-def _ensure_local_broker(folder: Path, version: str) -> TestBroker:
+def _ensure_local_broker(folder: Path, version: str, statistics_interval_ms: int) -> TestBroker:
     """Return the session's local node. The first caller starts it, and it exits with the session."""
     data = folder / f"rabbitmq-{version}"
     keeper = folder / f"keeper-{version}"
     if not keeper.exists():
-        options, environment = [], dict(os.environ)
-        if os.environ[_SOURCE] == "conda":
-            prefix = conda.install_rabbitmq(version)
-            options = ["--server", str(prefix / conda.RABBITMQ_SERVER)]
-            environment["PATH"] = conda.build_search_path(prefix)
-        process = subprocess.Popen(
-            [
-                sys.executable,
-                "-m",
-                "dashboard.demo.local_rabbitmq",
-                str(data),
-                "--watch",
-                folder.joinpath("pid").read_text(),
-                *options,
-            ],
-            env=environment,
-            cwd=_ROOT,
-            stdin=subprocess.DEVNULL,
-            stdout=folder.joinpath("keeper.log").open("wb"),
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
-        keeper.write_text(str(process.pid))
-    end = time.monotonic() + 300  # generous for a busy machine; normally takes 5 s
-    while not (data / "ready").exists():
-        assert time.monotonic() < end, f"RabbitMQ did not start:\n{folder.joinpath('keeper.log').read_text()}"
-        time.sleep(0.1)
-    return as_test_broker(LocalBroker(**json.loads((data / "broker.json").read_text())))
+        # Without a cluster name, RabbitMQ resolves its hostname in many requests, and slow DNS fails tests.
+        config = f"cluster_name = warren-test-{version}\ncollect_statistics_interval = {statistics_interval_ms}"
+        plugins = _OPTIONAL_PLUGINS if parse_version(version) >= (4,) else ()
+        owner_pid = int((folder / "pid").read_text())
+        keeper.write_text(str(start_node(data, version, owner_pid=owner_pid, config=config, plugins=plugins).pid))
+        # Until its first statistics, a node seems to have no plugins, and tests that need one would be skipped.
+        broker = as_test_broker(read_node(data))
+        wait_until(lambda: broker.api("GET", "nodes")[0].get("enabled_plugins"), 60, "the node reports its plugins")
+    return as_test_broker(read_node(data))
 
 
 def as_test_broker(local: LocalBroker) -> TestBroker:

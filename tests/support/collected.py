@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import sqlite3
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from brokers.clock import now_ms
 from brokers.collect.state import BrokerState, Condition, PollStatusInputs, determine_broker_state
-
-T = TypeVar("T")
+from tests.support.waiting import wait_until
 
 _FACTS = """
     SELECT broker.name, broker.paused, max(broker.cadence_s * 1000, poll.cadence_ms) AS cadence_ms,
@@ -44,18 +42,6 @@ def list_snapshot_times(data_dir: Path, name: str) -> list[int]:
     )
     with _open_database(data_dir) as database:
         return [int(row["at_ms"]) for row in database.execute(query, (name,))]
-
-
-def wait_until(ask: Callable[[], T], seconds: float, what: str, log: Callable[[], str] = str) -> T:
-    """Call `ask` until it returns a truthy value, and return that value.
-
-    On timeout, raises AssertionError with `what` and the log.
-    """
-    end = time.monotonic() + seconds
-    while not (answer := ask()):
-        assert time.monotonic() < end, f"Not within {seconds:g} s: {what}\n{log()}"
-        time.sleep(0.05)
-    return answer
 
 
 def wait_for_condition(data_dir: Path, name: str, wanted: Condition, seconds: float, log: Callable[[], str]) -> None:

@@ -1,0 +1,42 @@
+"""Unpacks a package from any Debian release. It needs no root, and leaves the machine's own packages alone."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from pathlib import Path
+
+from tests.support.downloads import UnavailableError, run_installer
+
+_KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
+
+
+def unpack(suite: str, package: str, target: Path) -> None:
+    """Download a package without its dependencies, and unpack it into `target`. Raises UnavailableError."""
+    if not _KEYRING.exists():
+        raise UnavailableError("The package debian-archive-keyring is not installed.")
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        (folder / "lists" / "partial").mkdir(parents=True)
+        (folder / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {_find_mirror()} {suite} main\n")
+        settings = {
+            "Dir::Etc::SourceList": folder / "sources.list",
+            "Dir::Etc::SourceParts": "-",
+            "Dir::State::Lists": folder / "lists",
+            "Dir::State::Status": os.devnull,
+            "Dir::Cache": folder,
+            "Acquire::Languages": "none",
+            "APT::Update::Error-Mode": "any",
+        }
+        options = [f"--option={key}={value}" for key, value in settings.items()]
+        run_installer("apt-get", *options, "update")
+        run_installer("apt-get", *options, "download", package, cwd=folder)
+        run_installer("dpkg-deb", "--extract", *folder.glob("*.deb"), target)
+
+
+def _find_mirror() -> str:
+    if mirror := os.environ.get("WARREN_TEST_DEBIAN_MIRROR"):
+        return mirror
+    if mirrors := run_installer("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split():
+        return mirrors[0]
+    raise UnavailableError("apt knows no Debian mirror. Run `apt-get update`, or set WARREN_TEST_DEBIAN_MIRROR.")
