@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import re
@@ -207,28 +208,30 @@ def _create_session() -> requests.Session:
 
 def _prepare_data_dir(data_dir: Path) -> None:
     """Fill a data folder with a migrated database and collected static files."""
-    _run_once("migrate", "--verbosity=0")
-    template = _run_once("prepare", "--files-only")
-    ignored = shutil.ignore_patterns("*.done", "secret-keys", "celery")
+    template = _run_once(Path(os.environ[RUN_DIR]) / "prepared", "prepare", "--files-only")
+    ignored = shutil.ignore_patterns("done", "secret-keys", "celery", f"{DATABASE}*")
     shutil.copytree(template, data_dir, dirs_exist_ok=True, ignore=ignored)
+    copy_migrated_database(data_dir / DATABASE)
 
 
 def copy_migrated_database(target: Path) -> None:
-    shutil.copyfile(_run_once("migrate", "--verbosity=0") / DATABASE, target)
+    """Copy an empty database. It is kept between test runs until a migration or a dependency changes."""
+    sources = [_ROOT / "requirements.txt", _ROOT / "dashboard" / "settings.py"]
+    sources += sorted(file for app in ("brokers", "dashboard") for file in _ROOT.glob(f"{app}/**/migrations/*.py"))
+    digest = hashlib.sha256(b"".join(bytes(file) + file.read_bytes() for file in sources)).hexdigest()[:16]
+    template = _run_once(_ROOT / ".pytest_cache" / f"database-{digest}", "migrate", "--verbosity=0")
+    shutil.copyfile(template / DATABASE, target)
 
 
-def _run_once(command: str, *options: str) -> Path:
-    """Run a command on the template data folder, once for all workers, and return that folder."""
-    template = Path(os.environ[RUN_DIR]) / "prepared"
-    done = template / f"{command}.done"
-    if not done.exists():
-        with file_lock(template.with_suffix(".lock")):
-            if not done.exists():
-                environment = _get_clean_environment() | {"WARREN_DATA_DIR": str(template)}
-                arguments = [sys.executable, str(_ROOT / "manage.py"), command, *options]
-                subprocess.run(arguments, env=environment, cwd=_ROOT, check=True)
-                done.touch()
-    return template
+def _run_once(folder: Path, *command: str) -> Path:
+    """Run a management command on a data folder, once for all workers, and return that folder."""
+    folder.parent.mkdir(exist_ok=True)
+    with file_lock(folder.with_suffix(".lock")):
+        if not (folder / "done").exists():
+            environment = _get_clean_environment() | {"WARREN_DATA_DIR": str(folder)}
+            subprocess.run([sys.executable, str(_ROOT / "manage.py"), *command], env=environment, cwd=_ROOT, check=True)
+            (folder / "done").touch()
+    return folder
 
 
 def _get_clean_environment() -> dict[str, str]:
