@@ -22,6 +22,7 @@ from tests.access_editing.conftest import describe_plan
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker
 from tests.support.own_broker import OwnBroker
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(600)]
 VHOSTS = 100
@@ -29,10 +30,7 @@ NEW = {"configure": "", "write": "^app-", "read": "^app-"}
 
 
 def wait(until: Callable[[], bool], what: str, seconds: float = 240) -> None:
-    end = time.monotonic() + seconds
-    while not until():
-        assert time.monotonic() < end, what
-        time.sleep(0.05)
+    wait_until(until, seconds, what)
 
 
 def rows(real: TestBroker) -> list[dict[str, str]]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from brokers.access import change_detection, history
@@ -45,16 +43,16 @@ def test_history_identifies_changes_made_outside_warren(any_place: BrokerSandbox
     ]
 
 
-def test_history_compares_two_points_in_time(any_place: BrokerSandbox) -> None:
+def test_history_compares_two_points_in_time(any_place: BrokerSandbox, clock) -> None:
     place = any_place
     user, vhost = place.user("billing"), place.vhost("shop")
     moments = []
     for expression in ("a", "b", "a"):
         place.permit(user, vhost, read=expression)
         trigger_access_read(place)
-        time.sleep(0.01)
-        moments.append(int(time.time() * 1000))
-        time.sleep(0.01)
+        clock.advance(1)
+        moments.append(clock.now_ms)
+        clock.advance(1)
 
     def difference(start: int, end: int) -> list[Change]:
         found = history.list_net_changes(place.broker, moments[start], moments[end])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import ssl
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +19,6 @@ from brokers.clock import now_ms
 from brokers.collect import claims, poll
 from brokers.collect.models import PollState
 from brokers.collect.responses.families import PLAIN_NAMES
-from brokers.registry import connections
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot
@@ -34,7 +34,6 @@ from tests.support.misbehaving import (
     ServerConnection,
     flood_with_length,
     misbehaving_server,
-    never_respond,
     respond_truncated,
     respond_with,
     route_by_path,
@@ -203,6 +202,7 @@ def test_removed_node_does_not_delay_polls(
 ) -> None:
     """The node's URL stays cached until the next capability check."""
     node, _ = prometheus
+    timed_out = threading.Event()
     there = {"/metrics/detailed": respond_with(BODY.replace("a@127", "b@127"), content_type="text/plain")}
     with misbehaving_server(route_by_path(there)) as other:
         paths = build_management_routes(node.port, other.port, nodes=("a@127.0.0.1", "b@127.0.0.1"))
@@ -211,10 +211,9 @@ def test_removed_node_does_not_delay_polls(
             assert poll_once(row) is poll.PollOutcome.STORED
             assert len(load_latest_snapshot(row).table(Kind.NODE).slots) == 2
             paths["/api/nodes"] = build_management_routes(node.port)["/api/nodes"]
-            there["/metrics/detailed"] = never_respond
-            began = time.monotonic()
+            there["/metrics/detailed"] = lambda connection, _: (connection.wait(), timed_out.set())
             assert poll_once(row) is poll.PollOutcome.STORED
-            assert time.monotonic() - began < connections.POLL_LIMITS.read
+            assert not timed_out.wait(0.2), "The poll waited for the removed node."
             assert load_latest_snapshot(row).complete
             slot = load_directory(row).get_object_id(Kind.NODE, "", "a@127.0.0.1")
             assert load_latest_snapshot(row).table(Kind.NODE).slots.tolist() == [slot]

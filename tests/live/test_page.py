@@ -14,6 +14,7 @@ from playwright.sync_api import Page, expect
 from dashboard.cells import Cell
 from tests.live.conftest import HOST, FakeServer
 from tests.support.browser import BrowserErrors
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.browser
 
@@ -46,6 +47,7 @@ def make_cell(text: str) -> Cell:
 
 @pytest.fixture
 def server(page: Page) -> FakeServer:
+    page.clock.install()
     return FakeServer(page)
 
 
@@ -66,7 +68,7 @@ def test_page_subscribes_and_shows_updated_values(server: FakeServer, bare_page:
 
 def test_static_page_opens_no_socket(server: FakeServer, bare_page: Show) -> None:
     page = bare_page("<main>Users</main>")
-    page.wait_for_timeout(300)
+    page.clock.run_for(1500)
     assert not server.sockets
     expect(page.locator("#live-state")).to_have_text("")
 
@@ -86,7 +88,6 @@ def test_page_reconnects_and_resubscribes(server: FakeServer, bare_page: Show) -
 
 def test_prolonged_disconnect_shows_a_notice(server: FakeServer, bare_page: Show, complaints: BrowserErrors) -> None:
     page = bare_page(render_main('<b data-live="x">5</b>'))
-    page.clock.install()
     server.wait_for("subscribe")
     server.send("state", ack=False, cells={"x": make_cell("5")})
     page.route_web_socket("**/ws/live", lambda socket: socket.close(code=1012))
@@ -154,7 +155,6 @@ def test_page_reports_visibility_changes(server: FakeServer, bare_page: Show) ->
 
 def test_page_reconnects_when_the_server_stays_silent(server: FakeServer, bare_page: Show) -> None:
     page = bare_page(render_main('<b data-live="x">…</b>'))
-    page.clock.install()
     server.wait_for("subscribe")
     server.send("state", ack=False, cells={"x": make_cell("5")})
     page.clock.run_for(80_000)
@@ -166,7 +166,6 @@ def test_page_reconnects_when_the_server_stays_silent(server: FakeServer, bare_p
 
 def test_page_resubscribes_after_system_sleep(server: FakeServer, bare_page: Show) -> None:
     page = bare_page(render_main('<b data-live="x">…</b>'))
-    page.clock.install()
     server.wait_for("subscribe")
     server.send("state", ack=False, cells={"x": make_cell("5")})
     page.clock.run_for(2_000)
@@ -183,7 +182,7 @@ def test_expired_session_shows_sign_in_link(server: FakeServer, bare_page: Show)
     server.sockets[-1].close(code=4401)
     expect(page.locator("#live-state a")).to_have_attribute("href", "/")
     expect(page.locator('[data-live-notice="signed-out"]')).to_contain_text("Your session has ended")
-    page.wait_for_timeout(900)
+    page.clock.run_for(5000)
     assert len(server.sockets) == 1, "it went on knocking"
 
 
@@ -215,7 +214,7 @@ def test_refused_subscription_shows_the_not_live_status(server: FakeServer, bare
     server.sockets[-1].close(code=1012)
     for hidden in (True, False):
         page.evaluate(HIDE, hidden)
-        page.wait_for_timeout(300)
+        page.clock.run_for(1500)
         expect(page.locator("#live-state")).to_have_text("Not live")
 
 
@@ -273,7 +272,8 @@ def test_failed_row_fetch_is_retried(server: FakeServer, bare_page: Show, compla
     page.route(f"{HOST}/rows", lambda route: route.fulfill(content_type="text/html", **answers.pop(0)))
     server.wait_for("subscribe")
     server.send("state", cells={}, order=list("xab"))
-    page.wait_for_timeout(1200)
+    wait_until(lambda: page.evaluate(ROWS) and complaints.found, 30, "the first request fails")
+    page.clock.run_for(1200)
     server.send("change", cells={"x": make_cell("1")})
     expect(page.locator("tr[data-row=x]")).to_have_count(1)
     complaints.clear()
@@ -297,9 +297,10 @@ def test_rows_are_not_refetched_in_a_loop(server: FakeServer, bare_page: Show) -
     server.wait_for("subscribe")
     server.send("state", cells={}, order=list("xab"))
     server.send("change", cells={"x": make_cell("1")})
-    page.wait_for_timeout(1500)
+    wait_until(lambda: page.evaluate(ROWS) is not None and asked, 30, "the rows are fetched")
+    page.clock.run_for(1500)
     server.send("change", cells={"x": make_cell("2")})
-    page.wait_for_timeout(300)
+    page.clock.run_for(1500)
     assert asked == ["x"]
 
 

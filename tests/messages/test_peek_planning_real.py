@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from brokers.messages.peek_planning import (
@@ -22,6 +20,7 @@ from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.deaths import find_message_origin, get_delivery_count
 from tests.support.brokers import TestBroker
 from tests.support.looking import build_amqp_address, declare_and_fill, peek_with_plan, receive_unacked, string_field
+from tests.support.waiting import wait_until
 
 LOOKS = 25
 QUEUES = {
@@ -148,6 +147,4 @@ def dead_letter_by_delivery_limit(address: Address, queue_type: str) -> None:
             channel, messages = receive_unacked(connection, "source", 3)
             assert len(messages) == 3
             channel.close()
-        end = time.monotonic() + 10
-        while connection.channel().fetch_queue_counts(b"dlq")[0] < 3 and time.monotonic() < end:
-            time.sleep(0.1)
+        wait_until(lambda: connection.channel().fetch_queue_counts(b"dlq")[0] >= 3, 10, "the messages are back")

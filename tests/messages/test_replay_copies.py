@@ -1,7 +1,6 @@
 """Tests that replays don't confuse byte-identical messages with each other."""
 
 import threading
-import time
 
 import pika
 import pytest
@@ -15,6 +14,7 @@ from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.spec import Target
 from tests.messages.test_replay import SENT, counts
 from tests.support.letters import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -86,8 +86,6 @@ def test_slow_replay_acknowledges_promptly(broker, vhost, shop, monkeypatch):
 
 
 def _pause_once_some_are_sent(job_id):
-    end = time.monotonic() + 60
-    while ledger.count_outcomes(job_id)[MessageOutcome.SENT] < 5 and time.monotonic() < end:
-        time.sleep(0.05)
+    wait_until(lambda: ledger.count_outcomes(job_id)[MessageOutcome.SENT] >= 5, 60, "five messages are sent")
     jobs.pause_job(job_id)
     connections.close_all()

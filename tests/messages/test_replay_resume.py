@@ -1,7 +1,6 @@
 """Tests that a replay resumed after a confirmation, pause or crash sends each selected message once."""
 
 import threading
-import time
 from unittest.mock import Mock
 
 import pika
@@ -22,6 +21,7 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.messages.test_replay import SENT, counts
 from tests.support.letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -159,9 +159,7 @@ def test_canceled_resend_can_be_completed_later(broker, vhost, shop):
 
 
 def _cancel_once_some_are_sent(job_id):
-    end = time.monotonic() + 60
-    while not ledger.count_outcomes(job_id)[MessageOutcome.SENT] and time.monotonic() < end:
-        time.sleep(0.05)
+    wait_until(lambda: ledger.count_outcomes(job_id)[MessageOutcome.SENT], 60, "a message is sent")
     jobs.cancel_job(job_id)
     connections.close_all()
 

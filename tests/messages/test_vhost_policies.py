@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -20,6 +19,7 @@ from tests.messages.test_peeking import register_queue
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker
 from tests.support.looking import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.waiting import wait_until
 
 
 def policy(name: str, priority: int = 0, pattern: str = "^dlq", **definition: Any) -> Policy:
@@ -57,12 +57,13 @@ def test_a_policy_and_an_operator_policy_are_merged() -> None:
 
 def _wait_for_reported_limit(broker: TestBroker, vhost: str, limit: int) -> None:
     """Wait until the management API reports the given delivery limit from a policy."""
-    end = time.monotonic() + 30
-    while (broker.api("GET", f"queues/{vhost}/dlq").get("effective_policy_definition") or {}) != {
-        "delivery-limit": limit
-    }:
-        assert time.monotonic() < end
-        time.sleep(0.1)
+    wait_until(
+        lambda: (
+            broker.api("GET", f"queues/{vhost}/dlq").get("effective_policy_definition") == {"delivery-limit": limit}
+        ),
+        30,
+        "the policy applies",
+    )
 
 
 @pytest.mark.django_db(transaction=True)

@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 import secrets
 import socket
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, replace
 from ipaddress import ip_address
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 from urllib.parse import quote
 
 import pytest
@@ -157,7 +156,7 @@ def twins(tmp_path: Path) -> Iterator[list[TestBroker]]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)
-def test_port_forwarded_to_the_wrong_broker_is_detected(twins, monkeypatch):
+def test_port_forwarded_to_the_wrong_broker_is_detected(twins, monkeypatch, clock):
     for twin in twins:
         with connect(build_amqp_address(twin, "/"), "test") as connection:
             declare_and_fill(connection, "orders", [b"1", b"2", b"3"])
@@ -170,13 +169,12 @@ def test_port_forwarded_to_the_wrong_broker_is_detected(twins, monkeypatch):
 
         # Without statistics and without a marker queue, nothing proves a translated connection.
         user, password = right.make_monitoring_user("/")
-        began = time.monotonic()
-        with pytest.raises(UnverifiedBrokerError) as refused:
+        with pytest.raises(UnverifiedBrokerError) as refused, patch.object(clock, "sleep", wraps=clock.sleep) as sleep:
             connect(
                 build_address_from_url(Endpoint(right.management, user, password), mapping.url, "/"), "test", timeout=4
             )
         assert "configure permission" in refused.value.remedy
-        assert time.monotonic() - began < 3
+        assert sum(call.args[0] for call in sleep.call_args_list) < 1, "It waited for statistics."
 
         mapping.target = other.amqp
         monkeypatch.setattr(verification, "_IMMEDIATE_WAIT_S", 0.7)

@@ -20,6 +20,7 @@ from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
 from tests.support.brokers import TestBroker
+from tests.support.waiting import wait_until
 
 
 def register_test_broker(broker: TestBroker, name: str = "") -> Broker:
@@ -67,10 +68,12 @@ class Shop:
 
     def wait(self, queue: str, count: int, seconds: float = 20) -> None:
         """Wait until a queue has exactly `count` ready messages."""
-        end = time.monotonic() + seconds
-        while self.count(queue) != count:
-            assert time.monotonic() < end, f"{queue} has {self.count(queue)} messages, not {count}."
-            time.sleep(0.05)
+        wait_until(
+            lambda: self.count(queue) == count,
+            seconds,
+            f"{queue} has {count} messages",
+            lambda: f"It has {self.count(queue)}.",
+        )
 
     def count(self, queue: str) -> int:
         """Count the messages that are ready."""
