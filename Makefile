@@ -4,8 +4,14 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-PYTHON ?= $(shell for p in python3.13 python3.12 python3.11 python3; do command -v $$p >/dev/null 2>&1 && \
-	$$p -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))' 2>/dev/null && echo $$p && break; done)
+# The newest supported Python. The distribution's build is preferred if it can create a virtual environment, because it
+# is optimized, and a default build from source, such as pyenv's, is not.
+SUPPORTED := import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))
+PYTHON ?= $(shell for p in python3.13 python3.12 python3.11 python3; do \
+	/usr/bin/$$p -c 'import ensurepip; $(SUPPORTED)' 2>/dev/null && echo /usr/bin/$$p && break; \
+	$$p -c '$(SUPPORTED)' 2>/dev/null && echo $$p && break; done)
+# Without cached bytecode, every process would compile Warren and its dependencies again.
+unexport PYTHONDONTWRITEBYTECODE
 VENV := .venv
 BIN := $(VENV)/bin
 UV := $(BIN)/uv
@@ -15,17 +21,17 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-ind
 INSTALL := bash .ci/install-packages
 # Extra arguments for pytest: make test PYTEST_ARGS="tests/queues"
 PYTEST_ARGS ?=
-# More workers than a small machine has cores, because tests spend much of their time waiting. test-all uses fewer,
-# because the slow tests start entire programs.
-test: WORKERS ?= 4
-test-all: WORKERS ?= 3
+# More workers than a small machine has cores, because tests spend much of their time waiting.
+WORKERS ?= 4
+# The stages to run: make release-check STAGES="messages soak"
+STAGES ?=
 # Extra arguments for the benchmarks: make bench BENCH_ARGS="--parts history"
 BENCH_ARGS ?=
 
-LINT := $(MAKE) --no-print-directory --jobs=2 --output-sync=target lint-types lint-markup lint-style lint-imports
+LINTERS := lint-types lint-markup lint-style lint-imports
 
-.PHONY: help setup run demo test test-all test-needs test-compile lint lint-and-compile lint-types lint-markup lint-style
-.PHONY: test-versions lint-imports docs reference bench screenshots lock clean
+.PHONY: help setup run demo test test-quick test-needs gate release-check lint $(LINTERS)
+.PHONY: docs reference bench screenshots lock clean
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | awk -F'\t' '{printf "  make %-13s %s\n", $$1, $$2}'
@@ -40,25 +46,22 @@ demo: docs ## Run Warren with its own RabbitMQ and sample traffic
 	@command -v docker >/dev/null 2>&1 && docker info >/dev/null 2>&1 || $(INSTALL) --optional rabbitmq-server
 	@WARREN_DATA_DIR="$${WARREN_DATA_DIR:-var/demo}" exec $(BIN)/python manage.py demo
 
-# Tests in one file share module-scoped fixtures, so they run on the same worker. Bytecode caching is enabled because
-# the tests start hundreds of processes, each of which would otherwise compile Warren again.
-PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+test: setup test-needs ## Run linters and the quick tests, on one RabbitMQ
+	@$(MAKE) --no-print-directory --keep-going --jobs=2 test-quick $(LINTERS)
 
-test: setup test-needs lint-and-compile ## Run linters and the quick tests, on one RabbitMQ
-	@$(PYTEST) -m "not slow" $(PYTEST_ARGS)
+# In a fresh clone, collect the tests first. Otherwise, every worker would compile all of them at the same time.
+test-quick:
+	@[ -d .pytest_cache ] || $(BIN)/python -m pytest --collect-only --quiet >/dev/null || true
+	@$(BIN)/python -m pytest -n $(WORKERS) -m "not slow" --durations=10 $(PYTEST_ARGS)
 
-test-all: setup test-needs lint-and-compile ## Run linters and all tests, on every configured RabbitMQ
-	@$(PYTEST) $(PYTEST_ARGS)
+# Listing the stages installs no system packages.
+STAGE_NEEDS := setup $(if $(filter --list,$(STAGES)),,test-needs)
 
-test-versions: setup ## Run the contract suite on RabbitMQ 3.12, 3.13, 4.1 and 4.2; requires micromamba
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.contract $(VERSIONS)
+gate: $(STAGE_NEEDS)
+	@$(BIN)/python -m tests.checks gate $(STAGES)
 
-# Precompile the tests. Otherwise, in a fresh clone, every worker would compile all of them at the same time.
-lint-and-compile: setup
-	@$(LINT) test-compile
-
-test-compile:
-	@[ -d .pytest_cache ] || PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --collect-only --quiet >/dev/null || true
+release-check: $(STAGE_NEEDS) ## Run the tests that .ci/run leaves out; STAGES=--list shows the stages
+	@$(BIN)/python -m tests.checks release $(STAGES)
 
 test-needs:
 	@[ -n "$${WARREN_TEST_CHROMIUM:-}" ] || command -v chromium >/dev/null || command -v google-chrome >/dev/null || $(INSTALL) chromium
@@ -70,7 +73,7 @@ test-needs:
 	@$(INSTALL) --optional nginx pgbouncer redis-server
 
 lint: setup ## Check style, types, import rules and templates
-	@$(LINT)
+	@$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync=target $(LINTERS)
 
 lint-types:
 	@$(BIN)/mypy

@@ -40,7 +40,6 @@ pytest_plugins = [
 
 # Fixtures that start or need whole programs.
 _SLOW = {"own_broker", "local_cluster", "make_dashboard", "shop_dashboard"}
-_MESSAGE_FOLDERS = {"confirmations", "messages", "scans"}
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -71,21 +70,23 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark tests with their RabbitMQ version, and mark the slow ones.
+    """Add the markers that select tests for a stage in tests/checks.
 
     A test is slow if it kills processes, needs a running Warren or starts its own RabbitMQ, unless it is marked
     `promise`.
     """
-    newest = max(brokers.list_broker_versions(), key=parse_version, default="none")
     for item in items:
         names = set(getattr(item, "fixturenames", ()))
         if "any_broker" in names:
-            item.add_marker(pytest.mark.version(number=newest))
+            item.add_marker(pytest.mark.any_broker)
         needs = _SLOW & names or item.get_closest_marker("faults")
         if needs and not item.get_closest_marker("promise"):
             item.add_marker(pytest.mark.slow)
-        if item.path.parent.name in _MESSAGE_FOLDERS:
-            item.add_marker(pytest.mark.messages)
+
+
+def pytest_sessionstart() -> None:
+    """Collect garbage rarely. With the default threshold, it takes a noticeable part of a run."""
+    gc.set_threshold(50_000)
 
 
 def pytest_collection_finish() -> None:

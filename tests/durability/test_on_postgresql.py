@@ -35,7 +35,7 @@ _STORED = [
 def test_storage_tests_pass_on_postgresql(postgres: Postgres) -> None:
     clean = {name: value for name, value in os.environ.items() if not name.startswith(("WARREN_", "PYTEST_"))}
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", *_STORED, "-q", "-p", "no:cacheprovider", "-p", "no:xdist", "-x"],
+        [sys.executable, "-m", "pytest", *_STORED, "-q", "-p", "no:cacheprovider", "-x"],
         env={**clean, "WARREN_TEST_DATABASE_URL": postgres.create_database()},
         cwd=_ROOT,
         capture_output=True,

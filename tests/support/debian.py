@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 import tempfile
 from pathlib import Path
 
@@ -37,6 +38,11 @@ def unpack(suite: str, package: str, target: Path) -> None:
 def _find_mirror() -> str:
     if mirror := os.environ.get("WARREN_TEST_DEBIAN_MIRROR"):
         return mirror
-    if mirrors := run_installer("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split():
-        return mirrors[0]
-    raise UnavailableError("apt knows no Debian mirror. Run `apt-get update`, or set WARREN_TEST_DEBIAN_MIRROR.")
+    system = platform.freedesktop_os_release()
+    if system["ID"] == "debian":
+        # This reads only apt's configuration, so it also works before the first `apt-get update`.
+        query = ("--no-release-info", "--format", "$(REPO_URI)", f"Release: {system.get('VERSION_CODENAME')}")
+        mirrors = run_installer("apt-get", "indextargets", *query, "Component: main").split()
+        if mirror := min(mirrors, key=lambda url: not url.endswith("/debian/"), default=None):
+            return mirror
+    raise UnavailableError("apt has no Debian mirror. Set WARREN_TEST_DEBIAN_MIRROR to the URL of one.")

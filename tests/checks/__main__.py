@@ -1,0 +1,32 @@
+"""Runs the CI gate (.ci/run) or the release check (make release-check)."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from tests.checks.runner import run_stages
+from tests.checks.stages import GATE, RELEASE, ROOT
+
+SUITES = {"gate": GATE, "release": RELEASE}
+
+
+def main(argv: list[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.checks", description=__doc__)
+    parser.add_argument("suite", choices=SUITES)
+    parser.add_argument("stages", nargs="*", default=[], metavar="STAGE", help="default: all stages")
+    parser.add_argument("--list", action="store_true", help="list the stages instead of running them")
+    arguments = parser.parse_intermixed_args(argv)
+    stages = {stage.name: stage for stage in SUITES[arguments.suite]}
+    if unknown := [name for name in arguments.stages if name not in stages]:
+        parser.error(f"Unknown stage: {', '.join(unknown)}. Choose from: {', '.join(stages)}.")
+    selected = [stages[name] for name in arguments.stages or stages]
+    if arguments.list:
+        for stage in selected:
+            print(f"{stage.name:<14} {' '.join(stage.versions):<9} {stage.description}")
+        return 0
+    return 0 if run_stages(selected, ROOT / "var" / "checks") else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

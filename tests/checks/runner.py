@@ -1,0 +1,116 @@
+"""Runs stages one after another, and reports on each of them even if an earlier one failed."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+from tests.checks.stages import ROOT, Stage
+from tests.support.downloads import UnavailableError
+from tests.support.rabbitmq_versions import install_rabbitmq, parse_version
+
+BUDGET_MINUTES = 20
+
+
+@dataclass
+class Result:
+    """A stage's outcome. `releases` are the RabbitMQ releases that it ran on, such as `4.3.6`."""
+
+    name: str
+    status: str = "NOT RUN"
+    seconds: float = 0
+    counts: Counter[str] = field(default_factory=Counter)
+    failures: list[str] = field(default_factory=list)
+    releases: list[str] = field(default_factory=list)
+
+
+def run_stages(stages: Sequence[Stage], reports: Path) -> bool:
+    """Print a summary, and return whether every stage passed on all its versions. JUnit files go into `reports`."""
+    reports.mkdir(parents=True, exist_ok=True)
+    results, unavailable = [Result(stage.name) for stage in stages], {}
+    try:
+        for stage, result in zip(stages, results, strict=True):
+            print(f"\n=== {stage.name}: {stage.description}", flush=True)
+            started = time.monotonic()
+            _run_stage(stage, result, reports / f"{stage.name}.xml", unavailable)
+            result.seconds = time.monotonic() - started
+            print(f"=== {stage.name}: {result.status} in {_format_time(result.seconds)}", flush=True)
+    except KeyboardInterrupt:
+        print("\nInterrupted.")
+    _print_summary(results, unavailable)
+    return all(result.status == "passed" for result in results)
+
+
+def _run_stage(stage: Stage, result: Result, report: Path, unavailable: dict[str, str]) -> None:
+    report.unlink(missing_ok=True)
+    releases = _install_versions(stage.versions, unavailable)
+    if stage.versions and not releases:
+        return
+    environment = {
+        **os.environ,
+        **stage.environment,
+        "WARREN_TEST_RABBITMQ": " ".join(releases),
+        "PYTEST_ADDOPTS": shlex.quote(f"--junitxml={report}"),
+    }
+    code = subprocess.run(stage.command, cwd=ROOT, env=environment, check=False).returncode
+    result.status = "FAILED" if code else "passed" if len(releases) == len(stage.versions) else "INCOMPLETE"
+    if report.exists():
+        _read_report(report, result)
+    if result.counts["passed"]:
+        result.releases = list(releases.values())
+    elif not code:
+        result.status = "NOT RUN"  # Every test was skipped.
+
+
+def _install_versions(versions: Sequence[str], unavailable: dict[str, str]) -> dict[str, str]:
+    """Return the release of each version that can be installed. Add the others to `unavailable`, with the reason."""
+    releases = {}
+    for version in versions:
+        if version not in unavailable:
+            try:
+                releases[version] = install_rabbitmq(version).release
+            except UnavailableError as error:
+                unavailable[version] = str(error)
+                print(f"RabbitMQ {version} is not available: {error}", flush=True)
+    return releases
+
+
+def _read_report(report: Path, result: Result) -> None:
+    for case in ET.parse(report).iter("testcase"):
+        tags = {child.tag for child in case}
+        outcome = "failed" if tags & {"failure", "error"} else "skipped" if "skipped" in tags else "passed"
+        result.counts[outcome] += 1
+        if outcome == "failed":
+            result.failures.append(f"{case.get('classname')} {case.get('name')}".strip())
+
+
+def _print_summary(results: Sequence[Result], unavailable: dict[str, str]) -> None:
+    print("\n=== Summary")
+    for result in results:
+        line = f"{result.name:<14} {result.status:<10} {_format_time(result.seconds):>6}"
+        warning = f" (over {BUDGET_MINUTES} minutes: split this stage)" if result.seconds > BUDGET_MINUTES * 60 else ""
+        print(f"{line}  {_format_counts(result.counts)}{warning}")
+        for failure in result.failures:
+            print(f"    {failure}")
+    tested = sorted({release for result in results for release in result.releases}, key=parse_version)
+    print(f"RabbitMQ tested: {', '.join(tested) or 'none'}")
+    print(f"RabbitMQ not available: {', '.join(unavailable) or 'none'}")
+    for version, reason in unavailable.items():
+        print(f"    {version}: {reason}")
+    print(f"Time: {_format_time(sum(result.seconds for result in results))}")
+    print(f"Total: {_format_counts(sum((result.counts for result in results), Counter()))}")
+
+
+def _format_counts(counts: Counter[str]) -> str:
+    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in ("passed", "failed", "skipped"))
+
+
+def _format_time(seconds: float) -> str:
+    return "{}:{:02}".format(*divmod(round(seconds), 60))

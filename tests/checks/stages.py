@@ -1,0 +1,131 @@
+"""The stages of the CI gate and of the release check. Together, they run every test."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from tests.support.rabbitmq_versions import VERSIONS
+
+ROOT = Path(__file__).resolve().parents[2]
+OLDEST, NEWEST = VERSIONS[0], VERSIONS[-1]
+
+
+@dataclass(frozen=True)
+class Stage:
+    """A command, and the RabbitMQ versions that it runs on."""
+
+    name: str
+    description: str
+    command: tuple[str, ...]
+    versions: tuple[str, ...] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
+
+
+def _pytest(*paths: str, markers: str = "", workers: int = 3) -> tuple[str, ...]:
+    """Return a pytest command. The paths are relative to tests/."""
+    options = ("--quiet", "--durations=10", "-n", str(workers), "-m", markers)
+    return (sys.executable, "-m", "pytest", *options, *(f"tests/{path}" for path in paths))
+
+
+def _find_files(text: str) -> list[str]:
+    """Return the test files that contain a text. Collecting only those is much faster than collecting all."""
+    tests = ROOT / "tests"
+    return sorted(str(file.relative_to(tests)) for file in tests.rglob("test_*.py") if text in file.read_text())
+
+
+GATE = (
+    Stage("quick", "make test: linters and the quick tests", ("make", "--no-print-directory", "test"), (OLDEST,)),
+    Stage(
+        "newest",
+        f"The quick tests that depend on the version, on RabbitMQ {NEWEST}",
+        _pytest(markers=f"version(number='{NEWEST}') and not slow"),
+        (OLDEST, NEWEST),  # One test replays from the newest to the oldest.
+    ),
+    Stage(
+        "base-path",
+        "The four main jobs in a browser, under a path behind nginx",
+        _pytest(*_find_files("mark.promise"), markers="promise", workers=2),
+        (NEWEST,),
+        {"WARREN_TEST_BASE_PATH": "/warren"},
+    ),
+    Stage("replay-kill", "A replay whose process is killed", _pytest("KILL", workers=0), (OLDEST,)),
+    Stage("upgrade", "An upgrade from the latest release", _pytest("UPGRADE", workers=0)),
+    Stage("sections", "Every section in a browser", _pytest("shell/test_sections_browser.py", workers=0), (NEWEST,)),
+)
+
+# The folders of each stage. The stage `pages` runs all other folders, so a new folder can't be missed.
+FOLDERS = {
+    "messages": "messages scans",
+    "replays": "confirmations content dead_letters jobs message_pages replays",
+    "polling": "collect hosted lag probe rabbitmq readiness series states",
+    "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
+    "install": "backup durability install kubernetes packaging releases running",
+    "soak": "soak",
+}
+# The quick tests that don't depend on the version run again, to see a broker with more plugins and default statistics.
+_REMAINING = "slow or any_broker"
+# The tests that depend most on the broker's behavior.
+_CONTRACT = (
+    # Connection test and permissions
+    "rabbitmq/test_connect_management_user.py",
+    "rabbitmq/test_permission_levels.py",
+    # Polling
+    "rabbitmq/test_prometheus.py",
+    "collect/test_capabilities.py",
+    "collect/test_definitions.py",
+    "collect/test_streams.py",
+    "collect/test_tiers.py",
+    # Changes and their undo
+    "operations/test_every_operation.py",
+    # Routing, dead-lettering, peeks and replays
+    "rabbitmq/test_header_bindings.py",
+    "messages/test_message_round_trip.py",
+    "messages/test_peek_planning_real.py",
+    "replays/test_command.py",
+)
+
+RELEASE = (
+    *(
+        Stage(
+            name,
+            f"Slow tests in {', '.join(folders.split())}",
+            _pytest(*folders.split(), markers=_REMAINING),
+            (OLDEST, NEWEST),
+        )
+        for name, folders in FOLDERS.items()
+    ),
+    Stage(
+        "pages",
+        "Slow tests in all other folders",
+        (*_pytest(markers=_REMAINING), *(f"--ignore=tests/{name}" for name in " ".join(FOLDERS.values()).split())),
+        (OLDEST, NEWEST),
+    ),
+    Stage(
+        "messages-4.0",
+        "Reading, moving and deleting messages, under this version's delivery limits",
+        _pytest("confirmations", "messages", "scans", markers="version"),
+        ("4.0",),
+    ),
+    *(
+        Stage(
+            f"crash-{version}",
+            "Replays while the broker is killed",
+            (*_pytest("messages/test_broker_killed.py"), "--dist=load"),
+            (version,),
+        )
+        for version in ("4.0", NEWEST)
+    ),
+    *(
+        Stage(
+            f"contract-{version}",
+            "Connecting, polling, changes, peeks and replays",
+            _pytest(*_CONTRACT, markers="(version or any_broker) and not slow", workers=2),
+            (version,),
+        )
+        for version in VERSIONS
+        if version not in {OLDEST, "4.0", NEWEST}
+    ),
+)

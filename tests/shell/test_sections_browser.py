@@ -1,0 +1,38 @@
+"""A short pass over every sidebar section and its tabs. The `page` fixture fails on any script or request error."""
+
+from urllib.parse import urlencode
+
+import pytest
+from playwright.sync_api import expect
+
+from dashboard.shell.menu import SECTIONS
+from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
+from tests.support.letters import fill_dead_letter_queue
+
+pytestmark = pytest.mark.browser
+
+
+def list_links(page, selector):
+    return page.locator(selector).evaluate_all("(links) => links.map((link) => link.href)")
+
+
+def open_page(page, url, section):
+    assert page.goto(url).ok, url
+    expect(page.locator("main h1").first, url).to_be_visible()
+    expect(page.locator("nav.side a[aria-current=page]"), url).to_contain_text(section.label)
+    if page.locator("main[data-topic]").count():
+        expect(page.locator("#live-state"), url).to_contain_text("Live")
+
+
+def test_every_section_and_tab_opens(shop_dashboard, any_broker, vhost, page):
+    fill_dead_letter_queue(any_broker, vhost, 3).close()
+    sign_in_page(page, shop_dashboard)
+    broker_url = f"{shop_dashboard.url}/brokers/1"
+    wait_for_dead_letter_queue(page, f"{broker_url}/dead-letters/queue?{urlencode({'vhost': vhost, 'name': 'dead'})}")
+    page.goto(broker_url)
+    for section, url in zip(SECTIONS, list_links(page, "nav.side a[data-go]"), strict=True):
+        open_page(page, url, section)
+        tabs = list_links(page, "main nav.tabs a:not([aria-current])")
+        assert tabs or len(section.pages) == 1, section.label
+        for tab in tabs:
+            open_page(page, tab, section)
