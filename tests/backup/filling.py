@@ -15,8 +15,15 @@ HARD = "näme 'with\" % \\ %s {0} $1 \t\r\n \u202e 🐇 \ud7ff \x7f; DROP TABLE 
 
 def fill(connection: Any, count: int = 3) -> None:
     """Insert `count` rows into each table. The last row leaves optional columns empty."""
-    made: dict[str, list[Any]] = {}
-    waiting = rows.select_models_to_back_up(rows.get_models_from_applied_migrations(connection))
+    tables = rows.select_models_to_back_up(rows.get_models_from_applied_migrations(connection))
+    fill_empty_tables(connection, tables, count)
+
+
+def fill_empty_tables(connection: Any, tables: list[Any], count: int) -> None:
+    """Insert `count` rows for each model that has none. A table that they refer to needs at least as many."""
+    existing = {one._meta.label: list(one._base_manager.using(connection.alias).order_by("pk")) for one in tables}
+    made = {label: found for label, found in existing.items() if found}
+    waiting = [one for one in tables if one._meta.label not in made]
     while waiting:
         ready = [
             one

@@ -1,0 +1,1 @@
+"""Writes the sample data of a release, and reads it back."""

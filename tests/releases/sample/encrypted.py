@@ -1,0 +1,71 @@
+"""A value in each encrypted store."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from allauth.mfa.adapter import get_adapter
+from allauth.mfa.models import Authenticator
+from allauth.mfa.recovery_codes.internal.auth import RecoveryCodes
+from allauth.mfa.totp.internal.auth import TOTP
+
+from brokers import clock
+from brokers.alerts.channels.services import create_channel, decrypt_settings
+from brokers.alerts.models import Channel
+from brokers.messages.models import Scan, ScanChunk
+from brokers.messages.scans import store
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.operations.operation import Step
+from brokers.registry.credentials import decrypt_secrets, get_fernet
+from brokers.registry.models import Broker
+from brokers.topology.definition_backups import decrypt_backup, save_backup
+from brokers.topology.definition_uploads import load_upload, store_upload
+from brokers.topology.models import DefinitionsCopy, DefinitionsUpload
+from dashboard.accounts.models import AuditEntry, AuditStep, User
+from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_undo_steps
+from dashboard.sso.identities import encrypt_refresh_token
+from dashboard.sso.models import Identity
+
+_DEFINITIONS = {"queues": [{"vhost": "/", "name": "orders", "durable": True, "auto_delete": False, "arguments": {}}]}
+
+
+def write_encrypted_values(broker: Broker, user: User, entry: AuditEntry) -> None:
+    create_channel(f"hook-{broker.id}", "webhook", {"url": "https://hooks.example/fake", "signing_secret": "fake"})
+    save_backup(broker, _DEFINITIONS)
+    store_upload(broker, user.username, _DEFINITIONS, lifetime_ms=1000 * 365 * clock.DAY_MS)
+    undo = [UndoStep(Step("queue.declare", {"vhost": "/", "name": "orders"}, {"durable": True}))]
+    AuditStep.objects.create(entry=entry, position=0, subject="orders", sealed_undo=encrypt_undo_steps(undo))
+    TOTP.activate(user, "FAKE" * 8)
+    RecoveryCodes.activate(user)
+    Identity.objects.create(
+        user=user,
+        issuer="https://sso.example",
+        subject=user.username,
+        sealed_refresh_token=encrypt_refresh_token("fake-refresh-token"),
+        confirmed_at=clock.now(),
+        checked_at=clock.now(),
+    )
+    scan = store.create_scan(broker, "/", "orders.dlq", user.username)
+    message = RawMessage(b"shop", b"orders", body=b"\x00\xffbody")
+    store.write_chunk(scan, ScanChunk.Kind.MESSAGES, [store.StoredMessage(1, "digest", message, len(message.body))])
+
+
+def read_encrypted_values() -> dict[str, dict[int, Any]]:
+    """Return the decrypted values, by store and primary key."""
+    readers = {
+        "brokers": (Broker, lambda row: decrypt_secrets(row).password),
+        "channels": (Channel, decrypt_settings),
+        "definition_backups": (DefinitionsCopy, decrypt_backup),
+        "definition_uploads": (DefinitionsUpload, lambda row: load_upload(row.broker, row.owner, row.token)),
+        "undo_steps": (AuditStep, decrypt_undo_steps),
+        "second_factors": (Authenticator, _read_second_factor),
+        "refresh_tokens": (Identity, lambda row: get_fernet().decrypt(bytes(row.sealed_refresh_token)).decode()),
+        "scans": (Scan, lambda row: list(store.iter_message_chunks(row))),
+    }
+    return {name: {row.pk: read(row) for row in model.objects.all()} for name, (model, read) in readers.items()}
+
+
+def _read_second_factor(row: Authenticator) -> str | list[str]:
+    if row.type == Authenticator.Type.TOTP:
+        return get_adapter().decrypt(row.data["secret"])
+    return row.wrap().get_unused_codes()
