@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
-
 import msgspec
-import pytest
 
 from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
@@ -13,31 +10,6 @@ from brokers.rabbitmq.permissions.question import parse_access_question
 from tests.access.permission_oracle import PermissionOracle
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-
-# Number of decisions to compare per RabbitMQ version.
-COUNT = int(os.environ.get("WARREN_TEST_DECISIONS", "5000"))
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(600)
-def test_access_decisions_match_a_real_broker(broker: TestBroker, vhost: str) -> None:
-    tried = PermissionOracle(broker.management, broker.amqp, vhost, (broker.username, broker.password), seed=COUNT)
-    try:
-        tried.fill(users=12)
-        session, address = tried.session, f"{broker.management}/api"
-        overview = session.get(f"{address}/overview", timeout=10).json()
-        found = msgspec.json.decode(session.get(f"{address}/definitions", timeout=20).content, type=Definitions)
-        access = build_access_index(found, overview["rabbitmq_version"], overview["erlang_version"])
-        wrong, undecided = [], 0
-        for question in tried.generate_questions(COUNT):
-            answer = decide_access(access, question)
-            undecided += answer.allowed is None
-            if answer.allowed is not None and answer.allowed != tried.allows(question):
-                wrong.append((question, answer))
-        assert not wrong, f"{len(wrong)} of {COUNT}: {wrong[:3]}"
-        assert undecided < COUNT / 100
-    finally:
-        tried.end()
 
 
 def test_access_check_handles_generated_queue_names_and_empty_keys(broker: TestBroker, vhost: str) -> None:

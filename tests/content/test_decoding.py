@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 import json
 import pickle
-from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +16,6 @@ from brokers.content.decoding.body import BodyForm
 from brokers.content.decoding.values import SchemaError
 from brokers.content.uploads import read_uploaded_schema
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from tests.content import fuzzing
 from tests.content.samples import (
     AVRO_FILES,
     PROTO_FILES,
@@ -161,26 +159,6 @@ def test_pickle_is_never_loaded(tmp_path: Path) -> None:
 def test_invalid_upload_is_explained(files: dict[str, bytes], error: str) -> None:
     with pytest.raises(SchemaError, match=error):
         read_uploaded_schema(files)
-
-
-@pytest.mark.slow
-def test_damaged_bodies_never_crash() -> None:
-    forms = Counter(
-        fuzzing.read_completely(reader, message)
-        for message in fuzzing.generate_damaged_messages(seed=41, count=700)
-        for reader in fuzzing.build_readers()
-    )
-    assert min(forms[form] for form in (BodyForm.DECODED, BodyForm.BINARY, BodyForm.HIDDEN)) > 100
-
-
-@pytest.mark.slow
-def test_hostile_bodies_never_crash() -> None:
-    forms = {
-        name: fuzzing.read_completely(build_content_reader(), message)
-        for name, message in fuzzing.generate_hostile_messages()
-    }
-    assert {forms[name] for name in forms if "at the value limit" in name} == {BodyForm.DECODED}
-    assert forms["Avro array of a billion nulls"] == forms["Protobuf empty messages"] == BodyForm.BINARY
 
 
 def test_compiling_a_schema_has_a_time_limit(monkeypatch):

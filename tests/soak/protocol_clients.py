@@ -1,35 +1,25 @@
-"""Checks that healthy AMQP 1.0, MQTT and stream clients cause no false problems.
-
-`python -m benchmarks.other_protocols [--seconds 100 --version 4.3 --mqtt 127.0.0.1:1883]` runs a drained backlog, an
-idle queue and steady traffic. It polls a broker (see WARREN_TEST_BROKERS) every five seconds, prints Warren's
-assessment of each queue in each phase, and exits with 1 if any was wrong. The clients aren't Warren dependencies:
-install `python-qpid-proton` and `paho-mqtt` into a folder, and add it to PYTHONPATH.
-"""
+"""AMQP 1.0, MQTT and stream clients that drain a backlog, stay idle or work steadily."""
 
 from __future__ import annotations
 
-import argparse
 import asyncio
-import math
-import sys
 import threading
 import time
 from bisect import bisect
-from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
-from proton import Message
+from paho.mqtt.client import CallbackAPIVersion, Client
+from proton import Message, Timeout
 from proton.utils import BlockingConnection
 from rstream import AMQPMessage, Consumer, ConsumerOffsetSpecification, OffsetType, Producer, amqp_decoder
 
-from benchmarks.apart import set_up_django, working_folder
-from tests.support import brokers
 from tests.support.brokers import TestBroker
 
-POLL_S, BACKLOG, RATE, DRAINED_A_SECOND = 5.0, 2_000, 10, 100
-FRESH_S, FALSE_LAG_S = 2 * POLL_S, POLL_S
+BACKLOG, RATE, DRAINED_A_SECOND = 2_000, 10, 100
+# Two poll intervals.
+FRESH_S = 10
 
 
 @dataclass
@@ -74,11 +64,10 @@ class Clients:
         with broker.connect(vhost) as connection:
             for one in self.queues:
                 connection.channel().queue_declare(one.name, durable=True, arguments={"x-queue-type": one.kind})
-        if mqtt:
-            # An MQTT subscription declares its own queue.
-            self.queues += [
-                QueueActivity(f"mqtt-subscription-{use}qos1", "mqtt", use) for use in ("backlog", "idle", "steady")
-            ]
+        # An MQTT subscription declares its own queue.
+        self.queues += [
+            QueueActivity(f"mqtt-subscription-{use}qos1", "mqtt", use) for use in ("backlog", "idle", "steady")
+        ]
         jobs = {"stream": [self._run_stream_clients], "mqtt": [self._run_mqtt_clients]}
         self.threads = [
             threading.Thread(target=job, args=(one,), daemon=True)
@@ -126,8 +115,6 @@ class Clients:
         connection.close()
 
     def _consume_amqp(self, one: QueueActivity) -> None:
-        from proton import Timeout
-
         connection = self._connect()
         receiver = connection.create_receiver(f"/queues/{one.name}", credit=20)
         while not self.over.is_set():
@@ -171,7 +158,6 @@ class Clients:
             client.loop_stop()
 
     def _connect_mqtt(self, name: str) -> Any:
-        from paho.mqtt.client import CallbackAPIVersion, Client
 
         host, _, port = self.mqtt.rpartition(":")
         client = Client(CallbackAPIVersion.VERSION2, client_id=name, clean_session=False)
@@ -212,90 +198,3 @@ class Clients:
                     one.sent.append(time.monotonic())
                     await producer.send_wait(one.name, AMQPMessage(body=b"x" * 100))
                 await asyncio.sleep(1 / RATE)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=100)
-    parser.add_argument("--version", default="4.3")
-    parser.add_argument(
-        "--mqtt", default="", help="host and port of the broker's MQTT listener; without, MQTT is left out"
-    )
-    asked = parser.parse_args()
-    with working_folder("warren-protocols-") as folder:
-        set_up_django(folder, "ERROR")
-        from django.core.management import call_command
-
-        call_command("migrate", verbosity=0)
-        broker = brokers.get_test_broker(asked.version)
-        vhost = broker.make_vhost("protocols")
-        try:
-            clients = Clients(broker, vhost, asked.mqtt)
-            try:
-                clients.start()
-                return _monitor_queues(broker, clients, asked.seconds)
-            finally:
-                clients.stop()
-        finally:
-            broker.delete_vhost(vhost)
-
-
-def _monitor_queues(broker: TestBroker, clients: Clients, seconds: float) -> int:
-    from brokers.health.checks import find_broker_problems
-    from brokers.lag.state import ConsumerState
-    from brokers.metrics.current_values import get_metric_column
-    from brokers.registry.models import Broker
-    from brokers.series.latest_snapshot import get_latest_snapshot
-    from brokers.series.metrics import Kind
-    from tests.support.lag_run import read_definitions, run_poll_now
-    from tests.support.letters import register_test_broker
-
-    here = register_test_broker(broker, "protocols")
-    said: dict[tuple[str, str], list[tuple[float, float, tuple[float, ...]]]] = defaultdict(list)
-    warned: dict[tuple[str, str], set[str]] = defaultdict(set)
-    ends, polls = time.monotonic() + seconds, 0
-    while time.monotonic() < ends:
-        began = time.monotonic()
-        if polls % 6 == 0:
-            read_definitions(here.pk)
-        run_poll_now(here.pk)
-        polls += 1
-        shown = get_latest_snapshot(here.pk)
-        assert shown is not None, "Nothing was stored of the broker."
-        states, lags = (get_metric_column(shown, Kind.QUEUE, name) for name in ("consumer_state", "time_lag"))
-        rows = {one.name: row for row, one in enumerate(shown.table(Kind.QUEUE).objects) if one.vhost == clients.vhost}
-        problems = find_broker_problems(Broker.objects.get(pk=here.pk), time.time_ns() // 1_000_000)
-        for one in clients.queues:
-            key = (one.name, one.phase)
-            if one.name in rows:
-                said[key].append((float(states[rows[one.name]]), float(lags[rows[one.name]]), one.list_recent_ages()))
-            warned[key] |= {
-                problem.code.value
-                for problem in problems
-                if problem.queues and problem.queues.vhost == clients.vhost and problem.queues.largest == one.name
-            }
-        time.sleep(max(0.0, POLL_S - (time.monotonic() - began)))
-    print(f"RabbitMQ {broker.version}, {polls} polls in {seconds:.0f} s")
-    print(f"{'queue':<31} {'phase':<8} {'polls':>5}  {'lag, s':<12} {'off by':>7}  states; warnings")
-    false = 0
-    for key, told in said.items():
-        names = {"unknown" if math.isnan(state) else ConsumerState(int(state)).name.lower() for state, _, _ in told}
-        known = [(lag, min(abs(lag - age) for age in ages)) for _, lag, ages in told if not math.isnan(lag)]
-        off = max((one for _, one in known), default=0.0)
-        lag = f"{min(known)[0]:.0f} to {max(known)[0]:.0f}" if known else "unknown"
-        wrong = bool(names - {"unknown", "idle", "ok"} or warned[key] or off > FALSE_LAG_S)
-        false += wrong
-        words = f"{', '.join(sorted(names))}; {', '.join(sorted(warned[key])) or 'none'}"
-        print(
-            f"{key[0]:<31} {key[1]:<8} {len(told):>5}  {lag:<12} {off:>7.1f}  {words}{'  <-- FALSE' if wrong else ''}"
-        )
-        if wrong:
-            print(
-                "    lag and true age, poll by poll: " + ", ".join(f"{lag:.0f}/{ages[0]:.0f}" for _, lag, ages in told)
-            )
-    print(f"{false} of {len(said)} phases had something false")
-    return 1 if false or not said else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

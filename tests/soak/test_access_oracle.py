@@ -1,24 +1,13 @@
-"""Checks Warren's access decisions against real operations and the broker's regex engine.
-
-    python -m benchmarks.access_oracle --decisions 20000 --pairs 30000 --ctl "4.3=docker exec rabbit rabbitmqctl"
-
-Uses the brokers in WARREN_TEST_BROKERS. `--ctl VERSION=COMMAND` sets the rabbitmqctl command for a broker; without it,
-that broker's regex check is skipped. Prints a table and the first mismatches, and exits with 1 if there are any.
-"""
+"""Checks Warren's access decisions against real operations and the broker's regex engine."""
 
 from __future__ import annotations
 
-import argparse
 import base64
 import json
-import os
 import random
-import secrets
-import shlex
 import subprocess
-import sys
-import time
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import msgspec
 import requests
@@ -26,9 +15,18 @@ import requests
 from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, build_access_index
+from dashboard.demo.local_rabbitmq import LocalRabbitMQ
 from tests.access.permission_oracle import PermissionOracle
+from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.brokers import TestBroker
+from tests.support.conda_brokers import conda_broker
+from tests.support.rabbitmq_node import read_node
+from tests.support.rabbitmq_versions import install_rabbitmq
 
+pytestmark = SOAK_MARKS
+
+DECISIONS = choose_size(5_000, full=20_000)
+EXPRESSIONS = choose_size(3_000, full=30_000)
 _WORDS = ("orders", "app-", "a", "b", "x", "eu", "Ж", "é", "1", "_", "-", " ", "amq.", "logs")
 _PARTS = (
     *_WORDS,
@@ -70,7 +68,7 @@ def generate_regex_cases(count: int, seed: int) -> Iterator[tuple[str, str]]:
         yield expression, "".join(chance.choices(words, k=chance.randint(0, 4)))
 
 
-def match_on_broker(ctl: Sequence[str], some: Sequence[tuple[str, str]], *, bounded: bool) -> list[bool]:
+def match_on_broker(folder: Path, version: str, some: Sequence[tuple[str, str]], *, bounded: bool) -> list[bool]:
     """Match each (regex, name) pair in the broker's Erlang VM. An invalid regex never matches."""
     listed = ",".join(
         f'{{<<"{base64.b64encode(expression.encode()).decode()}">>,<<"{base64.b64encode(name.encode()).decode()}">>}}'
@@ -80,63 +78,48 @@ def match_on_broker(ctl: Sequence[str], some: Sequence[tuple[str, str]], *, boun
         f"[case catch re:run(base64:decode(N), base64:decode(E), [{{capture, none}}{_LIMITED if bounded else ''}]) "
         f"of match -> 1; _ -> 0 end || {{E, N}} <- [{listed}]]."
     )
-    done = subprocess.run([*ctl, "eval", program], capture_output=True, text=True, check=True, timeout=300)
-    return [bool(one) for one in json.loads(done.stdout)]
+    installation, node = install_rabbitmq(version), read_node(folder)
+    environment = LocalRabbitMQ(folder, server=installation.server)._build_environment(node)
+    environment |= {"PATH": installation.search_path, "RABBITMQ_CTL_ERL_ARGS": ""}
+    del environment["ERL_AFLAGS"]  # rabbitmqctl's own node must be able to look up the broker's
+    command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", "eval", program]
+    return [bool(one) for one in json.loads(subprocess.check_output(command, env=environment, cwd=folder, timeout=300))]
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--decisions", type=int, default=20_000)
-    parser.add_argument("--pairs", type=int, default=30_000)
-    parser.add_argument("--seed", type=int, default=17)
-    parser.add_argument("--ctl", action="append", default=[])
-    given = parser.parse_args()
-    ctl = dict(one.split("=", 1) for one in given.ctl)
-    print(f"{'broker':10} {'what':12} {'asked':>8} {'wrong':>6} {'undecidable':>12} {'seconds':>8}")
-    wrong = 0
-    for row in json.loads(os.environ["WARREN_TEST_BROKERS"]):
-        broker = TestBroker(
-            **{name: row[name] for name in ("version", "amqp", "management", "prometheus", "username", "password")}
-        )
-        wrong += _check_decisions(broker, given.decisions, given.seed)
-        if broker.version in ctl:
-            wrong += _check_expressions(broker, shlex.split(ctl[broker.version]), given.params, given.seed)
-    return bool(wrong)
-
-
-def _check_decisions(broker: TestBroker, count: int, seed: int) -> int:
-    vhost, auth = f"oracle-{secrets.token_hex(4)}", (broker.username, broker.password)
-    tried = PermissionOracle(broker.management, broker.amqp, vhost, auth, seed)
-    began, wrong, undecided = time.monotonic(), [], 0
-    tried.put(f"vhosts/{vhost}", {})
-    tried.put(f"permissions/{vhost}/{broker.username}", {"configure": ".*", "write": ".*", "read": ".*"})
+def test_access_decisions_match_a_real_broker(broker: TestBroker, vhost: str) -> None:
+    oracle = PermissionOracle(broker.management, broker.amqp, vhost, (broker.username, broker.password), seed=DECISIONS)
+    wrong, undecided = [], 0
     try:
-        tried.fill(users=max(12, count // 100))
+        oracle.fill(users=choose_size(12, full=200))
         access = _fetch_access(broker)
-        for question in tried.generate_questions(count):
+        for question in oracle.generate_questions(DECISIONS):
             answer = decide_access(access, question)
             undecided += answer.allowed is None
-            if answer.allowed is not None and answer.allowed != tried.allows(question):
+            if answer.allowed is not None and answer.allowed != oracle.allows(question):
                 wrong.append((question, answer))
     finally:
-        tried.end()
-        tried.session.delete(f"{broker.management}/api/vhosts/{vhost}", timeout=60)
-    return _print_mismatches(broker, "decisions", count, wrong, undecided, began)
+        oracle.end()
+    print(f"{DECISIONS:,} decisions: {len(wrong)} wrong, {undecided} undecidable")
+    assert not wrong, wrong[:5]
+    assert undecided < DECISIONS / 100
 
 
-def _check_expressions(broker: TestBroker, ctl: Sequence[str], count: int, seed: int) -> int:
-    access = _fetch_access(broker)
-    engine = access.engine
-    began, wrong, undecided = time.monotonic(), [], 0
-    some = list(generate_regex_cases(count, seed))
-    for first in range(0, count, _AT_ONCE):
-        part = some[first : first + _AT_ONCE]
-        for (expression, name), matches in zip(part, match_on_broker(ctl, part, bounded=engine.bounded), strict=True):
-            found = match_expression(expression, name, engine)
-            undecided += found.matches is None
-            if found.matches is not None and found.matches != matches:
-                wrong.append((expression, name, found))
-    return _print_mismatches(broker, "expressions", count, wrong, undecided, began)
+def test_expressions_match_the_brokers_regex_engine(broker: TestBroker, tmp_path: Path) -> None:
+    cases, expected, folder = list(generate_regex_cases(EXPRESSIONS, seed=17)), [], tmp_path / "node"
+    # rabbitmqctl needs the node's folder, which a shared broker may not have on this machine.
+    with conda_broker(broker.version, folder) as own:
+        engine = _fetch_access(own).engine
+        for first in range(0, EXPRESSIONS, _AT_ONCE):
+            expected += match_on_broker(folder, own.version, cases[first : first + _AT_ONCE], bounded=engine.bounded)
+    wrong, undecided = [], 0
+    for (expression, name), matches in zip(cases, expected, strict=True):
+        found = match_expression(expression, name, engine)
+        undecided += found.matches is None
+        if found.matches is not None and found.matches != matches:
+            wrong.append((expression, name, found))
+    print(f"{EXPRESSIONS:,} expressions: {len(wrong)} wrong, {undecided} undecidable")
+    assert not wrong, wrong[:5]
+    assert undecided < EXPRESSIONS / 20
 
 
 def _fetch_access(broker: TestBroker) -> AccessIndex:
@@ -146,17 +129,3 @@ def _fetch_access(broker: TestBroker) -> AccessIndex:
     overview = get("overview").json()
     found = msgspec.json.decode(get("definitions").content, type=Definitions)
     return build_access_index(found, overview["rabbitmq_version"], overview["erlang_version"])
-
-
-def _print_mismatches(
-    broker: TestBroker, what: str, count: int, wrong: Sequence[object], undecided: int, began: float
-) -> int:
-    took = time.monotonic() - began
-    print(f"{broker.version:10} {what:12} {count:8,} {len(wrong):6} {undecided:12,} {took:8.0f}", flush=True)
-    for one in wrong[:5]:
-        print(f"  wrong: {one}")
-    return len(wrong)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

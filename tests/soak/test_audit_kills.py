@@ -1,4 +1,4 @@
-"""Is any audit entry missing after Warren and the receiver are killed? `python -m benchmarks.audit_kills [--kills N]`.
+"""Checks that no audit entry is missing after Warren and the receiver are killed.
 
 Runs `warren up` and a receiver on loopback, writes a backlog, and sends SIGKILL to one or both while entries are being
 forwarded. The receiver is slow and stores an entry some time after reading it, so kills also land in that gap.
@@ -6,26 +6,29 @@ forwarded. The receiver is slow and stores an entry some time after reading it, 
 
 from __future__ import annotations
 
-import argparse
 import json
 import multiprocessing
 import random
 import socketserver
 import sqlite3
-import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 
 import psutil
+import pytest
 
+from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.dashboard_server import DashboardServer, free_port, start_dashboard
 from tests.support.processes import list_process_tree
+from tests.support.waiting import wait_until
 
+pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+
+KILLS = choose_size(1, full=12)
 ENTRIES_PER_KILL = 1000
 WRITE_ENTRIES = f"""
 from dashboard.accounts.audit import act, get_command_line_actor
@@ -75,30 +78,24 @@ def _kill_warren(server: DashboardServer) -> None:
     server.process.wait()
 
 
-def _wait_until(condition: Callable[[], bool], seconds: float = 300) -> bool:
-    deadline = time.monotonic() + seconds
-    while not condition() and time.monotonic() < deadline:
-        time.sleep(0.1)
-    return condition()
-
-
-def _run_kill_rounds(scheme: str, kills: int, folder: Path) -> bool:
-    port, stored = free_port(), folder / "received.jsonl"
+@pytest.mark.parametrize("scheme", ["http", "syslog"])
+def test_forwarding_loses_no_entries(scheme: str, tmp_path: Path) -> None:
+    port, stored = free_port(), tmp_path / "received.jsonl"
     stored.touch()
     environment = {"WARREN_AUDIT_FORWARD": f"{scheme}://127.0.0.1:{port}", "WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}
 
     def query_entry_ids(condition: str) -> set[int]:
-        with closing(sqlite3.connect(folder / "data" / "warren.sqlite3", timeout=20)) as database:
+        with closing(sqlite3.connect(tmp_path / "data" / "warren.sqlite3", timeout=20)) as database:
             return {row[0] for row in database.execute(f"SELECT id FROM accounts_auditentry WHERE {condition}")}
 
     receiver = _start_receiver(scheme, port, stored)
-    server = start_dashboard(folder / "data", environment=environment)
+    server = start_dashboard(tmp_path / "data", environment=environment)
     backlogs = []
     try:
-        for number in range(kills):
+        for number in range(KILLS):
             server.manage("shell", "-c", WRITE_ENTRIES, seconds=300)
             size = stored.stat().st_size
-            _wait_until(lambda size=size: stored.stat().st_size > size)  # type: ignore[misc]
+            wait_until(lambda size=size: stored.stat().st_size > size, 300, "forwarding starts")
             time.sleep(random.uniform(0, 1))
             backlogs.append(len(query_entry_ids("forwarded_version IS NULL")))
             victims = ("both", "receiver", "warren")[number % 3]
@@ -108,8 +105,8 @@ def _run_kill_rounds(scheme: str, kills: int, folder: Path) -> bool:
                 receiver = _start_receiver(scheme, port, stored)
             if victims != "receiver":
                 _kill_warren(server)
-                server = start_dashboard(folder / "data", environment=environment)
-        _wait_until(lambda: not query_entry_ids("forwarded_version IS NULL"))
+                server = start_dashboard(tmp_path / "data", environment=environment)
+        wait_until(lambda: not query_entry_ids("forwarded_version IS NULL"), 300, "all entries are forwarded")
     finally:
         server.stop()
         receiver.kill()
@@ -117,23 +114,9 @@ def _run_kill_rounds(scheme: str, kills: int, folder: Path) -> bool:
     written = query_entry_ids("1")
     missing = written - set(ids)
     print(
-        f"{scheme}: {len(written):,} entries, {kills} kills with {min(backlogs):,} to {max(backlogs):,} pending, "
+        f"{scheme}: {len(written):,} entries, {KILLS} kills with {min(backlogs):,} to {max(backlogs):,} pending, "
         f"{len(missing):,} missing, {len(ids) - len(set(ids)):,} duplicates"
     )
-    return not missing
-
-
-def main() -> None:
-    """Exit with status 1 if an entry is missing."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--kills", type=int, default=12, help="per destination")
-    kills = parser.parse_args().kills
-    results = []
-    for scheme in ("http", "syslog"):
-        with tempfile.TemporaryDirectory(prefix="warren-audit-") as folder:
-            results.append(_run_kill_rounds(scheme, kills, Path(folder)))
-    sys.exit(0 if all(results) else 1)
-
-
-if __name__ == "__main__":
-    main()
+    assert len(written) >= KILLS * ENTRIES_PER_KILL
+    assert max(backlogs), "No kill interrupted forwarding."
+    assert not missing

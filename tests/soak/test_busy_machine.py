@@ -1,19 +1,15 @@
 """Checks that Warren stays accurate on an overloaded machine, by running the demo beside busy loops.
 
-`python -m benchmarks.busy_machine [--loops 8 --minutes 30]` starts the demo, then the loops. Every five seconds it
-compares the queues in Warren's API with RabbitMQ's. Halfway through, a test queue's only consumer stops, which should
-trigger an alert. Prints the age of the queue depths, each state that the broker contradicts for a minute, and the
-alert's delay. Exits with 1 if any of these checks fails.
+Every five seconds, the queues in Warren's API are compared with RabbitMQ's. Halfway through, a queue's only consumer
+stops, which must trigger an alert.
 """
 
 from __future__ import annotations
 
-import argparse
 import datetime as dt
 import json
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections import Counter, defaultdict
@@ -21,11 +17,16 @@ from pathlib import Path
 from typing import Any
 
 import pika
+import pytest
 import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker
+from tests.soak.size import IS_FULL, SOAK_MARKS
 from tests.support.dashboard_server import DashboardServer, start_dashboard
 
+pytestmark = SOAK_MARKS
+
+LOOPS, SECONDS = 8, 1800
 EVERY_S, OLDEST_S = 5.0, 30.0
 # How long the broker may disagree before a state counts as wrong. The two are read a few seconds apart.
 CONTRADICTED_S = 60.0
@@ -102,27 +103,28 @@ def _is_contradicted(state: str, fact: dict[str, Any]) -> bool:
     return state == "stopped" and bool(fact["consumers"])
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--loops", type=int, default=8)
-    parser.add_argument("--minutes", type=float, default=30)
-    asked = parser.parse_args()
+@pytest.mark.skipif(
+    not IS_FULL, reason="Busy loops would starve other tests. Run it alone, with WARREN_TEST_SOAK=full."
+)
+def test_states_and_alerts_are_correct_on_an_overloaded_machine(tmp_path: Path) -> None:
     loops: list[subprocess.Popen[bytes]] = []
-    with tempfile.TemporaryDirectory(prefix="warren-busy-") as folder:
-        demo = start_dashboard(Path(folder) / "demo", command="demo", wait=False)
-        try:
-            demo.wait_for(seconds=600)
-            judge, alert_s = _monitor_demo(demo, asked.minutes * 60, asked.loops, loops)
-        finally:
-            for loop in loops:
-                loop.kill()
-            demo.stop(seconds=120)
+    demo = start_dashboard(tmp_path / "demo", command="demo", wait=False)
+    try:
+        demo.wait_for(seconds=600)
+        judge, alert_s = _monitor_demo(demo, SECONDS, LOOPS, loops)
+    finally:
+        for loop in loops:
+            loop.kill()
+            loop.wait()
+        demo.stop(seconds=120)
     ages = sorted(judge.ages)
     print(f"{len(ages)} readings; depths at most {ages[-1]:.0f} s old, half of them {ages[len(ages) // 2]:.0f} s")
     print(f"{sum(judge.changes.values())} changes of state:", *judge.changes.items(), sep="\n  ")
     print(f"{len(judge.wrong)} states that the broker contradicts:", *judge.wrong, sep="\n  ")
     print(f"alert {alert_s:.0f} s after the consumer stopped" if alert_s else "no alert")
-    return int(ages[-1] > OLDEST_S or bool(judge.wrong) or not 0 < alert_s <= FOR_S + ALERT_WITHIN_S)
+    assert not judge.wrong
+    assert ages[-1] <= OLDEST_S
+    assert 0 < alert_s <= FOR_S + ALERT_WITHIN_S
 
 
 def _monitor_demo(
@@ -135,7 +137,8 @@ def _monitor_demo(
     broker = LocalBroker(**json.loads((demo.data_dir / "rabbitmq" / "broker.json").read_text()))
     work, judge, alert_s = Workload(broker), StateChecker(), 0.0
     assert api.post(f"{address}/alerts/rules", json=RULE, timeout=60).status_code == 201
-    loops += [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in range(count)]
+    spin = f"import signal\nsignal.alarm({int(seconds) + 60})\nwhile True: pass"
+    loops += [subprocess.Popen([sys.executable, "-c", spin]) for _ in range(count)]
     began, stopped = time.time(), 0.0
     while time.time() < began + seconds:
         time.sleep(EVERY_S)
@@ -152,7 +155,3 @@ def _monitor_demo(
             alert_s = time.time() - stopped
     work.over.set()
     return judge, alert_s
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,16 +1,12 @@
-"""Checks consumer state detection on real brokers, with classic and quorum queues on every version.
+"""Checks the consumer states that a running Warren stores, with classic and quorum queues.
 
-`python -m benchmarks.consumer_states [VERSION …]` runs all scenarios at once, in about two and a half minutes. For each
-phase it prints how many polls it took to detect the state, and how often the state was lost again. It checks the states
-that the dashboard stored. For a misclassified phase, it prints the metrics of every poll.
+All scenarios run at once. The default size uses the newest broker, and the full size every selected version.
 """
 
 from __future__ import annotations
 
 import math
-import os
 import sqlite3
-import sys
 import tempfile
 import time
 from collections.abc import Sequence
@@ -22,11 +18,19 @@ from pathlib import Path
 from brokers.lag.state import METRICS, ConsumerState
 from brokers.series.codec import Snapshot, decode_snapshot
 from brokers.series.metrics import Kind
-from tests.support.brokers import RUN_DIR, choose_source, get_test_broker, list_broker_versions, stop_session_brokers
+from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
+from tests.support.brokers import (
+    TestBroker,
+    get_test_broker,
+    list_broker_versions,
+)
 from tests.support.dashboard_server import start_dashboard
 from tests.support.situations import CompletedPhase, ScenarioRunner, Script, build_scripts
 
-WITHIN = 3
+pytestmark = SOAK_MARKS
+
+# Polls until a state must be detected. The default size shares the machine with other tests, which delays statistics.
+WITHIN = choose_size(5, full=3)
 # Polls are 5 s apart, so a longer gap than this means that one was skipped.
 LATE_S = 9.0
 
@@ -66,16 +70,15 @@ class PhaseResult:
 
     @property
     def is_correct(self) -> bool:
-        """Whether the state was detected within three polls and never lost."""
+        """Whether the state was detected in time and never lost."""
         return self.after is not None and self.after <= WITHIN and not self.lost
 
 
 _MESSAGES = {**{float(state): state.name[0] for state in ConsumerState}, 2.0: "B", 3.0: "P", 4.0: "X", 5.0: "S"}
 
 
-def run_scenarios(names: Sequence[str], acts: Sequence[Script]) -> list[PhaseResult]:
-    """Run the scripts on brokers of the given versions, and check the states that Warren stored."""
-    brokers = [get_test_broker(name) for name in names]
+def run_scenarios(brokers: Sequence[TestBroker], acts: Sequence[Script]) -> list[PhaseResult]:
+    """Run the scripts on the brokers, and check the states that Warren stored."""
     with tempfile.TemporaryDirectory() as folder:
         server = start_dashboard(Path(folder) / "var", brokers=[f"{b.management_url}#on-{b.version}" for b in brokers])
         stages = [ScenarioRunner(broker, broker.make_vhost("states"), acts) for broker in brokers]
@@ -150,19 +153,16 @@ def evaluate_phase(version: str, passed: CompletedPhase, polls: Sequence[tuple[i
     return PhaseResult(version, passed, after, lost, "".join(_MESSAGES.get(state, "?") for _, state in polls), slowest)
 
 
-def main() -> None:
-    """Run every scenario on the given versions (default: all), and exit with 1 on a wrong state."""
-    choose_source()
-    names = sys.argv[1:] or list_broker_versions()
-    if not names:
-        sys.exit("There is no RabbitMQ to measure against: see CONTRIBUTING.md on how tests find brokers.")
-    folder = Path(tempfile.mkdtemp(prefix="warren-bench-"))
-    folder.joinpath("pid").write_text(str(os.getpid()))
-    os.environ[RUN_DIR] = str(folder)
-    try:
-        verdicts = run_scenarios(names, build_scripts())
-    finally:
-        stop_session_brokers(folder)
+def test_consumer_states_are_detected_and_kept(any_broker: TestBroker) -> None:
+    brokers = [get_test_broker(version) for version in list_broker_versions()] if IS_FULL else [any_broker]
+    verdicts = run_scenarios(brokers, build_scripts())
+    _print_phases(verdicts)
+    conclusive = [one for one in verdicts if one.is_correct or one.is_conclusive]
+    assert [(one.version, one.passed.queue, one.states) for one in conclusive if not one.is_correct] == []
+    assert {one.passed.phase.state[0] for one in conclusive} == set(ConsumerState), "Too many polls were missing."
+
+
+def _print_phases(verdicts: Sequence[PhaseResult]) -> None:
     print(f"{'version':8}{'queue':24}{'phase':16}{'named after':>12}{'lost':>6}{'slowest poll':>14}  polls")
     for one in verdicts:
         state = ConsumerState(one.passed.phase.state[0]).name.lower()
@@ -175,16 +175,3 @@ def main() -> None:
         )
         if not one.is_correct:
             print("\n".join(f"        {line}" for line in one.figures))
-    fair = [one for one in verdicts if one.is_correct or one.is_conclusive]
-    good = sum(one.is_correct for one in fair)
-    print(f"{good} of {len(fair)} phases named within {WITHIN} polls and never lost")
-    if len(fair) < len(verdicts):
-        print(
-            f"{len(verdicts) - len(fair)} more are not judged: polls or their counters were missing, the machine was "
-            "too busy for them."
-        )
-    sys.exit(good < len(fair) or not fair)
-
-
-if __name__ == "__main__":
-    main()

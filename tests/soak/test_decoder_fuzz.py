@@ -1,23 +1,26 @@
 """Fuzz the body decoders and masking: no message may crash them, or take more than 1 s or 100 MB.
 
-    .venv/bin/python -m benchmarks.decoder_fuzz [--count 200000] [--seed 1]
-
-Time is CPU time. Memory is the growth of the peak resident set, so it includes the libraries' native code (Linux only).
+Time is CPU time, and is checked only at full size. Memory is the growth of the peak resident set, so it includes
+the libraries' native code (Linux only).
 """
 
 from __future__ import annotations
 
-import argparse
 import ctypes
-import os
 import re
-import sys
 import time
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
-import django
+from brokers.content.decoding.body import BodyForm
+from tests.content import fuzzing
+from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 
+pytestmark = SOAK_MARKS
+
+COUNT = choose_size(5_000, full=200_000)
 MAX_SECONDS, MAX_MB = 1.0, 100.0
 
 
@@ -25,53 +28,43 @@ def read_memory_mb(name: str) -> float:
     return int(re.findall(rf"{name}:\s+(\d+)", Path("/proc/self/status").read_text())[0]) * 1024 / 1e6
 
 
-def reset_peak() -> float:
-    """Release free memory, reset the peak memory counter, and return the resident size in MB."""
+@contextmanager
+def check_memory(name: str) -> Iterator[None]:
+    # Release free memory, and reset the peak memory counter.
     ctypes.CDLL(None).malloc_trim(0)
     Path("/proc/self/clear_refs").write_text("5")
-    return read_memory_mb("VmRSS")
+    before = read_memory_mb("VmRSS")
+    yield
+    growth = read_memory_mb("VmHWM") - before
+    print(f"{name:34} {growth:6.1f} MB")
+    assert growth <= MAX_MB, name
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--count", type=int, default=200_000, help="the number of randomly damaged messages")
-    parser.add_argument("--seed", type=int, default=1)
-    options = parser.parse_args()
-    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "tests.settings")
-    django.setup()
-    from tests.content.fuzzing import (
-        build_readers,
-        generate_damaged_messages,
-        generate_hostile_messages,
-        read_completely,
-    )
-
-    def time_decoding(letter: object) -> tuple[float, list[str]]:
-        """Decode with and without masking rules, and return the slower time and both body formats."""
-        slowest, forms = 0.0, []
-        for reader in both:
-            start = time.process_time()
-            forms.append(read_completely(reader, letter))
-            slowest = max(slowest, time.process_time() - start)
-        return slowest, forms
-
-    both, results = build_readers(), []
-    for name, message in generate_hostile_messages():
-        before = reset_peak()
-        seconds, forms = time_decoding(message)
-        results.append((seconds, read_memory_mb("VmHWM") - before))
-        print(f"{name:34} {seconds:6.3f} s {results[-1][1]:6.1f} MB  {' / '.join(forms)}")
-    before, slowest, counts = reset_peak(), 0.0, Counter[str]()
-    for message in generate_damaged_messages(options.seed, options.count):
-        seconds, forms = time_decoding(message)
-        slowest = max(slowest, seconds)
-        counts[str(forms[0])] += 1
-    results.append((slowest, read_memory_mb("VmHWM") - before))
-    print(f"{f'{options.count:,} damaged messages':34} {slowest:6.3f} s {results[-1][1]:6.1f} MB  {dict(counts)}")
-    seconds, megabytes = map(max, zip(*results, strict=True))
-    print(f"No crashes. Worst: {seconds:.3f} s (limit {MAX_SECONDS:g}), {megabytes:.1f} MB (limit {MAX_MB:g}).")
-    return int(seconds > MAX_SECONDS or megabytes > MAX_MB)
+@contextmanager
+def check_cpu_time(name: str) -> Iterator[None]:
+    start = time.process_time()
+    yield
+    if IS_FULL:
+        assert time.process_time() - start <= MAX_SECONDS, name
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_damaged_bodies_never_crash() -> None:
+    readers, forms = fuzzing.build_readers(), Counter()
+    with check_memory(f"{COUNT:,} damaged messages"):
+        for number, message in enumerate(fuzzing.generate_damaged_messages(seed=41, count=COUNT)):
+            for reader in readers:
+                with check_cpu_time(f"Message {number}"):
+                    forms[fuzzing.read_completely(reader, message)] += 1
+    assert min(forms[form] for form in (BodyForm.DECODED, BodyForm.BINARY, BodyForm.HIDDEN)) > COUNT / 7
+
+
+def test_hostile_bodies_never_crash() -> None:
+    (plain, masking), forms = fuzzing.build_readers(), {}
+    for name, message in fuzzing.generate_hostile_messages():
+        with check_memory(name):
+            with check_cpu_time(name):
+                forms[name] = fuzzing.read_completely(plain, message)
+            with check_cpu_time(f"{name}, masked"):
+                fuzzing.read_completely(masking, message)
+    assert {forms[name] for name in forms if "at the value limit" in name} == {BodyForm.DECODED}
+    assert forms["Avro array of a billion nulls"] == forms["Protobuf empty messages"] == BodyForm.BINARY

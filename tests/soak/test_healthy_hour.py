@@ -1,34 +1,47 @@
-"""Simulates an hour of normal traffic with deploys, which must trigger no alerts and no advice.
+"""Simulates normal traffic with deploys and batches, which must trigger no alerts and no advice.
 
-`python -m benchmarks.healthy_hour [--minutes 60 --version 4.3]` runs services on a real broker (see
-WARREN_TEST_BROKERS): publishers, consumers that restart every seven minutes, and a batch every 15 minutes. Every rule
-template is enabled and evaluated at each poll, and then backtested on the recorded hour. Prints how often each rule
-fired and any advice, and exits with 1 if there was either.
+Every built-in rule is evaluated at each poll, and then backtested on the recording. The full size takes an hour.
 """
 
 from __future__ import annotations
 
-import argparse
 import random
-import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pika
+import pytest
 
-from benchmarks.apart import set_up_django, working_folder
-from tests.support import brokers
+from brokers.alerts.backtest import run_backtest
+from brokers.alerts.compiled_rule import compile_rule
+from brokers.alerts.document import document_to_rule
+from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.models import Alert
+from brokers.alerts.templates import TEMPLATES
+from brokers.collect.poll import PollOutcome
+from brokers.registry.models import Broker
+from brokers.registry.slots import ObjectIndex
+from dashboard.problems.advice import collect_configuration_advice
+from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.brokers import TestBroker
+from tests.support.lag_run import read_definitions, run_poll_now
+from tests.support.letters import register_test_broker
+from tests.support.own_broker import OwnBroker
 
-DEPLOY_EVERY_S, BATCH_EVERY_S, BATCH = 420, 900, 3_000
+pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
+
+SECONDS = choose_size(75, full=3600)
+DEPLOY_EVERY_S = choose_size(40, full=420)
+BATCH_EVERY_S, BATCH = choose_size((40, 200), full=(900, 3_000))
 # Queue → (messages per second, seconds of work per message, consumers).
 SERVICES = {"orders": (40, 0.005, 2), "payments": (10, 0.02, 2), "mails": (5, 0.1, 1), "reports": (0, 0.05, 1)}
 POLL_S = 5.0
 
 
 class Traffic:
-    """The simulated services. Setting `over` stops them all."""
+    """The simulated services."""
 
     def __init__(self, broker: TestBroker, vhost: str) -> None:
         self.broker, self.vhost = broker, vhost
@@ -47,8 +60,15 @@ class Traffic:
         for name, (rate, work_s, consumers) in SERVICES.items():
             jobs += [lambda name=name, work_s=work_s: self._consume(name, work_s)] * consumers
             jobs += [lambda name=name, rate=rate: self._publish(name, rate)] if rate else []
-        for job in jobs:
-            threading.Thread(target=job, daemon=True).start()
+        self._pool = ThreadPoolExecutor(len(jobs))
+        self._futures = [self._pool.submit(job) for job in jobs]
+
+    def stop(self) -> None:
+        """Stop all services, and raise the first error that one of them had."""
+        self.over.set()
+        self._pool.shutdown()
+        for future in self._futures:
+            future.result()
 
     def _publish(self, name: str, rate: float) -> None:
         with self.broker.connect(self.vhost) as connection:
@@ -89,55 +109,38 @@ class Traffic:
             self.over.wait(BATCH_EVERY_S / 2)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--minutes", type=float, default=60)
-    parser.add_argument("--version", default="")
-    asked = parser.parse_args()
-    with working_folder("warren-healthy-") as folder:
-        set_up_django(folder, "ERROR")
-        from django.core.management import call_command
-
-        call_command("migrate", verbosity=0)
-        broker = brokers.get_test_broker(asked.version or brokers.list_broker_versions()[-1])
-        vhost = broker.make_vhost("healthy")
-        traffic = Traffic(broker, vhost)
-        try:
-            traffic.start()
-            return _monitor_alerts(broker, vhost, asked.minutes * 60)
-        finally:
-            traffic.over.set()
-            time.sleep(1)
-            broker.delete_vhost(vhost)
+def test_normal_traffic_causes_no_alerts_or_advice(own_broker: OwnBroker) -> None:
+    # Other tests on a shared broker would trigger the broker-wide rules.
+    broker = own_broker.start()
+    traffic = Traffic(broker, broker.make_vhost("healthy"))
+    traffic.start()
+    try:
+        fired, advice = _monitor_alerts(broker, traffic.vhost, SECONDS)
+    finally:
+        traffic.stop()
+    assert fired == 0
+    # Advice about the RabbitMQ version has nothing to do with the traffic.
+    assert [title for title in advice if "community support" not in title] == []
 
 
-def _monitor_alerts(broker: TestBroker, vhost: str, seconds: float) -> int:
-    from brokers.alerts.backtest import run_backtest
-    from brokers.alerts.compiled_rule import compile_rule
-    from brokers.alerts.document import document_to_rule
-    from brokers.alerts.evaluate import evaluate_rules
-    from brokers.alerts.models import Alert, AlertPhase
-    from brokers.alerts.templates import TEMPLATES
-    from brokers.registry.slots import ObjectIndex
-    from tests.support.lag_run import read_definitions, run_poll_now
-    from tests.support.letters import register_test_broker
+def _monitor_alerts(broker: TestBroker, vhost: str, seconds: float) -> tuple[int, set[str]]:
+    """Return the number of alerts, and the titles of the advice."""
 
     here = register_test_broker(broker, "healthy")
     rules = []
     for template in TEMPLATES:
         rule = document_to_rule(template.document)
-        # The broker is shared, so limit the rule to this vhost.
-        rule.vhost = vhost if rule.kind in {"queue", "vhost"} else ""
         rule.changed_ms = 1
         rule.save()
         rules.append(rule)
     start_ms, ends, polls = time.time_ns() // 1_000_000, time.monotonic() + seconds, 0
     advice: set[str] = set()
+    stored = 0
     while time.monotonic() < ends:
         began = time.monotonic()
         if polls % 12 == 0:
             read_definitions(here.pk)
-        run_poll_now(here.pk)
+        stored += run_poll_now(here.pk) is PollOutcome.STORED
         evaluate_rules(here.pk)
         advice |= _list_advice_titles(here.pk, vhost)
         polls += 1
@@ -152,20 +155,11 @@ def _monitor_alerts(broker: TestBroker, vhost: str, seconds: float) -> int:
         again = len(run_backtest(compile_rule(rule), here, directory, start_ms, end_ms))
         fired += live + again
         print(f"  {rule.name:<28} live {live:>3}   on the recording {again:>3}")
-    still = Alert.objects.filter(state=AlertPhase.FIRING).count()
-    print(f"  {fired} firings, {still} of them go on")
-    print(f"  advice: {', '.join(sorted(advice)) or 'none'}")
-    # Advice about the RabbitMQ version has nothing to do with the traffic.
-    return 1 if fired or any("community support" not in title for title in advice) else 0
+    assert stored > polls / 2
+    return fired, advice
 
 
 def _list_advice_titles(broker_id: int, vhost: str) -> set[str]:
-    from brokers.registry.models import Broker
-    from dashboard.problems.advice import collect_configuration_advice
 
     found = collect_configuration_advice(Broker.objects.get(pk=broker_id), time.time_ns() // 1_000_000).found
     return {advice.title for advice in found if advice.vhost in {"", vhost}}
-
-
-if __name__ == "__main__":
-    sys.exit(main())

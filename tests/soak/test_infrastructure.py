@@ -1,31 +1,29 @@
-"""Runs Warren behind nginx, PgBouncer and Redis Sentinel with TLS, and counts errors and missed polls.
-
-`pgbouncer` loads pages for --minutes while a real broker is polled. `sentinel` replaces the Redis master in three ways
-and reports the longest gap between polls. Set WARREN_TEST_BROKERS (see CONTRIBUTING.md) to choose the broker.
-"""
+"""Runs Warren behind nginx, PgBouncer and Redis Sentinel with TLS, and counts errors and missed polls."""
 
 from __future__ import annotations
 
-import argparse
 import json
-import os
 import signal
-import sys
-import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import pairwise
-from pathlib import Path
+from typing import NamedTuple
 
 import psycopg
+import pytest
 
-from tests.support import brokers, services
+from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
+from tests.support import services
 from tests.support.dashboard_server import DashboardServer, sign_in
-from tests.support.postgres import make_cluster
+from tests.support.own_broker import OwnBroker
+from tests.support.postgres import Postgres
 
+pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+
+MINUTES = choose_size(0.4, full=10)
 PAGES = (
     "/",
     "/queues",
@@ -62,18 +60,46 @@ class Polls:
 def wait_until(condition: Callable[[], bool], error: str) -> None:
     end = time.monotonic() + 180
     while not condition():
-        if time.monotonic() > end:
-            sys.exit(error)
+        assert time.monotonic() < end, error
         time.sleep(1)
 
 
-def load_pages(server: DashboardServer, polls: Polls, minutes: float) -> bool:
+class Installation(NamedTuple):
+    server: DashboardServer
+    group: services.SentinelGroup
+    polls: Polls
+
+
+@pytest.fixture(scope="module")
+def installation(postgres: Postgres, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installation]:
+    folder = tmp_path_factory.mktemp("infrastructure")
+    # Other tests on a shared broker would cause warnings in the log.
+    node = OwnBroker(folder / "rabbitmq")
+    with (
+        ExitStack() as stack,
+        services.pgbouncer(postgres) as database_url,
+        services.sentinel_group(services.write_certificates(folder / "tls"), replicas=2) as group,
+    ):
+        stack.callback(node.stop)
+        broker = node.start()
+        settings = {**group.settings, "WARREN_DATABASE_URL": database_url, "WARREN_LOG_FORMAT": "json"}
+        with services.behind_nginx(folder / "data", f"{broker.management_url}#shop", "/warren", **settings) as server:
+            polls = Polls(postgres.url(database_url.rpartition("/")[2]))
+            try:
+                wait_until(lambda: len(polls.read()) >= 3, "Polling didn't start.")
+                yield Installation(server, group, polls)
+            finally:
+                (folder / "warren.log").write_text(server.log)
+
+
+def test_pages_and_polls_work_behind_pgbouncer(installation: Installation) -> None:
+    server, _, polls = installation
     sessions = [sign_in(server) for _ in range(3)]
     start, log_start = time.time(), len(server.lines)
 
     def browse(number: int) -> Counter[int]:
         statuses: Counter[int] = Counter()
-        while time.time() < start + minutes * 60:
+        while time.time() < start + MINUTES * 60:
             page = PAGES[(number + statuses.total()) % len(PAGES)]
             statuses[sessions[number].get(server.url + page, timeout=60).status_code] += 1
             if number == 0:
@@ -87,15 +113,20 @@ def load_pages(server: DashboardServer, polls: Polls, minutes: float) -> bool:
     missed = sum(gap >= MISSED * interval for gap, interval in gaps)
     records = [json.loads(line) for line in server.lines[log_start:]]
     errors = [record for record in records if record["level"] in {"WARNING", "ERROR", "CRITICAL"}]
-    print(f"PgBouncer, {minutes:g} minutes: responses by status {dict(statuses)}")
+    print(f"PgBouncer, {MINUTES:g} minutes: responses by status {dict(statuses)}")
     print(
         f"{len(gaps) - 1} polls, {missed} missed; longest gap {max(gaps)[0]:.1f} s at an interval of {max(gaps)[1]:g} s"
     )
-    print(f"{len(errors)} warnings and errors in the log", *errors[:5], sep="\n")
-    return set(statuses) == {200} and not missed and not errors
+    assert set(statuses) == {200}
+    assert errors == []
+    assert len(gaps) > 1
+    if IS_FULL:
+        assert not missed
 
 
-def fail_over(group: services.SentinelGroup, polls: Polls) -> bool:
+def test_polling_resumes_after_sentinel_failovers(installation: Installation) -> None:
+    server, group, polls = installation
+
     def request_failover() -> None:
         with group.client() as client:
             client.sentinel_failover(services.MASTER)
@@ -110,47 +141,21 @@ def fail_over(group: services.SentinelGroup, polls: Polls) -> bool:
         "Master and one Sentinel killed": kill_master,
     }
     wait_until(group.is_ready, "Sentinel has no replica.")
-    survived = True
     for name, trigger in events.items():
         old, start = group.master(), time.time()
         trigger()
-        time.sleep(50)
+        wait_until(lambda old=old: group.master() is not old, f"{name}: Sentinel didn't promote a replica.")
+        _wait_for_regular_polls(polls, f"{name}: polling didn't resume.")
+        print(f"{name}: longest gap {max(polls.list_gaps_since(start))[0]:.1f} s")
+    print(server.manage("doctor", seconds=120))
+
+
+def _wait_for_regular_polls(polls: Polls, error: str) -> None:
+    """Wait for enough polls to outlast the old master, which Sentinel demotes only after about ten seconds."""
+    start = time.time()
+
+    def is_regular() -> bool:
         gaps = polls.list_gaps_since(start)
-        resumed = group.master() is not old and all(gap < MISSED * interval for gap, interval in gaps[-3:])
-        print(f"{name}: longest gap {max(gaps)[0]:.1f} s; polling {'resumed' if resumed else 'DID NOT RESUME'}")
-        survived &= resumed
-    return survived
+        return len(gaps) > choose_size(4, full=8) and all(gap < MISSED * interval for gap, interval in gaps[-3:])
 
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--minutes", type=float, default=10)
-    parser.add_argument("--parts", nargs="+", choices=["pgbouncer", "sentinel"], default=["pgbouncer", "sentinel"])
-    parser.add_argument("--log", type=Path, help="save Warren's log to this file")
-    options = parser.parse_args()
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        os.environ[brokers.RUN_DIR] = str(folder)
-        brokers.choose_source()
-        stack.callback(brokers.stop_session_brokers, folder)
-        broker = brokers.get_test_broker(brokers.list_broker_versions()[-1])
-        postgres = make_cluster()
-        stack.callback(postgres.remove)
-        database_url = stack.enter_context(services.pgbouncer(postgres))
-        group = stack.enter_context(services.sentinel_group(services.write_certificates(folder / "tls"), replicas=2))
-        settings = {**group.settings, "WARREN_DATABASE_URL": database_url, "WARREN_LOG_FORMAT": "json"}
-        server = stack.enter_context(
-            services.behind_nginx(folder / "data", f"{broker.management_url}#shop", "/warren", **settings)
-        )
-        if options.log:
-            stack.callback(lambda: options.log.write_text(server.log))
-        polls = Polls(postgres.url(database_url.rpartition("/")[2]))
-        wait_until(lambda: len(polls.read()) >= 3, "Polling didn't start. Use --log to see why.")
-        passed = "pgbouncer" not in options.parts or load_pages(server, polls, options.minutes)
-        passed &= "sentinel" not in options.parts or fail_over(group, polls)
-        print(server.manage("doctor", seconds=120))
-    sys.exit(0 if passed else 1)
-
-
-if __name__ == "__main__":
-    main()
+    wait_until(is_regular, error)

@@ -1,14 +1,12 @@
-"""Polls 20 brokers of 2,500 queues each with PostgreSQL and Redis, while processes are killed.
+"""Polls many brokers with PostgreSQL and Redis, while both are restarted and each kind of process is killed.
 
-`python -m benchmarks.many_brokers [--minutes 20 --brokers 20 --queues 2500]` runs two web, two worker, one jobs and one
-beat process. The brokers in WARREN_TEST_BROKERS are real, and the rest are simulated. It first counts missed polls,
-then restarts Redis and PostgreSQL and kills each kind of process. It prints the longest polling gap after each fault,
-and whether any stored poll was lost or duplicated.
+Runs two web, two worker, one jobs and one beat process. The selected versions are real brokers, and the rest are
+simulated. No stored poll may be lost or duplicated.
 """
 
 from __future__ import annotations
 
-import argparse
+import multiprocessing
 import os
 import random
 import secrets
@@ -20,22 +18,33 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
 import django
+import pytest
 
-from benchmarks.apart import working_folder
+from brokers.clock import now_ms
+from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.brokers import get_test_broker, list_broker_versions
 from tests.support.dashboard_server import free_port
 from tests.support.played_cluster import SimulatedCluster
-from tests.support.postgres import Postgres, make_cluster
+from tests.support.postgres import make_cluster
 
+pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+
+BROKERS, QUEUES = choose_size((4, 50), full=(20, 2_500))
+# Polls of each broker: to detect its capabilities, without faults, and after each fault.
+WARM_UP_POLLS, STEADY_POLLS, RECOVERY_POLLS = choose_size((1, 1, 2), full=(9, 120, 5))
 ROOT = Path(__file__).resolve().parents[2]
-CADENCE_S = 10
+CADENCE_S = choose_size(5, full=10)
 PROCESSES = ("web", "web", "worker", "worker", "jobs", "beat")
 # Time allowed for polling to recover after a fault.
-RECOVERS_S = 60
+RECOVERS_S = 180
+
+# Unix milliseconds by broker ID.
+PollTimes = dict[int, list[int]]
 
 
 class Processes:
@@ -48,7 +57,8 @@ class Processes:
         for number, name in enumerate(PROCESSES):
             self._commands[f"{name}-{number}"] = [sys.executable, str(ROOT / "manage.py"), "run", name]
         self.running: dict[str, subprocess.Popen[bytes]] = {}
-        threading.Thread(target=self._restart_exited, daemon=True).start()
+        self._thread = threading.Thread(target=self._restart_exited, daemon=True)
+        self._thread.start()
 
     def kill(self, name: str) -> None:
         """Kill the first process with this name. Redis gets SIGTERM, and the others SIGKILL."""
@@ -58,6 +68,7 @@ class Processes:
     def end(self) -> None:
         """Stop all processes."""
         self._over = True
+        self._thread.join()
         for one in self.running.values():
             one.terminate()
         for one in self.running.values():
@@ -79,38 +90,54 @@ class Processes:
             time.sleep(1)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name, usual in (("minutes", 20), ("brokers", 20), ("queues", 2_500)):
-        parser.add_argument(f"--{name}", type=int, default=usual)
-    asked = parser.parse_args()
-    if shutil.which("redis-server") is None:
-        sys.exit("Install Debian's redis-server.")
-    with working_folder("warren-many-") as folder, ExitStack() as stack:
+@pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed.")
+def test_stored_polls_survive_restarts_and_kills(tmp_path: Path) -> None:
+    with ExitStack() as stack:
         postgres = make_cluster(durable=True)
         stack.callback(postgres.remove)
         redis_port = free_port()
-        for name in [name for name in os.environ if name.startswith("WARREN_") and not name.startswith("WARREN_TEST_")]:
-            del os.environ[name]
-        os.environ |= {
+        environment = os.environ | {
             "DJANGO_SETTINGS_MODULE": "dashboard.settings",
-            "WARREN_DATA_DIR": str(folder),
+            "WARREN_DATA_DIR": str(tmp_path),
             "WARREN_DATABASE_URL": postgres.create_database(),
             "WARREN_REDIS_URL": f"redis://127.0.0.1:{redis_port}/0",
+            "WARREN_HOST": "127.0.0.1",
             "WARREN_ADMIN_PASSWORD": secrets.token_hex(12),
             "WARREN_LOG_LEVEL": "ERROR",
         }
-        subprocess.run([sys.executable, str(ROOT / "manage.py"), "prepare"], cwd=ROOT, check=True, capture_output=True)
-        django.setup()
-        ids = _register_brokers(_prepare_brokers(stack, asked.brokers, asked.queues))
-        processes = Processes(folder, dict(os.environ), redis_port)
+        subprocess.run([sys.executable, "manage.py", "prepare"], cwd=ROOT, env=environment, check=True)
+        # Django in this process is bound to the test database, so a child queries the installation's.
+        child = stack.enter_context(multiprocessing.get_context("spawn").Pool(1))
+        child.apply(_set_up_django, (environment,))
+        ids = child.apply(_register_brokers, (_prepare_brokers(stack, BROKERS, QUEUES),))
+        processes = Processes(tmp_path, environment, redis_port)
         stack.callback(processes.end)
-        return _monitor_with_faults(ids, asked.minutes, postgres, processes)
+
+        def read_polls() -> PollTimes:
+            return child.apply(_read_stored_polls, (ids,))
+
+        _wait_for_polls(read_polls, WARM_UP_POLLS, "Startup")
+        missed = _wait_for_polls(read_polls, STEADY_POLLS, "Without faults")
+        faults: dict[str, Callable[[], object]] = {
+            "Redis restarted": lambda: processes.kill("redis"),
+            "PostgreSQL restarted": lambda: (postgres.stop(), postgres.start()),
+            **{f"{name} killed": partial(processes.kill, name) for name in ("worker", "beat", "jobs", "web")},
+        }
+        for name, trigger in faults.items():
+            before = read_polls()
+            trigger()
+            _wait_for_polls(read_polls, RECOVERY_POLLS, name)
+            for broker_id, times in read_polls().items():
+                assert set(before[broker_id]) <= set(times), f"{name}: polls were lost."
+                assert len(times) == len(set(times)), f"{name}: polls were stored twice."
+        if IS_FULL:
+            assert not missed
 
 
 def _prepare_brokers(stack: ExitStack, count: int, queues: int) -> list[tuple[str, str, str]]:
     """Return the URL, username and password of each broker."""
-    found = []
+    found, stopped = [], threading.Event()
+    stack.callback(stopped.set)
     for one in map(get_test_broker, list_broker_versions()):
         vhost = one.make_vhost("many")
         stack.callback(one.delete_vhost, vhost)
@@ -121,21 +148,20 @@ def _prepare_brokers(stack: ExitStack, count: int, queues: int) -> list[tuple[st
         cluster = stack.enter_context(SimulatedCluster(f"rabbit@played-{number}", name=f"played-{number}"))
         for queue in range(queues):
             cluster.declare(f"queue-{queue}", vhost=f"tenant-{queue % 10}", ready=random.randrange(500), consumers=1)
-        threading.Thread(target=_simulate_traffic, args=(cluster,), daemon=True).start()
+        threading.Thread(target=_simulate_traffic, args=(cluster, stopped), daemon=True).start()
         found.append((cluster.url(), "warren", "secret"))
     return found
 
 
-def _simulate_traffic(cluster: SimulatedCluster) -> None:
+def _simulate_traffic(cluster: SimulatedCluster, stopped: threading.Event) -> None:
     """Update the metrics of a tenth of the queues every second."""
     queues, node = list(cluster.queues.values()), next(iter(cluster.nodes))
-    while True:
+    while not stopped.wait(1):
         for queue in random.sample(queues, len(queues) // 10):
             number = random.randrange(50)
             queue.published[node] += number
             queue.acked[node] += number
             queue.ready = max(0, queue.ready + random.randrange(-5, 6))
-        time.sleep(1)
 
 
 def _register_brokers(found: list[tuple[str, str, str]]) -> list[int]:
@@ -151,64 +177,36 @@ def _register_brokers(found: list[tuple[str, str, str]]) -> list[int]:
     return [one.pk for one in made]
 
 
-def _monitor_with_faults(ids: list[int], minutes: int, postgres: Postgres, processes: Processes) -> int:
+def _set_up_django(environment: dict[str, str]) -> None:
+    os.environ |= environment
+    django.setup()
+
+
+def _read_stored_polls(ids: list[int]) -> PollTimes:
     from django.db import connection, transaction
 
     from tests.series.histories import samples_stored
 
-    def read_stored_polls() -> dict[int, list[int]]:
-        # Compaction moves polls between tables during the read.
-        with transaction.atomic():
-            with connection.cursor() as cursor:
-                cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
-            return {one: samples_stored(one) for one in ids}
+    connection.close()  # PostgreSQL may have restarted.
+    # Compaction moves polls between tables during the read.
+    with transaction.atomic():
+        with connection.cursor() as cursor:
+            cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        return {one: samples_stored(one) for one in ids}
 
-    def find_longest_gap(since_ms: int) -> float:
-        """Return the longest polling gap of any broker since `since_ms`, in seconds."""
-        now = time.time_ns() // 1_000_000
-        worst = 0
-        for times in read_stored_polls().values():
-            inside = [since_ms, *(at for at in times if at > since_ms), now]
-            worst = max(worst, *(later - sooner for sooner, later in pairwise(inside)))
-        return worst / 1000
 
-    time.sleep(90)  # the first polls detect each broker's capabilities
-    since_ms = time.time_ns() // 1_000_000
-    time.sleep(minutes * 60)
-    until_ms = time.time_ns() // 1_000_000
-    polls = [[at for at in times if since_ms < at <= until_ms] for times in read_stored_polls().values()]
+def _wait_for_polls(read_polls: Callable[[], PollTimes], count: int, title: str) -> int:
+    """Wait for `count` more polls of every broker, and return the number of polls that were missed meanwhile."""
+    since_ms, deadline = now_ms(), time.monotonic() + count * CADENCE_S + RECOVERS_S
+    while True:
+        polls = [sorted(at for at in times if at > since_ms) for times in read_polls().values()]
+        remaining = count - min(map(len, polls))
+        if remaining <= 0:
+            break
+        assert time.monotonic() < deadline, f"{title}: polling stopped."
+        time.sleep(1 + (remaining - 1) * CADENCE_S)
+    gaps_s = [(later - earlier) / 1000 for times in polls for earlier, later in pairwise([since_ms, *times])]
     # Each poll starts slightly late and the delays add up, so count missed polls per gap.
-    pauses = [later - sooner for times in polls for sooner, later in pairwise([since_ms, *times, until_ms])]
-    missed = sum(max(0, round(pause / (CADENCE_S * 1000)) - 1) for pause in pauses)
-    print(f"{len(ids)} brokers, {minutes} min: {sum(map(len, polls)):,} polls, {missed} missed")
-    print(f"  longest pause {find_longest_gap(since_ms):.1f} s", flush=True)
-    faults: list[tuple[str, Callable[[], None]]] = [
-        ("Redis restarted", lambda: processes.kill("redis")),
-        ("PostgreSQL restarted", lambda: (postgres.stop(), postgres.start())[0]),
-        *((f"{name} killed", lambda name=name: processes.kill(name)) for name in ("worker", "beat", "jobs", "web")),
-    ]
-    wrong = 0
-    for name, happen in faults:
-        before, began_ms = read_stored_polls(), time.time_ns() // 1_000_000
-        happen()
-        time.sleep(RECOVERS_S)
-        _reconnect()
-        after = read_stored_polls()
-        lost = sum(len(set(times) - set(after[one])) for one, times in before.items())
-        doubled = sum(len(times) - len(set(times)) for times in after.values())
-        wrong += lost + doubled
-        print(
-            f"  {name:<22} longest pause {find_longest_gap(began_ms):>5.1f} s   lost {lost}   twice {doubled}",
-            flush=True,
-        )
-    return 1 if missed or wrong else 0
-
-
-def _reconnect() -> None:
-    from django.db import connections
-
-    connections.close_all()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    missed = sum(max(0, round(gap / CADENCE_S) - 1) for gap in gaps_s)
+    print(f"{title}: {len(gaps_s):,} polls, {missed} missed, longest gap {max(gaps_s):.1f} s", flush=True)
+    return missed

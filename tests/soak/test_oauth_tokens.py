@@ -1,31 +1,42 @@
-"""Monitors a broker whose OAuth 2 tokens expire after 60 seconds, and runs a replay that outlives several tokens.
+"""Monitors a broker whose OAuth 2 tokens are short-lived, and runs a replay that outlives its token.
 
-`python -m benchmarks.oauth_tokens [--minutes 10 --token-seconds 60 --version 4.2]` starts a broker from conda-forge,
-npm's oidc-provider and Warren. The exit code is 1 if a poll fails, the broker sees an expired token, or a message is
-lost or duplicated. Messages are counted with pika, and renewals in the broker's own log.
+The provider is npm's oidc-provider. Messages are counted with pika, and renewals in the broker's own log.
 """
 
 from __future__ import annotations
 
-import argparse
-import sys
-import tempfile
 import time
 from collections import Counter
+from collections.abc import Callable, Iterator
 from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from tests.hosted.secured_broker import SecuredBroker, secured_broker
-from tests.support.dashboard_server import DashboardServer, start_dashboard
+import pytest
 
+from tests.hosted.secured_broker import SecuredBroker, secured_broker
+from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.dashboard_server import DashboardServer
+
+pytestmark = SOAK_MARKS
+
+SECONDS, REPLAY_S, TOKEN_S = choose_size((45, 35, 30), full=(600, 300, 60))
 RATE = 5
 
 
-def run(secured: SecuredBroker, server: DashboardServer, seconds: float) -> bool:
-    """Print the results, and return whether all checks passed."""
-    session, count = server.api(server.token(seconds=300)), int(RATE * seconds / 2)
+@pytest.fixture
+def secured(tmp_path: Path) -> Iterator[SecuredBroker]:
+    with secured_broker(tmp_path) as running:
+        running.provider.configure(client_token_s=TOKEN_S)
+        yield running
+
+
+def test_polling_and_a_replay_outlive_their_tokens(
+    secured: SecuredBroker, make_dashboard: Callable[..., DashboardServer]
+) -> None:
+    server = make_dashboard()
+    session, count = server.api(server.token(seconds=300)), RATE * REPLAY_S
 
     def call_api(method: str, path: str, body: Any = None) -> Any:
         response = session.request(method, f"{server.url}/api/v1{path}", json=body, timeout=120)
@@ -45,8 +56,8 @@ def run(secured: SecuredBroker, server: DashboardServer, seconds: float) -> bool
     replay_id = call_api("POST", "/replays", request)["id"]
 
     conditions: Counter[str] = Counter()
-    polls, ends_at = set(), time.monotonic() + seconds
-    while time.monotonic() < ends_at:
+    polls, ends_at = set(), time.monotonic() + SECONDS
+    while time.monotonic() < ends_at or not call_api("GET", f"/replays/{replay_id}")["ended_at"]:
         broker = call_api("GET", "/brokers/hosted")
         conditions[broker["state"]["condition"]] += 1
         polls.add(datetime.fromisoformat(broker["polled_at"]).timestamp())
@@ -63,24 +74,7 @@ def run(secured: SecuredBroker, server: DashboardServer, seconds: float) -> bool
     print(f"Replay: {replay['state']}, from {replay['started_at']} to {replay['ended_at']}. {replay['sentence']}")
     print(f"Messages: {count} sent, {len(bodies)} arrived, {bodies.total() - len(bodies)} duplicates.")
     print(f"Broker log: {renewals} token renewals on open connections, {expired} expired tokens.")
-    return set(conditions) == {"live"} and len(bodies) == bodies.total() == count and renewals > 0 and not expired
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--minutes", type=float, default=10)
-    parser.add_argument("--token-seconds", type=int, default=60)
-    parser.add_argument("--version", default="4.2")
-    options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, secured_broker(Path(folder), options.version) as secured:
-        secured.provider.configure(client_token_s=options.token_seconds)
-        server = start_dashboard(Path(folder) / "warren", wait=False)
-        try:
-            server.wait_for(seconds=600)
-            return 0 if run(secured, server, options.minutes * 60) else 1
-        finally:
-            server.stop(seconds=120)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    assert set(conditions) == {"live"}
+    assert len(bodies) == bodies.total() == count
+    assert renewals > 0
+    assert not expired

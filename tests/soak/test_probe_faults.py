@@ -1,24 +1,30 @@
-"""Prints the probe's diagnosis of a slow disk, a memory alarm and a node failure.
+"""Checks the probe's diagnosis of a slow disk, a memory alarm and a node failure.
 
-`python -m benchmarks.probe_faults` starts two nodes from Debian's rabbitmq-server, and takes two minutes. `strace`
-simulates the slow disk by delaying each sync on the first node.
+`strace` simulates the slow disk by delaying each sync.
 """
 
 from __future__ import annotations
 
+import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
-from django.core.management import call_command
+import pytest
 
-from benchmarks.apart import set_up_django, working_folder
-from benchmarks.probe_agreement import compare_clients
+from brokers.clock import now_ms
+from brokers.probe.services import ProbeSettings, probe_broker
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.queries.probe.page import ProbeRunDiagram, build_latest_probe_diagrams
+from tests.soak.size import SOAK_MARKS
+from tests.support.letters import register_test_broker
 from tests.support.local_cluster import LocalCluster
+from tests.support.waiting import wait_until
 
-DELAY_MS = 200
+pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True), pytest.mark.faults]
+
+DELAY_MS = 500
 
 
 @contextmanager
@@ -34,60 +40,44 @@ def _slow_disk(cluster: LocalCluster) -> Iterator[None]:
             tracer.terminate()
 
 
-def _print_diagnosis(title: str, row: Any, queue_type: str) -> None:
-    from brokers.clock import now_ms
-    from brokers.probe.services import ProbeSettings, probe_broker
-    from dashboard.accounts.audit import get_command_line_actor
-    from dashboard.queries.probe.page import build_latest_probe_diagrams
-
+def _run_probe(row: Broker, queue_type: str = "classic") -> list[ProbeRunDiagram]:
     probe_broker(row, ProbeSettings("/", queue_type))
-    print(f"{title}, {queue_type} queue")
-    for shown in build_latest_probe_diagrams(get_command_line_actor().rights, row, now_ms()):
-        print(f"  {shown.address}: {shown.result_badge[1]} ({shown.took})", flush=True)
-        for step in shown.steps:
+    diagrams = build_latest_probe_diagrams(get_command_line_actor().rights, row, now_ms())
+    for diagram in diagrams:
+        print(f"{diagram.address}, {queue_type}: {diagram.result_badge[1]} ({diagram.took})")
+        for step in diagram.steps:
             if step.because:
                 print(f"    {step.title} {step.took}: {step.because} {step.remedy}")
+    return diagrams
 
 
-def _run_faults(cluster: LocalCluster) -> None:
-    from brokers.probe.services import ProbeSettings, probe_broker
-    from brokers.registry.connections import get_amqp_address
-    from tests.support.collected import wait_until
-    from tests.support.letters import register_test_broker
+def _wait_for_failed_steps(row: Broker, expected: list[str]) -> None:
+    """Probe until the nodes fail at these steps, in any order. An empty string means that a node passes."""
 
-    broker = cluster.start(2)
-    row = register_test_broker(broker)
-    wait_until(
-        lambda: [result.failed for result in probe_broker(row, ProbeSettings("/", "classic"))] == ["", ""],
-        90,
-        "both nodes",
-    )
-    for queue_type in ("classic", "quorum") * 7:
-        probe_broker(row, ProbeSettings("/", queue_type))
-    _print_diagnosis("Healthy", row, "quorum")
-    with _slow_disk(cluster):
-        for queue_type in ("classic", "quorum"):
-            _print_diagnosis(f"Each sync of node 1 takes {DELAY_MS} ms", row, queue_type)
-        compare_clients(broker, get_amqp_address(row, "/", cluster.nodes[0].node), "classic", 30)
-    cluster.ctl("set_vm_memory_high_watermark", "0")
-    time.sleep(2)
-    _print_diagnosis("Memory alarm", row, "classic")
-    cluster.ctl("set_vm_memory_high_watermark", "0.6")
-    cluster.kill(2)
-    time.sleep(3)
-    _print_diagnosis("Node 2 killed", row, "classic")
+    def list_failed_steps() -> list[str]:
+        return ["".join(step.title for step in diagram.steps if step.failed) for diagram in _run_probe(row)]
+
+    wait_until(lambda: sorted(list_failed_steps()) == sorted(expected), 90, f"the failed steps are {expected}")
 
 
-def main() -> None:
-    with working_folder("warren-probe-") as folder:
-        set_up_django(folder, "ERROR")
-        call_command("migrate", verbosity=0)
-        cluster = LocalCluster(folder / "cluster")
-        try:
-            _run_faults(cluster)
-        finally:
-            cluster.stop()
+@pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed.")
+def test_probe_reports_a_slow_disk(local_cluster: LocalCluster) -> None:
+    row = register_test_broker(local_cluster.start(1))
+    _wait_for_failed_steps(row, [""])
+    for _ in range(7):
+        _run_probe(row, "quorum")
+    with _slow_disk(local_cluster):
+        (diagram,) = _run_probe(row, "quorum")
+    assert "disk" in {step.title: step.because for step in diagram.steps if step.slow}["Confirm"]
 
 
-if __name__ == "__main__":
-    main()
+def test_probe_reports_a_memory_alarm_and_a_killed_node(local_cluster: LocalCluster) -> None:
+    row = register_test_broker(local_cluster.start(2))
+    _wait_for_failed_steps(row, ["", ""])
+    local_cluster.ctl("set_vm_memory_high_watermark", "0")
+    _wait_for_failed_steps(row, ["Publish", "Publish"])
+    assert all("memory" in diagram.steps[-1].because for diagram in _run_probe(row))
+    local_cluster.ctl("set_vm_memory_high_watermark", "0.6")
+    _wait_for_failed_steps(row, ["", ""])
+    local_cluster.kill(2)
+    _wait_for_failed_steps(row, ["", "Connect"])

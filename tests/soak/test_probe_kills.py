@@ -1,23 +1,25 @@
-"""Kills 300 running probes, and checks that they leave nothing on the broker.
-
-Run with `python -m benchmarks.probe_kills [VERSION]`. Takes two minutes.
-"""
+"""Kills running probes, and checks that they leave nothing on the broker."""
 
 from __future__ import annotations
 
-import argparse
 import itertools
 import multiprocessing
 import random
-import sys
 import time
 from multiprocessing.connection import Connection
 
-from benchmarks.probe_broker import temporary_vhost
-from brokers.probe import flow
-from brokers.rabbitmq.amqp.address import Address
+import pytest
 
-KILLS, WAIT_S = 300, 150
+from brokers.probe import flow
+from brokers.rabbitmq.amqp.address import Address, build_address_from_url
+from brokers.rabbitmq.endpoint import Endpoint
+from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.brokers import TestBroker
+
+pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+
+KILLS = choose_size(40, full=300)
+WAIT_S = 150
 
 
 def _probe_forever(address: Address, queue_type: str, protocol: str, parent: Connection) -> None:
@@ -33,36 +35,24 @@ def _time_round_ms(address: Address, queue_type: str, protocol: str) -> float:
     return (time.monotonic() - began) * 1000
 
 
-def main() -> None:
-    """Kill probes at random points in a round, and exit with 1 if anything is left behind."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", nargs="?")
-    with temporary_vhost(parser.parse_args().version) as (broker, _, address):
-        protocols = flow.PROTOCOLS if broker.release >= (4,) else flow.PROTOCOLS[:1]
-        kinds = list(itertools.product(("classic", "quorum"), protocols))
-        round_ms = {kind: _time_round_ms(address, *kind) for kind in kinds}
-        ours, theirs = multiprocessing.Pipe()
-        for kind in itertools.islice(itertools.cycle(kinds), KILLS):
-            process = multiprocessing.get_context("fork").Process(target=_probe_forever, args=(address, *kind, theirs))
-            process.start()
-            ours.recv()
-            time.sleep(random.uniform(0, 1.5 * round_ms[kind] / 1000))
-            process.kill()
-            process.join()
-        killed, vhost = time.monotonic(), address.vhost
-        paths = {
-            "queues": f"queues/{vhost}",
-            "bindings": f"bindings/{vhost}",
-            "connections": f"vhosts/{vhost}/connections",
-        }
-        while (waited_s := time.monotonic() - killed) < WAIT_S:
-            left = {name: len(broker.api("GET", path)) for name, path in paths.items()}
-            print(f"{waited_s:3.0f} s after {KILLS} kills: {left}", flush=True)
-            if not any(left.values()):
-                return
-            time.sleep(10)
-        sys.exit(f"These stay: {[broker.api('GET', path)[:3] for path in paths.values()]}")
-
-
-if __name__ == "__main__":
-    main()
+def test_killed_probes_leave_nothing_behind(any_broker: TestBroker, vhost: str) -> None:
+    broker = any_broker
+    address = build_address_from_url(Endpoint(broker.management, broker.username, broker.password), broker.amqp, vhost)
+    protocols = flow.PROTOCOLS if broker.release >= (4,) else flow.PROTOCOLS[:1]
+    kinds = list(itertools.product(("classic", "quorum"), protocols))
+    round_ms = {kind: _time_round_ms(address, *kind) for kind in kinds}
+    ours, theirs = multiprocessing.Pipe()
+    for kind in itertools.islice(itertools.cycle(kinds), KILLS):
+        process = multiprocessing.get_context("fork").Process(target=_probe_forever, args=(address, *kind, theirs))
+        process.start()
+        ours.recv()
+        time.sleep(random.uniform(0, 1.5 * round_ms[kind] / 1000))
+        process.kill()
+        process.join()
+    killed = time.monotonic()
+    print(f"{KILLS} kills left {len(broker.api('GET', f'queues/{vhost}'))} queues.")
+    for path in (f"queues/{vhost}", f"bindings/{vhost}", f"vhosts/{vhost}/connections"):
+        while left := broker.api("GET", path):
+            assert time.monotonic() < killed + WAIT_S, f"{path}: {left[:3]}"
+            time.sleep(2)
+    print(f"Nothing was left after {time.monotonic() - killed:.0f} s.")

@@ -1,24 +1,47 @@
-"""A short run of `tests.soak.kills`."""
+"""Kills the broker or Warren during replays, and counts every message afterward.
+
+A seed determines a round, so running a test ID again repeats the round as far as timing allows.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from dashboard.demo.local_rabbitmq import detect_server_version, find_rabbitmq_server_executable
-from tests.soak.kills.__main__ import run_version
-from tests.soak.kills.report import Result, format_round
+from tests.soak.kills.report import format_round, format_totals
+from tests.soak.kills.runner import RoundRunner
+from tests.soak.kills.warren import Warren
+from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.brokers import list_broker_versions
+from tests.support.own_broker import OwnBroker
+
+pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+
+# Seed 2 kills the broker, and seed 9 the job worker.
+SEEDS = choose_size([2, 9], full=list(range(9000, 9040)))
+VERSIONS = [pytest.param(one, marks=pytest.mark.version(number=one)) for one in list_broker_versions()]
 
 
-@pytest.mark.slow
-@pytest.mark.faults
-@pytest.mark.timeout(1200)
-def test_killed_replays_lose_no_messages(tmp_path: Path) -> None:
-    server = find_rabbitmq_server_executable()
-    assert server is not None, "This test kills a RabbitMQ of its own: install Debian's rabbitmq-server."
-    version = ".".join(detect_server_version(server).split(".")[:2])
-    results: list[Result] = []
-    # Seed 2 kills the broker, seed 9 the job worker. tests/messages/test_broker_killed.py covers more broker kills.
-    run_version(version, iter([2, 9]), tmp_path / "run", tmp_path / "kept", results)
-    assert all(result.right for result in results), "\n".join(map(format_round, results))
+@pytest.fixture(scope="module", params=VERSIONS)
+def runner(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RoundRunner]:
+    folder = tmp_path_factory.mktemp("kills")
+    with ExitStack() as stack:
+        node = OwnBroker(folder / "rabbitmq", version=request.param)
+        stack.callback(node.stop)
+        broker = node.start()
+        assert broker.version == request.param
+        warren = Warren(folder / "warren", broker)
+        stack.callback(warren.stop)
+        rounds = RoundRunner(node, broker, warren, folder / "warren")
+        yield rounds
+        print(f"\n{format_totals(rounds.results)}")
+
+
+@pytest.mark.parametrize("seed", SEEDS, ids="seed{}".format)
+def test_killed_replays_lose_no_messages(runner: RoundRunner, seed: int, tmp_path: Path) -> None:
+    result = runner.run(seed, tmp_path)
+    print(format_round(result))
+    assert result.right, f"The ledgers, Warren's database and its log are in {tmp_path}."

@@ -1,59 +1,23 @@
-"""Checks Warren's routing predictions against real brokers.
-
-`python -m benchmarks.routing_truth [--topologies 50 --messages 200]` publishes random messages into random topologies
-on each test broker (see WARREN_TEST_BROKERS), and follows them through dead-letter exchanges. Exits with 1 if any
-prediction was wrong.
-"""
+"""Publishes random messages into random topologies, and compares their routes with Warren's predictions."""
 
 from __future__ import annotations
 
-import argparse
-import sys
+import pytest
 
-from benchmarks.apart import set_up_django, working_folder
-from tests.support import brokers
+from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.brokers import TestBroker
+from tests.support.letters import register_test_broker
+from tests.topology.random_routes import find_wrong_routes
 
-TOPOLOGIES_A_VHOST = 25
+pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
 
-
-def main() -> int:
-    """Print each version's wrong predictions, and return the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--topologies", type=int, default=50)
-    parser.add_argument("--messages", type=int, default=200, help="for each topology")
-    asked = parser.parse_args()
-    with working_folder("warren-routing-") as folder:
-        set_up_django(folder, "ERROR")
-        from django.core.management import call_command
-
-        call_command("migrate", verbosity=0)
-        return min(
-            1,
-            sum(
-                _count_wrong_routes(version, asked.topologies, asked.messages)
-                for version in brokers.list_broker_versions()
-            ),
-        )
+TOPOLOGIES, MESSAGES = choose_size((25, 60), full=(250, 200))
+TOPOLOGIES_PER_VHOST = 25
 
 
-def _count_wrong_routes(version: str, topologies: int, messages: int) -> int:
-    from tests.support.letters import register_test_broker
-    from tests.topology.random_routes import find_wrong_routes
-
-    broker = brokers.get_test_broker(version)
-    row, copies, wrong = register_test_broker(broker, version), 0, []
-    for first in range(0, topologies, TOPOLOGIES_A_VHOST):
-        vhost, seeds = broker.make_vhost("routing"), range(first, min(topologies, first + TOPOLOGIES_A_VHOST))
-        try:
-            arrived, differing = find_wrong_routes(broker, row, vhost, seeds, messages)
-        finally:
-            broker.delete_vhost(vhost)
-        copies += arrived
-        wrong += differing
-    summary = f"{topologies} topologies, {topologies * messages} messages, {copies} copies arrived, {len(wrong)} wrong"
-    print(f"RabbitMQ {version}: {summary}", *wrong[:10], sep="\n  ", flush=True)
-    return len(wrong)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("first_seed", range(0, TOPOLOGIES, TOPOLOGIES_PER_VHOST))
+def test_predicted_queues_match_a_real_broker(broker: TestBroker, vhost: str, first_seed: int) -> None:
+    seeds = range(first_seed, first_seed + TOPOLOGIES_PER_VHOST)
+    arrived, wrong = find_wrong_routes(broker, register_test_broker(broker), vhost, seeds, MESSAGES)
+    assert arrived > 100
+    assert wrong == []

@@ -1,30 +1,27 @@
-"""Compares Warren's message counts with a known load sent through one-second channels.
+"""Compares Warren's message counts with a known load, sent through one-second channels while Warren polls.
 
-    python -m benchmarks.sums [--seconds 60] [--versions 3.10 4.3] [--restart COMMAND]
-
-`--restart` is a shell command that restarts the broker halfway through the load, with {version} substituted. No poller
-can count messages sent between the last poll and the restart. The table lists them as *at stake*, and a sum is correct
-if it is short by no more than that.
+No poller can count messages sent between the last poll and a broker restart. The table lists them as *at stake*, and a
+sum is correct if it is short by no more than that.
 """
 
 from __future__ import annotations
 
-import argparse
-import subprocess
-import sys
 import time
 from collections import Counter
-from pathlib import Path
-from typing import TYPE_CHECKING
 
-from benchmarks.apart import set_up_django, working_folder
-from brokers.clock import now_ms
-from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
+import pytest
 
-if TYPE_CHECKING:
-    from tests.support.counted import CounterTotals
-    from tests.support.known_load import KnownLoad, Sums
+from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.brokers import TestBroker
+from tests.support.counted import CounterTotals
+from tests.support.known_load import KnownLoad, Sums, run_load_in_background
+from tests.support.lag_run import run_poll_now
+from tests.support.letters import register_test_broker
+from tests.support.own_broker import OwnBroker
 
+pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
+
+SECONDS = choose_size(20, full=60)
 POLL_S = 5.0
 # The maximum delay of counts. The management API has a 5 s statistics interval and a response cache. Prometheus has
 # almost none, because a channel reports its counts when it closes.
@@ -32,77 +29,44 @@ LAG_S, EXPOSED_LAG_S = 10.0, 0.5
 SETTLED_S = 90.0
 
 
-def main() -> int:
-    """Print the results, and return the number of wrong sums."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=60.0)
-    parser.add_argument("--versions", nargs="*", default=None)
-    parser.add_argument("--restart", default="")
-    asked = parser.parse_args()
-    choose_source()
-    with working_folder("warren-sums-") as folder:
-        return _check_all_versions(folder, asked)
+def test_counters_match_a_known_load(broker: TestBroker) -> None:
+    assert _count_wrong_sums(broker) == 0
 
 
-def _check_all_versions(folder: Path, asked: argparse.Namespace) -> int:
-    set_up_django(folder, "CRITICAL")
-    from django.core.management import call_command
-
-    call_command("migrate", verbosity=0, interactive=False)
-    return sum(
-        _check_broker_sums(get_test_broker(version), asked) for version in asked.versions or list_broker_versions()
-    )
+@pytest.mark.faults
+def test_counters_match_a_known_load_across_a_restart(own_broker: OwnBroker) -> None:
+    assert _count_wrong_sums(own_broker.start(), restart=own_broker) == 0
 
 
-def _check_broker_sums(broker: TestBroker, asked: argparse.Namespace) -> int:
-    """Send the load, restart the broker if requested, and return the number of wrong sums."""
-    from brokers.registry import services
-    from tests.support.counted import CounterTotals
-    from tests.support.known_load import KnownLoad, run_load_in_background
-
+def _count_wrong_sums(broker: TestBroker, restart: OwnBroker | None = None) -> int:
+    """Send the load, restart the given node halfway through, and print the sums."""
     vhost = broker.make_vhost("sums")
-    row = services.add_broker(
-        services.BrokerInput(
-            name=f"RabbitMQ {broker.version}",
-            management_url=broker.management,
-            username=broker.username,
-            password=broker.password,
-            prometheus_urls=(),
-        )
-    )
+    row = register_test_broker(broker)
     load = KnownLoad(broker, vhost)
     at_stake: Sums = Counter()
     try:
         load.declare()
         # The first poll fetches only queue depths.
         for _ in range(2):
-            _poll_once(row.id)
+            run_poll_now(row.id)
         tally = CounterTotals(row, vhost)
         tally.update_sums()
         with run_load_in_background(load):
-            ticked = _poll_repeatedly(row.id, asked.seconds / 2)
-            if asked.restart:
+            ticked = _poll_repeatedly(row.id, SECONDS / 2)
+            if restart:
                 lag_s = LAG_S if broker.release < (4, 0) else EXPOSED_LAG_S
                 before = [sums for at, sums in load.history if at < ticked - lag_s]
-                subprocess.run(asked.restart.format(version=broker.version), shell=True, check=True, timeout=120)
+                restart.stop()
+                restart.start()
                 at_stake = load.sent - (before[-1] if before else Counter())
-            _poll_repeatedly(row.id, asked.seconds / 2)
+            _poll_repeatedly(row.id, SECONDS / 2)
         ended = time.monotonic()
         settled = _poll_until_settled(row.id, load, tally, ended)
     finally:
         load.drop_connections()
         broker.delete_vhost(vhost)
+    assert load.rounds
     return _print_sums(broker.version, load, tally.update_sums(), at_stake, settled)
-
-
-def _poll_once(broker_id: int) -> None:
-    from brokers.collect import claims, poll
-    from brokers.collect.models import PollState
-
-    PollState.objects.filter(broker_id=broker_id).update(next_due_ms=0)
-    claimed = claims.claim_poll(broker_id, now_ms())
-    if claimed is not None:
-        poll.poll_broker_and_log_errors(broker_id, claimed.token)
 
 
 def _poll_repeatedly(broker_id: int, seconds: float) -> float:
@@ -111,7 +75,7 @@ def _poll_repeatedly(broker_id: int, seconds: float) -> float:
     ends = began + seconds
     while time.monotonic() < ends:
         began = time.monotonic()
-        _poll_once(broker_id)
+        run_poll_now(broker_id)
         time.sleep(max(0.0, POLL_S - (time.monotonic() - began)))
     return began
 
@@ -151,7 +115,3 @@ def _print_sums(version: str, load: KnownLoad, counted: Sums, at_stake: Sums, se
         label = f"{kind} {'' if kind == 'vhost' else name} {what}"
         print(f"{label:44} {sent:9,} {found:9,} {at_stake[key]:9,} {verdict}")
     return wrong
-
-
-if __name__ == "__main__":
-    sys.exit(1 if main() else 0)

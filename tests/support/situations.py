@@ -115,13 +115,10 @@ class _ScriptRunner:
         self.owed = self.gets_owed = 0.0
         self.last = 0.0
 
-    def act(self, now: float, phase_of: int | None = None) -> bool:
-        """Do any due work, and return False once the script has ended.
-
-        If `phase_of` is set, it selects the phase instead of the clock.
-        """
+    def act(self, now: float) -> bool:
+        """Do any due work, and return False once the script has ended."""
         over = self.number < 0 or now - self.began >= self._phase.seconds
-        if (over if phase_of is None else self.number < phase_of) and not self._start_next_phase(now):
+        if over and not self._start_next_phase(now):
             return False
         phase = self._phase
         span = now - self.last
@@ -185,25 +182,12 @@ class ScenarioRunner:
     vhost: str
     scripts: Sequence[Script]
     types: Sequence[str] = QUEUE_TYPES
-    # Phases change on `advance` instead of by the clock.
-    paced: bool = False
     passed: list[CompletedPhase] = field(default_factory=list)
     problem: Exception | None = None
 
     def start(self) -> None:
-        self._phase = 0
-        self._acted: list[_ScriptRunner] = []
         self._thread = threading.Thread(target=self._run, daemon=True, name=f"stage {self.broker.version}")
         self._thread.start()
-
-    def advance(self) -> None:
-        """Move every script to its next phase, or end it after the last one."""
-        self._phase += 1
-
-    @property
-    def reached(self) -> int:
-        """The phase that every script has reached."""
-        return min((one.number for one in self._acted), default=-1)
 
     def join(self, seconds: float) -> None:
         """Wait for all scripts. Re-raises the thread's exception, or raises AssertionError on timeout."""
@@ -223,13 +207,11 @@ class ScenarioRunner:
                     setup.queue_declare(queue, durable=True, arguments={"x-queue-type": kind})
                     setup.close()
                     acted.append(_ScriptRunner(connection, queue, script))
-            self._acted = acted
             going = list(acted)
             while going:
                 connection.process_data_events(time_limit=0.01)
                 now = time.monotonic()
-                phase = self._phase if self.paced else None
-                going = [one for one in going if one.act(now, phase)]
+                going = [one for one in going if one.act(now)]
             connection.close()
             self.passed = [passed for one in acted for passed in one.passed]
         except Exception as error:  # noqa: BLE001  # whatever it is, `join` raises it

@@ -4,17 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from brokers.rabbitmq.amqp.json_fields import table_from_json
 from brokers.rabbitmq.structs import Binding, Exchange, Queue
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import End, trace_message
 from brokers.topology.reading import build_topology
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-from tests.support.letters import register_test_broker
-from tests.topology.random_routes import find_wrong_routes
 
 
 def bound(source: str, target: str, key: str = "", to: str = "queue", **arguments: Any) -> Binding:
@@ -77,10 +72,3 @@ def test_all_routes_into_a_queue_are_listed() -> None:
     assert [(one.exchange, one.via) for one in found.inlets] == [("regions", ()), ("orders", ("regions",))]
     assert find_inbound_routes(SHOP, "dead").letters_of == ("work",)
     assert find_inbound_routes(SHOP, "work").letters_of == ("wait",)
-
-
-@pytest.mark.django_db(transaction=True)
-def test_predicted_queues_match_a_real_broker(broker: TestBroker, vhost: str) -> None:
-    arrived, wrong = find_wrong_routes(broker, register_test_broker(broker), vhost, range(6), messages=60)
-    assert arrived > 100
-    assert wrong == []

@@ -1,4 +1,4 @@
 """A black-box check that replays don't lose or duplicate messages when a broker or Warren is killed.
 
-See `__main__` for the command. This package uses only Warren's documented API, and counts the messages on the broker.
+This package uses only Warren's documented API, and counts the messages on the broker.
 """

@@ -10,7 +10,6 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.soak.kills.broker import Node
 from tests.soak.kills.count import (
     FoundCounts,
     PublishedMessage,
@@ -30,6 +29,7 @@ from tests.soak.kills.letters import (
 from tests.soak.kills.plan import Kill, Plan, Replay
 from tests.soak.kills.warren import ENDED, Warren
 from tests.support.brokers import TestBroker
+from tests.support.own_broker import OwnBroker
 
 # Time allowed for a replay to finish after the last kill.
 _ENDS_S = 300
@@ -53,7 +53,7 @@ class Case:
 class Round:
     """A round on one broker and one Warren, which both run before and after it."""
 
-    def __init__(self, plan: Plan, node: Node, broker: TestBroker, warren: Warren) -> None:
+    def __init__(self, plan: Plan, node: OwnBroker, broker: TestBroker, warren: Warren) -> None:
         self.plan, self._node, self.broker, self._warren = plan, node, broker, warren
         self.vhost = f"kills-{plan.seed}-{secrets.token_hex(3)}"
         self.cases: list[Case] = []

@@ -15,11 +15,12 @@ from urllib.parse import quote
 import psutil
 import requests
 
-from tests.soak.kills.broker import STARTS_WITHIN_S
 from tests.support.brokers import TestBroker
 from tests.support.dashboard_server import DashboardServer, free_port, start_dashboard
 from tests.support.processes import list_process_tree
 
+# Generous, because startup is slow on an overloaded machine.
+STARTS_WITHIN_S = 600
 _ACTING = "warren-acting"
 ENDED = {"done", "failed", "cancelled"}
 

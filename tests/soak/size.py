@@ -1,0 +1,22 @@
+"""Chooses between the default size of a soak test and the full size, which `WARREN_TEST_SOAK=full` selects."""
+
+from __future__ import annotations
+
+import os
+from typing import TypeVar
+
+import pytest
+
+T = TypeVar("T")
+
+_SIZE = os.environ.get("WARREN_TEST_SOAK", "")
+if _SIZE not in {"", "full"}:
+    raise pytest.UsageError(f"WARREN_TEST_SOAK must be empty or 'full', not {_SIZE!r}.")
+IS_FULL = _SIZE == "full"
+
+
+def choose_size(default: T, *, full: T) -> T:
+    return full if IS_FULL else default
+
+
+SOAK_MARKS = [pytest.mark.slow, pytest.mark.timeout(choose_size(600, full=7200))]

@@ -1,0 +1,107 @@
+"""Checks that healthy AMQP 1.0, MQTT and stream clients cause no false states, lag or warnings."""
+
+from __future__ import annotations
+
+import math
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from brokers.health.checks import find_broker_problems
+from brokers.lag.state import ConsumerState
+from brokers.metrics.current_values import get_metric_column
+from brokers.registry.models import Broker
+from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.series.metrics import Kind
+from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.conda_brokers import conda_broker
+from tests.support.dashboard_server import free_port
+from tests.support.lag_run import read_definitions, run_poll_now
+from tests.support.letters import register_test_broker
+
+if TYPE_CHECKING:
+    from tests.soak.protocol_clients import Clients
+
+pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
+
+SECONDS = choose_size(45, full=100)
+POLL_S = 5.0
+FALSE_LAG_S = choose_size(2 * POLL_S, full=POLL_S)
+# Not in requirements-dev.txt, because Proton needs a C compiler.
+LIBRARIES = ("python-qpid-proton==0.40.0", "paho-mqtt==2.2.0")
+
+
+@pytest.fixture
+def clients(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Clients]:
+    target = tmp_path / "libraries"
+    subprocess.run(
+        [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", target, *LIBRARIES], check=True
+    )
+    monkeypatch.syspath_prepend(target)
+    from tests.soak.protocol_clients import Clients
+
+    mqtt = f"127.0.0.1:{free_port()}"
+    config = f"mqtt.listeners.tcp.1 = {mqtt}"
+    with conda_broker("4.3", tmp_path / "node", config=config, plugins=["rabbitmq_mqtt"]) as broker:
+        running = Clients(broker, broker.make_vhost("protocols"), mqtt)
+        try:
+            running.start()
+            yield running
+        finally:
+            running.stop()
+
+
+def test_healthy_clients_cause_no_false_problems(clients: Clients) -> None:
+    broker = clients.broker
+    here = register_test_broker(broker, "protocols")
+    said: dict[tuple[str, str], list[tuple[float, float, tuple[float, ...]]]] = defaultdict(list)
+    warned: dict[tuple[str, str], set[str]] = defaultdict(set)
+    ends, polls = time.monotonic() + SECONDS, 0
+    while time.monotonic() < ends:
+        began = time.monotonic()
+        if polls % 6 == 0:
+            read_definitions(here.pk)
+        run_poll_now(here.pk)
+        polls += 1
+        shown = get_latest_snapshot(here.pk)
+        assert shown is not None, "Nothing was stored of the broker."
+        states, lags = (get_metric_column(shown, Kind.QUEUE, name) for name in ("consumer_state", "time_lag"))
+        rows = {one.name: row for row, one in enumerate(shown.table(Kind.QUEUE).objects) if one.vhost == clients.vhost}
+        problems = find_broker_problems(Broker.objects.get(pk=here.pk), time.time_ns() // 1_000_000)
+        for one in clients.queues:
+            key = (one.name, one.phase)
+            if one.name in rows:
+                said[key].append((float(states[rows[one.name]]), float(lags[rows[one.name]]), one.list_recent_ages()))
+            warned[key] |= {
+                problem.code.value
+                for problem in problems
+                if problem.queues and problem.queues.vhost == clients.vhost and problem.queues.largest == one.name
+            }
+        time.sleep(max(0.0, POLL_S - (time.monotonic() - began)))
+    print(f"RabbitMQ {broker.version}, {polls} polls in {SECONDS} s")
+    print(f"{'queue':<31} {'phase':<8} {'polls':>5}  {'lag, s':<12} {'off by':>7}  states; warnings")
+    false = 0
+    for key, told in said.items():
+        names = {"unknown" if math.isnan(state) else ConsumerState(int(state)).name.lower() for state, _, _ in told}
+        known = [(lag, min(abs(lag - age) for age in ages)) for _, lag, ages in told if not math.isnan(lag)]
+        off = max((one for _, one in known), default=0.0)
+        lag = f"{min(known)[0]:.0f} to {max(known)[0]:.0f}" if known else "unknown"
+        wrong = bool(names - {"unknown", "idle", "ok"} or warned[key] or off > FALSE_LAG_S)
+        false += wrong
+        words = f"{', '.join(sorted(names))}; {', '.join(sorted(warned[key])) or 'none'}"
+        print(
+            f"{key[0]:<31} {key[1]:<8} {len(told):>5}  {lag:<12} {off:>7.1f}  {words}{'  <-- FALSE' if wrong else ''}"
+        )
+        if wrong:
+            print(
+                "    lag and true age, poll by poll: " + ", ".join(f"{lag:.0f}/{ages[0]:.0f}" for _, lag, ages in told)
+            )
+    assert {name for name, _ in said} == {one.name for one in clients.queues}
+    assert all(one.taken for one in clients.queues if one.use != "idle")
+    assert false == 0
