@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from benchmarks import charts, history_reads, polling_cost, ten_thousand_queues
+from benchmarks import charts, history, pages, polling
 from benchmarks.results import Result, format_results, save_results
 from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
 from tests.support.brokers import RUN_DIR, choose_source, get_test_broker, list_broker_versions, stop_session_brokers
@@ -57,25 +57,25 @@ def _benchmark_pages(folder: Path, version: str | None) -> list[Result]:
     if not found:
         sys.exit("There is no RabbitMQ to measure against: see CONTRIBUTING.md on how tests find brokers.")
     try:
-        return ten_thousand_queues.run(get_test_broker(version or found[-1]))
+        return pages.run(get_test_broker(version or found[-1]))
     finally:
         stop_session_brokers(folder)
 
 
 def _benchmark_history(folder: Path, _version: str | None) -> list[Result]:
-    return history_reads.run(folder / "history")
+    return history.run(folder / "history")
 
 
 def _benchmark_polling(folder: Path, version: str | None) -> list[Result]:
     if version:
         choose_source()
-        return polling_cost.run(get_test_broker(version), folder / "polling")
+        return polling.run(get_test_broker(version), folder / "polling")
     if find_rabbitmq_server_executable() is None:
         sys.exit("Polling is measured on a broker of its own: install Debian's rabbitmq-server.")
     node = OwnBroker(folder / "polling" / "rabbitmq")
     broker = node.start()
     try:
-        return polling_cost.run(broker, folder / "polling")
+        return polling.run(broker, folder / "polling")
     finally:
         node.stop()
 

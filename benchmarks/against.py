@@ -18,9 +18,9 @@ import requests
 
 from benchmarks import cpu
 from benchmarks.load import Traffic, fetch_queue_names, many_queues
+from benchmarks.pages import iter_queue_list_urls, time_page_ms, wait_for_queues
 from benchmarks.polling_calls import read_poll_stats
 from benchmarks.results import Result, format_results
-from benchmarks.ten_thousand_queues import iter_queue_list_urls, time_page_ms, wait_for_queues
 from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
 from tests.support.own_broker import OwnBroker
 

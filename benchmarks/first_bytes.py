@@ -23,7 +23,7 @@ import requests
 
 from benchmarks.apart import working_folder
 from benchmarks.load import Traffic, fetch_queue_names, many_queues
-from benchmarks.ten_thousand_queues import QUEUES, wait_for_queues
+from benchmarks.pages import QUEUES, wait_for_queues
 from tests.support.dashboard_server import sign_in, start_dashboard
 from tests.support.own_broker import OwnBroker
 

@@ -124,10 +124,10 @@ def _measure_ingest(objects: int, hours: float) -> IngestCost:
     import django
 
     django.setup()
-    from benchmarks import simulated_day
+    from benchmarks import history_ingest
 
     began = time.monotonic()
-    day = simulated_day.SimulatedDay(objects, START_MS, POLL_MS)
+    day = history_ingest.SimulatedDay(objects, START_MS, POLL_MS)
     polls = int(hours * 3_600_000 / POLL_MS)
     predicted = 0.0
     for poll, _ in enumerate(day.store_snapshots(polls)):

@@ -144,7 +144,7 @@ def _time_shovel(broker: TestBroker, setup: Setup) -> float:
             "ack-mode": "on-confirm",
         }  # fmt: skip
         broker.api("PUT", f"parameters/shovel/{quote(vhost, safe='')}/move", {"value": value})
-        from benchmarks.replays.letters import connect_with_retry
+        from benchmarks.dead_letters import connect_with_retry
 
         with connect_with_retry(broker, vhost) as connection:
             channel = connection.channel()
@@ -156,7 +156,7 @@ def _time_shovel(broker: TestBroker, setup: Setup) -> float:
 
 def _time_on_filled_queue(broker: TestBroker, setup: Setup, run: Callable[[str], None]) -> tuple[float, float]:
     """Fill a queue, call `run`, and return the seconds that it took and the CPU seconds of this process."""
-    from benchmarks.replays import letters as made
+    from benchmarks import dead_letters as made
     from brokers.rabbitmq.amqp.fields import Field
 
     vhost = broker.make_vhost("pace")

@@ -23,7 +23,7 @@ from urllib.parse import urljoin, urlsplit
 import requests
 
 from benchmarks import cpu
-from benchmarks.history_reads import run_warren_side
+from benchmarks.history import run_warren_side
 from benchmarks.load import Traffic, fetch_queue_names, many_queues
 from benchmarks.polling_calls import CallRecorder, measure_call_costs, read_poll_stats
 from benchmarks.prometheus import Prometheus, build_scrape_config, find_prometheus_binaries
