@@ -1,83 +1,85 @@
-"""Runs the benchmarks, prints a table and writes results/latest.json.
+"""Runs one benchmark with its options, or several with their defaults.
 
-Usage: `python -m benchmarks [VERSION] [--parts …]`. `charts` draws a chart in Chromium. `pages` loads the dashboard
-with 10,000 queues. `history` compares storage size and read times with Prometheus. `polling` compares the cost of
-polling with the official UI and Prometheus, on a dedicated broker unless a version is given. Running all parts takes
-about an hour.
+Without arguments, runs charts, pages, history and polling, which takes about an hour. WARREN_TEST_RABBITMQ selects the
+RabbitMQ version. Ratio tables are also written to benchmarks/results/latest.json.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
+import subprocess
 import sys
-import tempfile
-from pathlib import Path
+from importlib import import_module
 
-from benchmarks import charts, history, pages, polling
-from benchmarks.results import Result, format_results, save_results
-from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
-from tests.support.brokers import RUN_DIR, choose_source, get_test_broker, list_broker_versions, stop_session_brokers
-from tests.support.own_broker import OwnBroker
+from benchmarks.results import Result, format_results, load_results, save_results
 
-PARTS = ("charts", "pages", "history", "polling")
+DEFAULT_PARTS = ("charts", "pages", "history", "polling")
+# Each is a module with `run(options)`, which prints a report or returns results, and optionally `add_arguments`.
+NAMES = (
+    *DEFAULT_PARTS,
+    "access_audit",
+    "alert_rules",
+    "definitions_import",
+    "first_bytes",
+    "gateway_pace",
+    "group_page",
+    "large_topology",
+    "live_viewers",
+    "load_pace",
+    "many_connections",
+    "poll_cpu",
+    "probe_agreement",
+    "problem_list",
+    "replays_pace",
+    "scaling",
+    "usage_churn",
+    "usual_range",
+    "watching_cost",
+)
 
 
 def main() -> None:
-    """Run the requested parts. The default is all parts, on the newest test broker."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("version", nargs="?", help="which of the tests' brokers pages and polling are measured with")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
-    parser.add_argument("--folder", type=Path, help="where to work, on a disk with some GB; a temporary one by default")
-    asked = parser.parse_args()
-    folder = asked.folder or Path(tempfile.mkdtemp(prefix="warren-bench-"))
-    folder.mkdir(parents=True, exist_ok=True)
-    folder.joinpath("pid").write_text(str(os.getpid()))
-    os.environ[RUN_DIR] = str(folder)
+    formatter = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser("python -m benchmarks", description=__doc__, formatter_class=formatter)
+    parser.add_argument(
+        "--parts", nargs="+", choices=NAMES, default=DEFAULT_PARTS, metavar="NAME", help="run these benchmarks"
+    )
+    parser.add_argument("--list", action="store_true", help="print the help of every benchmark")
+    commands = parser.add_subparsers(title="benchmarks", dest="name", metavar="NAME")
+    # Some benchmarks measure their own process's memory, so a run imports only its own module.
+    for name in [name for name in sys.argv[1:2] if name in NAMES] or NAMES:
+        module = import_module(f"benchmarks.{name}")
+        summary = module.__doc__.partition("\n")[0]
+        command = commands.add_parser(name, help=summary, description=module.__doc__, formatter_class=formatter)
+        command.set_defaults(run=module.run)
+        if hasattr(module, "add_arguments"):
+            module.add_arguments(command)
+    options = parser.parse_args()
+    if options.list:
+        print(*(one.format_help() for one in (parser, *commands.choices.values())), sep="\n\n")
+    elif options.name:
+        _run_benchmark(options)
+    else:
+        _run_parts(options.parts)
+
+
+def _run_benchmark(options: argparse.Namespace) -> None:
+    print(f"\n{options.name}: {os.cpu_count()} cores, load average {os.getloadavg()[0]:.1f}", flush=True)
+    results = options.run(options) or []
+    if results:
+        print(format_results(results), flush=True)
+    save_results(results)
+
+
+def _run_parts(names: list[str]) -> None:
+    """Run each benchmark in its own process, because Django can be set up only once."""
     results: list[Result] = []
-    for part in asked.parts:
-        found = {
-            "charts": _benchmark_charts,
-            "pages": _benchmark_pages,
-            "history": _benchmark_history,
-            "polling": _benchmark_polling,
-        }[part](folder, asked.version)
-        print(f"\n{part}, {os.cpu_count()} cores\n{format_results(found)}", flush=True)
-        results += found
+    for name in names:
+        if subprocess.call([sys.executable, "-m", "benchmarks", name]):
+            sys.exit(f"The benchmark {name} failed.")
+        results += load_results()
         save_results(results)
-
-
-def _benchmark_charts(_folder: Path, _version: str | None) -> list[Result]:
-    return charts.run()
-
-
-def _benchmark_pages(folder: Path, version: str | None) -> list[Result]:
-    choose_source()
-    found = list_broker_versions()
-    if not found:
-        sys.exit("There is no RabbitMQ to measure against: see CONTRIBUTING.md on how tests find brokers.")
-    try:
-        return pages.run(get_test_broker(version or found[-1]))
-    finally:
-        stop_session_brokers(folder)
-
-
-def _benchmark_history(folder: Path, _version: str | None) -> list[Result]:
-    return history.run(folder / "history")
-
-
-def _benchmark_polling(folder: Path, version: str | None) -> list[Result]:
-    if version:
-        choose_source()
-        return polling.run(get_test_broker(version), folder / "polling")
-    if find_rabbitmq_server_executable() is None:
-        sys.exit("Polling is measured on a broker of its own: install Debian's rabbitmq-server.")
-    node = OwnBroker(folder / "polling" / "rabbitmq")
-    broker = node.start()
-    try:
-        return polling.run(broker, folder / "polling")
-    finally:
-        node.stop()
 
 
 if __name__ == "__main__":

@@ -1,21 +1,21 @@
 """Measures the permission audit and the access pages for a large broker.
 
-`python -m benchmarks.access_audit [--users N --vhosts N --objects N --erlang N]` uses a temporary database and a
-simulated broker, and prints a table. Every user has permissions in every vhost.
+Uses a temporary database and a simulated broker, and prints a table. Every user has permissions in every vhost.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import resource
 import statistics
-import tempfile
 import time
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
 
+from django.core.management import call_command
+
+from benchmarks.apart import set_up_django, working_folder
 from tests.support.large_definitions import generate_definitions
 
 PAGES = {
@@ -30,21 +30,18 @@ PAGES = {
 TIMES = 15
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     for name, usual in (("users", 500), ("vhosts", 200), ("objects", 10_000), ("erlang", 27)):
         parser.add_argument(f"--{name}", type=int, default=usual)
-    asked = parser.parse_args()
-    print(f"{asked.users:,} users x {asked.vhosts:,} vhosts x {asked.objects:,} objects, Erlang {asked.erlang}")
-    with tempfile.TemporaryDirectory(prefix="warren-bench-") as folder:
-        os.environ |= {"WARREN_DATA_DIR": folder, "DJANGO_SETTINGS_MODULE": "dashboard.settings"}
-        import django
-        from django.core.management import call_command
 
-        django.setup()
+
+def run(options: argparse.Namespace) -> None:
+    print(f"{options.users:,} users x {options.vhosts:,} vhosts x {options.objects:,} objects, Erlang {options.erlang}")
+    with working_folder("warren-bench-") as folder:
+        set_up_django(folder, "WARNING")
         call_command("migrate", verbosity=0)
         call_command("collectstatic", verbosity=0, interactive=False)
-        _measure_audit(generate_definitions(asked.users, asked.vhosts, asked.objects), str(asked.erlang))
+        _measure_audit(generate_definitions(options.users, options.vhosts, options.objects), str(options.erlang))
 
 
 def _measure_audit(told: dict[str, Any], erlang: str) -> None:
@@ -91,7 +88,3 @@ def _run_timed(name: str, run: Callable[[], Any]) -> Any:
     took, cpu = time.perf_counter() - begun, time.process_time() - worked
     print(f"{name:34} {took:>9.2f} s  ({cpu:.2f} s of CPU)", flush=True)
     return found
-
-
-if __name__ == "__main__":
-    main()

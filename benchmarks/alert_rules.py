@@ -1,19 +1,19 @@
 """Measures the cost of evaluating 500 alert rules on 10,000 queues, and of a multi-day backtest.
 
-`python -m benchmarks.alert_rules [--queues N --rules N --ticks N --days N --cadence S]` uses a temporary database and
-prints a table. Times are CPU time on one core. The history has one poll every `--cadence` seconds for the last 48 hours
-(the raw retention), and one per minute before that.
+Uses a temporary database and prints a table. Times are CPU time on one core. The history has one poll every `--cadence`
+seconds for the last 48 hours (the raw retention), and one per minute before that.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import resource
-import tempfile
 import time
 
 import numpy as np
+from django.core.management import call_command
+
+from benchmarks.apart import set_up_django, working_folder
 
 EVERY_MS = 5_000
 SINGLE_MS = 48 * 3_600_000
@@ -23,21 +23,18 @@ MEASURES = (
 )
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     for name, usual in (("queues", 10_000), ("rules", 500), ("ticks", 60), ("days", 7), ("cadence", 10)):
         parser.add_argument(f"--{name}", type=int, default=usual)
-    asked = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="warren-bench-") as folder:
-        os.environ |= {"WARREN_DATA_DIR": folder, "DJANGO_SETTINGS_MODULE": "dashboard.settings"}
-        import django
-        from django.core.management import call_command
 
-        django.setup()
+
+def run(options: argparse.Namespace) -> None:
+    with working_folder("warren-bench-") as folder:
+        set_up_django(folder, "WARNING")
         call_command("migrate", verbosity=0)
-        _measure_evaluation(asked.queues, asked.rules, asked.ticks)
-        if asked.days:
-            _measure_backtest(asked.queues, asked.days, asked.cadence * 1000)
+        _measure_evaluation(options.queues, options.rules, options.ticks)
+        if options.days:
+            _measure_backtest(options.queues, options.days, options.cadence * 1000)
 
 
 def _create_broker(name: str, queues: int):
@@ -128,7 +125,3 @@ def _measure_backtest(queues: int, days: int, cadence_ms: int) -> None:
         found = run_backtest(compile_rule(document_to_rule(rule)), broker, directory, start_ms, end_ms)
         took = time.thread_time() - began
         print(f"  backtest over {days} days, above {above:,}: {took:.1f} s, {len(found):,} firings", flush=True)
-
-
-if __name__ == "__main__":
-    main()

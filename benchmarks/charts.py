@@ -1,11 +1,11 @@
 """Measures chart draw and redraw times for ten banded series of 600 points, against plain Plotly.
 
-The baseline draws one series. Run with `python -m benchmarks.charts`. The page, charts.html, loads only the modules
-that Warren's pages use.
+The baseline draws one series. The page, charts.html, loads only the modules that Warren's pages use.
 """
 
 from __future__ import annotations
 
+import argparse
 import functools
 import http.server
 import math
@@ -17,7 +17,7 @@ from pathlib import Path
 import plotly
 from playwright.sync_api import CDPSession, Page, sync_playwright
 
-from benchmarks.results import Result, format_results
+from benchmarks.results import Result
 from tests.support.browser import find_chromium
 
 SERIES, POINTS, TIMES = 10, 600, 30
@@ -25,7 +25,7 @@ _ROOT = Path(__file__).resolve().parents[1]
 _MODULE = "async (given) => (await import('/benchmarks/charts.js'))"
 
 
-def run() -> list[Result]:
+def run(_options: argparse.Namespace) -> list[Result]:
     """Return the draw and redraw times in ms. Raises RuntimeError if Chromium isn't installed."""
     path = find_chromium()
     if path is None:
@@ -110,8 +110,3 @@ class _StaticFileHandler(http.server.SimpleHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-
-
-if __name__ == "__main__":
-    results = run()
-    print(format_results(results))

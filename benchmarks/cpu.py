@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import os
+import statistics
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import psutil
 
+REPEATS = 15
 _POLL = os.sysconf("SC_CLK_TCK")
 
 
@@ -39,3 +42,14 @@ def measure_idle_cpu(pid: int, seconds_long: float) -> float:
     began, before = time.monotonic(), read_cpu_seconds(pid)
     time.sleep(seconds_long)
     return (read_cpu_seconds(pid) - before) / (time.monotonic() - began)
+
+
+def measure_median_ms(step: Callable[[], object], prepare: Callable[[], object] = lambda: None) -> float:
+    """Return the median CPU time of `step` in this thread. `prepare` runs before each call, and isn't counted."""
+    times = []
+    for _ in range(REPEATS):
+        prepare()
+        began = time.thread_time()
+        step()
+        times.append((time.thread_time() - began) * 1000)
+    return statistics.median(times)

@@ -1,20 +1,15 @@
-"""Fills queues with dead letters for benchmarks, and counts the remaining messages afterward."""
+"""Fills queues with dead letters for benchmarks."""
 
 from __future__ import annotations
 
 import secrets
 import time
-from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from typing import Any
 
-from brokers.messages.identity import compute_digest
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.amqp.wire import wait_for_io
-from brokers.rabbitmq.deaths import parse_deaths
 from brokers.rabbitmq.errors import BrokerError
 from tests.support.brokers import TestBroker
 from tests.support.looking import build_amqp_address
@@ -78,58 +73,6 @@ def expire_into_dead_letter_queue(broker: TestBroker, vhost: str, bodies: list[b
             if time.monotonic() > end:
                 raise AssertionError(f"{channel.fetch_queue_counts(DEAD)} of {len(bodies)} letters arrived.")
             time.sleep(0.1)
-
-
-def requeue_repeatedly(broker: TestBroker, vhost: str, count: int, times: int) -> None:
-    """Requeue the first `count` messages of `dead` several times, as a failing consumer would."""
-    for _ in range(times):
-        with connect_with_retry(broker, vhost) as connection:
-            ready = connection.channel().fetch_queue_counts(DEAD)[0]
-            channel = connection.channel()
-            channel.set_prefetch(count)
-            channel.consume(DEAD)
-            while len(channel.deliveries) < count:
-                wait_for_io((connection,), 1)
-            channel.close()
-            asking = connection.channel()
-            while asking.fetch_queue_counts(DEAD)[0] < ready:
-                time.sleep(0.05)
-
-
-@dataclass
-class DrainedMessages:
-    """A queue's messages, counted by body and digest. `died_again` counts the excluded messages."""
-
-    bodies: Counter[bytes] = field(default_factory=Counter)
-    digests: Counter[bytes] = field(default_factory=Counter)
-    died_again: int = 0
-
-
-def drain_messages(broker: TestBroker, vhost: str, queue: bytes, died_until_s: float = float("inf")) -> DrainedMessages:
-    """Consume and count all messages in a queue, except those dead-lettered after `died_until_s`.
-
-    If a broker is killed a few seconds after messages expire in a quorum queue, they expire again on restart. RabbitMQ
-    causes those duplicates, not Warren.
-    """
-    found = DrainedMessages()
-    with connect_with_retry(broker, vhost) as connection:
-        channel = connection.channel()
-        channel.set_prefetch(1000)
-        consumer = channel.consume(queue)
-        silent_since = time.monotonic()
-        while time.monotonic() - silent_since < 1.0:
-            wait_for_io((connection,), 0.1)
-            while channel.deliveries:
-                one = channel.deliveries.popleft()
-                if any((death.time or 0) > died_until_s for death in parse_deaths(decode_headers(one.properties))):
-                    found.died_again += 1
-                else:
-                    found.bodies[one.body] += 1
-                    found.digests[compute_digest(one.exchange, one.routing_key, one.properties, one.body)] += 1
-                channel.ack(one.tag)
-                silent_since = time.monotonic()
-        channel.cancel_consumer(consumer)
-    return found
 
 
 def generate_bodies(count: int, size: int = 200, copies: float = 0.02) -> list[bytes]:

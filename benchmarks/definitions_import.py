@@ -1,9 +1,7 @@
 """How long Warren takes to import a definitions file, beside RabbitMQ's own import in the same run.
 
-    python -m benchmarks.definitions_import [--objects 10000] [--rounds 2]
-
-Starts a broker of its own, Debian's rabbitmq-server, unless WARREN_TEST_BROKERS names some. Warren's time is that of
-`warren definitions import` without starting Python: reading the file, comparing, importing, the undo log and the check.
+Warren's time is that of `warren definitions import` without starting Python: reading the file, comparing, importing,
+the undo log and the check.
 """
 
 from __future__ import annotations
@@ -11,7 +9,6 @@ from __future__ import annotations
 import argparse
 import io
 import json
-import os
 import statistics
 import time
 from collections.abc import Callable
@@ -22,31 +19,25 @@ import requests
 from django.core.management import call_command
 
 from benchmarks.apart import set_up_django, working_folder
-from benchmarks.results import Result, format_results
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
+from benchmarks.results import Result
+from tests.support.brokers import TestBroker, get_test_broker, list_broker_versions
 
 _TIMEOUT_S = 1800
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--objects", type=int, default=10_000)
     parser.add_argument("--rounds", type=int, default=2)
-    options = parser.parse_args()
+
+
+def run(options: argparse.Namespace) -> list[Result]:
     with working_folder("warren-definitions-") as folder:
         set_up_django(folder, "WARNING")
         call_command("migrate", verbosity=0)
         path = folder / "definitions.json"
         path.write_text(json.dumps(_generate_definitions(options.objects)))
-        names = ("version", "amqp", "management", "prometheus", "username", "password")
-        given = [TestBroker(*map(row.get, names)) for row in json.loads(os.environ.get("WARREN_TEST_BROKERS", "[]"))]
-        node = OwnBroker(folder / "rabbitmq")
-        try:
-            for broker in given or [node.start()]:
-                print(format_results(_measure_imports(broker, path, options.objects, options.rounds)), flush=True)
-        finally:
-            node.stop()
+        brokers = map(get_test_broker, list_broker_versions())
+        return [result for one in brokers for result in _measure_imports(one, path, options.objects, options.rounds)]
 
 
 def _generate_definitions(objects: int) -> dict[str, Any]:
@@ -119,7 +110,3 @@ def _measure_imports(broker: TestBroker, path: Path, objects: int, rounds: int) 
         Result(f"Import of {what}", median["Warren"], "s", "RabbitMQ's import", median["RabbitMQ"]),
         Result(f"Diff of {what}", median["diff"], "s", "RabbitMQ's export", median["export"]),
     ]
-
-
-if __name__ == "__main__":
-    main()

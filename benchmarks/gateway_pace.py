@@ -1,23 +1,18 @@
-"""Compares the time to list many queues through Warren's gateway and directly from the broker.
-
-    TOKEN=wrn_… python -m benchmarks.gateway_pace http://127.0.0.1:8000 [--queues 10000]
-
-Requires a running Warren and an administrator's token. Starts its own broker from Debian's rabbitmq-server.
-"""
+"""Compares the time to list many queues through Warren's gateway and directly from the broker."""
 
 from __future__ import annotations
 
 import argparse
-import os
 import statistics
-import tempfile
 import time
-from pathlib import Path
+from contextlib import ExitStack
 
 import requests
 
-from benchmarks.results import Result, format_results
+from benchmarks.apart import working_folder
+from benchmarks.results import Result
 from tests.support.brokers import TestBroker
+from tests.support.dashboard_server import start_dashboard
 from tests.support.own_broker import OwnBroker
 
 _NAME = "gateway-pace"
@@ -28,33 +23,20 @@ _AT_ONCE = 200
 _SETTLE_S = 12
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("warren")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--queues", type=int, default=10_000)
-    asked = parser.parse_args()
-    warren = requests.Session()
-    warren.headers["Authorization"] = f"Bearer {os.environ['TOKEN']}"
-    with tempfile.TemporaryDirectory(prefix="warren-gateway-") as folder:
-        node = OwnBroker(Path(folder) / "rabbitmq")
+
+
+def run(options: argparse.Namespace) -> list[Result]:
+    with working_folder("warren-gateway-") as folder, ExitStack() as stack:
+        node = OwnBroker(folder / "rabbitmq")
+        stack.callback(node.stop)
         broker = node.start()
-        try:
-            _declare_queues(broker, asked.queues)
-            time.sleep(_SETTLE_S)
-            given = {"name": _NAME, "management_url": broker.management}
-            given |= {"username": broker.username, "password": broker.password}
-            added = warren.post(f"{asked.warren}/api/v1/brokers", json=given, timeout=60)
-            added.raise_for_status()
-            try:
-                print(
-                    format_results(_measure_listing(broker, warren, f"{asked.warren}/rabbitmq/{_NAME}", asked.queues)),
-                    flush=True,
-                )
-            finally:
-                there = f"{asked.warren}/api/v1/brokers/{added.json()['id']}"
-                warren.delete(there, params={"name": _NAME}, timeout=60)
-        finally:
-            node.stop()
+        _declare_queues(broker, options.queues)
+        time.sleep(_SETTLE_S)
+        server = start_dashboard(folder / "data", brokers=(f"{broker.management_url}#{_NAME}",))
+        stack.callback(server.stop)
+        return _measure_listing(broker, server.api(server.token()), f"{server.url}/rabbitmq/{_NAME}", options.queues)
 
 
 def _declare_queues(broker: TestBroker, count: int) -> None:
@@ -90,7 +72,3 @@ def _measure_listing(broker: TestBroker, warren: requests.Session, through: str,
         )
         for coding in ("plain", "gzip")
     ]
-
-
-if __name__ == "__main__":
-    main()

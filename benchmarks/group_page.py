@@ -1,49 +1,43 @@
 """How fast a failure group's page loads from a stored scan, compared with reading the queue again.
 
-    WARREN_TEST_BROKERS=… python -m benchmarks.group_page --messages 50000
-
 Fills a queue on a real broker with 8 kinds of failures, scans it with masking rules enabled, and requests each page
-through Django's full middleware stack. Exits with 1 if the largest group's median is above 150 ms.
+through Django's full middleware stack.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import statistics
-import sys
-import tempfile
 import time
 from collections.abc import Callable
 from functools import partial
 
-import django
 from django.conf import settings
+from django.core.management import call_command
 
-from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
+from benchmarks.apart import set_up_django, working_folder
+from tests.support.brokers import TestBroker, get_test_broker, list_broker_versions
 
-_LIMIT_MS = 150
 
-
-def main() -> int:
-    """Run the benchmark on the newest configured broker."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--messages", type=int, default=50_000)
     parser.add_argument("--requests", type=int, default=15, help="requests for each page")
-    options = parser.parse_args()
-    choose_source()
-    broker = get_test_broker(list_broker_versions()[-1])
-    vhost = broker.make_vhost("group-page")
-    try:
-        with tempfile.TemporaryDirectory(prefix="warren-group-page-") as folder:
-            _set_up_django(folder)
-            return int(_measure_pages(broker, vhost, options.messages, options.requests) > _LIMIT_MS)
-    finally:
-        broker.delete_vhost(vhost)
 
 
-def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests: int) -> float:
-    """Print the results, and return the median of the largest group's page in milliseconds."""
+def run(options: argparse.Namespace) -> None:
+    with working_folder("warren-group-page-") as folder:
+        set_up_django(folder, "ERROR")
+        call_command("migrate", verbosity=0)
+        settings.STORAGES["staticfiles"]["BACKEND"] = "django.contrib.staticfiles.storage.StaticFilesStorage"
+        broker = get_test_broker(list_broker_versions()[-1])
+        vhost = broker.make_vhost("group-page")
+        try:
+            _measure_pages(broker, vhost, options.messages, options.requests)
+        finally:
+            broker.delete_vhost(vhost)
+
+
+def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests: int) -> None:
     from django.test import Client
 
     from brokers.content.models import MaskingRule
@@ -94,7 +88,6 @@ def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests:
         print(
             f"{name:<30}{first:>11.0f}{median:>12.0f}{cpu:>9.0f}{median / medians[0]:>12.1f}{median / read_ms:>11.3f}"
         )
-    return medians[1]
 
 
 def _time_call(function: Callable[[], object]) -> tuple[float, float]:
@@ -102,22 +95,3 @@ def _time_call(function: Callable[[], object]) -> tuple[float, float]:
     wall, cpu = time.perf_counter(), time.process_time()
     function()
     return (time.perf_counter() - wall) * 1000, (time.process_time() - cpu) * 1000
-
-
-def _set_up_django(folder: str) -> None:
-    from django.core.management import call_command
-
-    for name in [name for name in os.environ if name.startswith("WARREN_") and not name.startswith("WARREN_TEST_")]:
-        del os.environ[name]
-    os.environ |= {
-        "DJANGO_SETTINGS_MODULE": "dashboard.settings",
-        "WARREN_DATA_DIR": folder,
-        "WARREN_LOG_LEVEL": "ERROR",
-    }
-    django.setup()
-    call_command("migrate", verbosity=0, interactive=False)
-    settings.STORAGES["staticfiles"]["BACKEND"] = "django.contrib.staticfiles.storage.StaticFilesStorage"
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,7 +1,4 @@
-"""Compares history read times and bytes per sample between Prometheus and two Warren commits.
-
-All three use the same synthetic data.
-"""
+"""Compares history read times and bytes per sample with Prometheus, on the same synthetic data."""
 
 from __future__ import annotations
 
@@ -12,9 +9,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from benchmarks.baseline import BEFORE, ROOT, check_out, run_module
+from benchmarks.baseline import (
+    ROOT,
+    add_against_argument,
+    call_in_checkout,
+    list_checkouts,
+)
+from benchmarks.history_of_ours import run_command
 from benchmarks.prometheus import Prometheus, find_prometheus_binaries, sum_file_sizes
-from benchmarks.results import Result, format_results
+from benchmarks.results import Result
 from benchmarks.same_figures import SETS, write_openmetrics
 
 _METRIC = "rabbitmq_detailed_queue_messages_ready"
@@ -29,18 +32,16 @@ _READS = {
 }
 
 
-def main() -> None:
-    """Print the results of both commits. Takes about ten minutes."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--against", default=BEFORE, metavar="COMMIT")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_against_argument(parser)
+
+
+def run(options: argparse.Namespace) -> list[Result]:
     with tempfile.TemporaryDirectory(prefix="warren-history-") as name:
-        print(format_results(run(Path(name), parser.parse_args().against)))
+        return _measure_histories(Path(name), list_checkouts(options.against, Path(name)))
 
 
-def run(folder: Path, against: str = "") -> list[Result]:
-    """Build the histories and measure them."""
-    checkouts = {f"{against}: ": check_out(against, folder / "code")} if against else {}
-    checkouts[""] = ROOT
+def _measure_histories(folder: Path, checkouts: dict[str, Path]) -> list[Result]:
     data = {label: folder / f"warren-{number}" for number, label in enumerate(checkouts)}
     for label, root in checkouts.items():
         run_warren_side(data[label], "fill", root)
@@ -64,21 +65,23 @@ def run(folder: Path, against: str = "") -> list[Result]:
     for label, root in checkouts.items():
         for name, description in _READS.items():
             ms = reads[label][name]["best"]
-            results.append(Result(f"{label}read: {description}", ms, "ms", "Prometheus", their_reads[name]))
+            results.append(Result(f"{label}, read: {description}", ms, "ms", "Prometheus", their_reads[name]))
         for command, description in (("size", "as stored"), ("closed-size", "with the last two hours closed")):
             sizes = run_warren_side(data[label], command, root)["sizes"].values()
             raw_bytes, samples = (sum(one["levels"]["RAW"][place] for one in sizes) for place in (0, 1))
-            name = f"{label}bytes per sample, {description}"
+            name = f"{label}, bytes per sample, {description}"
             results.append(Result(name, raw_bytes / samples, "B", "Prometheus", their_bytes / their_samples))
         total = sum(level[0] for one in sizes for level in one["levels"].values())
-        results.append(Result(f"{label}all history, with rollups", total / 1e6, "MB", "Prometheus", their_bytes / 1e6))
+        results.append(
+            Result(f"{label}, all history, with rollups", total / 1e6, "MB", "Prometheus", their_bytes / 1e6)
+        )
     return results
 
 
 def run_warren_side(folder: Path, command: str, root: Path = ROOT) -> Any:
     """Run Warren's side in a separate process, in a checkout, and return its result."""
     folder.mkdir(parents=True, exist_ok=True)
-    return run_module(root, "benchmarks.history_of_ours", command, folder)
+    return call_in_checkout(root, run_command, command, str(folder))
 
 
 def _build_queries() -> dict[str, Callable[[Prometheus], float]]:
@@ -105,7 +108,3 @@ def _build_queries() -> dict[str, Callable[[Prometheus], float]]:
 def _time_best_query(theirs: Prometheus, query: Callable[[Prometheus], float]) -> float:
     query(theirs)
     return min(query(theirs) for _ in range(_TIMES))
-
-
-if __name__ == "__main__":
-    main()

@@ -1,86 +1,79 @@
-"""Stores a simulated broker's snapshots for a day as the worker would, and measures the cost."""
+"""Stores simulated polls as the worker would, with compaction, rollups and retention, and measures the cost."""
 
 from __future__ import annotations
 
+import resource
 import time
-from collections import Counter
 from collections.abc import Iterator
 
 from django.core.management import call_command
 from django.db import connection
 from django.db.models import Sum
 
-from brokers.registry.models import Broker
-from brokers.series import retention, store, upkeep
-from brokers.series.levels import Level
-from brokers.series.models import Span
-from brokers.series.retention import Retention
+from benchmarks.apart import set_up_django, working_folder
+from benchmarks.synthetic import SyntheticQueues, generate_snapshots
+from brokers.series.codec import Snapshot
 from tests.support.simulated_snapshots import SnapshotSimulator
 
-# Keep raw polls and minute rollups for a day, which is the length of the run.
-KEPT = Retention(raw_h=24, minute_d=1, ten_minutes_d=3, hour_d=3)
+# Poll intervals by kind of traffic. 10% of the queues are active in sparse traffic, and 30% in mixed traffic.
+POLL_MS = {"sparse": 10_000, "mixed": 5_000}
+_START_MS, _HOUR_MS = 1_697_760_000_000, 3_600_000
+
+# Name, unit and value.
+Row = tuple[str, str, float]
 
 
-class SimulatedDay:
-    """A simulated broker's stored history, and the CPU seconds spent on it so far."""
-
-    def __init__(self, objects: int, start_ms: int, tick_ms: int) -> None:
-        call_command("migrate", verbosity=0, interactive=False)
-        self._broker = Broker.objects.create(name="simulated", management_url="http://127.0.0.1:9", paused=True)
-        retention.set_retention(self._broker.id, KEPT)
-        self._simulated = SnapshotSimulator(objects)
-        self._start_ms, self._tick_ms = start_ms, tick_ms
-        self.append_s = self.slowest_append_s = self.upkeep_s = self.slowest_upkeep_s = 0.0
-        self.by_step: Counter[str] = Counter()
-
-    def store_snapshots(self, count: int) -> Iterator[None]:
-        """Store snapshots, yielding after each. The time to generate them isn't counted."""
-        for snapshot in self._simulated.generate_snapshots(self._start_ms, self._tick_ms, count):
-            began = time.process_time()
-            store.save_snapshot(self._broker.id, snapshot, self._tick_ms)
-            took = time.process_time() - began
-            self.append_s += took
-            self.slowest_append_s = max(self.slowest_append_s, took)
-            yield
-
-    def run_upkeep(self) -> None:
-        """Run due compaction, rollups and retention step by step, as `upkeep.keep` does."""
-        started = began = time.process_time()
-        for step in upkeep.iter_maintenance_steps(self._broker.id):
-            step()
-            ended = time.process_time()
-            self.by_step[getattr(getattr(step, "func", step), "__name__", "step")] += ended - began
-            began = ended
-        took = time.process_time() - started
-        self.upkeep_s += took
-        self.slowest_upkeep_s = max(self.slowest_upkeep_s, took)
-
-    def predicted_bytes(self, hours: float) -> float:
-        """Return the history's predicted size after a total of `hours`."""
-        predicted = retention.estimate_disk_usage(self._broker.id, KEPT)
-        shares = {level: min(1.0, hours * 3_600_000 / KEPT.get_duration_ms(level)) for level in Level}
-        return sum(size * shares[level] for level, size in predicted.by_level.items())
-
-    def used_bytes(self) -> float:
-        """Return the history's current size."""
-        return float(retention.measure_disk_usage(self._broker.id))
-
-    def compute_bytes_per_sample(self) -> float:
-        """Return the bytes per raw sample in a block, including index and row overhead."""
-        rows = Span.objects.filter(broker_id=self._broker.id, level=int(Level.RAW))
-        sums = rows.aggregate(stored=Sum("stored_bytes"), known=Sum("known"))
-        return float(sums["stored"] or 0) / max(1, sums["known"] or 0)
-
-    def describe_progress(self) -> str:
-        """Return the CPU time by step and the size by level."""
-        steps = ", ".join(f"{name} {seconds:.0f} s" for name, seconds in sorted(self.by_step.items()))
-        rows = Span.objects.filter(broker_id=self._broker.id).values_list("level").annotate(stored=Sum("stored_bytes"))
-        levels = ", ".join(
-            f"{Level(level).name.lower()} {stored / 1e6:.1f} MB" for level, stored in rows.order_by("level")
-        )
-        return f"snapshots {self.append_s:.0f} s, {steps}; {levels}"
-
-    def close(self) -> None:
-        """Checkpoint the WAL into the database file."""
+def measure_ingest(objects: int, hours: float, traffic: str) -> list[Row]:
+    """Sets up Django and reads the peak memory, so each call needs its own process."""
+    poll_ms = POLL_MS[traffic]
+    polls = int(hours * _HOUR_MS / poll_ms)
+    if traffic == "sparse":
+        snapshots = SnapshotSimulator(objects).generate_snapshots(_START_MS, poll_ms, polls)
+    else:
+        snapshots = generate_snapshots(SyntheticQueues(objects), _START_MS, _START_MS + polls * poll_ms, poll_ms)
+    with working_folder("warren-ingest-") as folder:
+        set_up_django(folder, "ERROR")
+        call_command("migrate", verbosity=0)
+        rows = _store_snapshots(snapshots, polls, poll_ms)
         with connection.cursor() as cursor:
             cursor.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        return [
+            *rows,
+            ("database file", "MB", (folder / "data" / "warren.sqlite3").stat().st_size / 1e6),
+            ("peak memory", "MB", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024),
+        ]
+
+
+def _store_snapshots(snapshots: Iterator[Snapshot], polls: int, poll_ms: int) -> list[Row]:
+    from brokers.registry.models import Broker
+    from brokers.series import retention, store, upkeep
+    from brokers.series.levels import Level
+    from brokers.series.models import Span
+
+    broker_id = Broker.objects.create(name="simulated", management_url="http://127.0.0.1:9", paused=True).id
+    kept = retention.Retention(raw_h=24, minute_d=1, ten_minutes_d=3, hour_d=3)
+    retention.set_retention(broker_id, kept)
+    appends_s, upkeeps_s, predicted = [], [], 0.0
+    for number, snapshot in enumerate(snapshots, 1):
+        began = time.process_time()
+        store.save_snapshot(broker_id, snapshot, poll_ms)
+        appends_s.append(time.process_time() - began)
+        # Beat checks for due maintenance every minute.
+        if number * poll_ms % 60_000 == 0 or number == polls:
+            began = time.process_time()
+            for step in upkeep.iter_maintenance_steps(broker_id):
+                step()
+            upkeeps_s.append(time.process_time() - began)
+        # The prediction needs a few windows of each kind to learn this broker's bytes per sample.
+        if number == polls // 4:
+            sizes = retention.estimate_disk_usage(broker_id, kept).by_level.items()
+            predicted = sum(size * min(1.0, polls * poll_ms / kept.get_duration_ms(level)) for level, size in sizes)
+    levels = Span.objects.values_list("level").annotate(Sum("stored_bytes"), Sum("known")).order_by("level")
+    return [
+        ("CPU per poll, with maintenance", "ms", 1000 * (sum(appends_s) + sum(upkeeps_s)) / polls),
+        ("slowest snapshot", "ms", 1000 * max(appends_s)),
+        ("slowest maintenance", "ms", 1000 * max(upkeeps_s)),
+        *((f"bytes per value, {Level(level).name.lower()}", "B", size / count) for level, size, count in levels),
+        ("disk used", "MB", retention.measure_disk_usage(broker_id) / 1e6),
+        ("disk use predicted after a quarter of the run", "MB", predicted / 1e6),
+    ]

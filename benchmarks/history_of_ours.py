@@ -1,38 +1,24 @@
-"""Warren's side of the history comparison: `python -m benchmarks.history_of_ours DO FOLDER`.
-
-Runs in a separate process. `fill` stores the same synthetic data that Prometheus gets, and runs upkeep as the worker
-would. `read` times the reads. `size` compacts a server's snapshot log and measures it. The last line of output is the
-result, as JSON.
-"""
+"""Warren's side of the history comparison. Each command runs in its own process, because it sets up Django."""
 
 from __future__ import annotations
 
-import json
 import os
-import sys
 import time
 from collections.abc import Callable
 from functools import partial
-from importlib.util import find_spec
-from pathlib import Path
 from typing import Any
+
+import django
 
 from benchmarks.same_figures import SETS, DataSet, generate_values
 
 
-def main() -> None:
+def run_command(command: str, folder: str) -> dict[str, Any]:
     """Run one command in a data folder."""
-    do, folder = sys.argv[1], Path(sys.argv[2])
-    os.environ["WARREN_DATA_DIR"] = str(folder)
-    os.environ["DJANGO_SETTINGS_MODULE"] = "dashboard.settings"
-    import django
-
+    os.environ |= {"WARREN_DATA_DIR": folder, "DJANGO_SETTINGS_MODULE": "dashboard.settings"}
     django.setup()
-    print(
-        json.dumps(
-            {"fill": fill_history, "read": time_reads, "size": measure_size, "closed-size": measure_merged_size}[do]()
-        )
-    )
+    commands = {"fill": fill_history, "read": time_reads, "size": measure_size, "closed-size": measure_merged_size}
+    return commands[command]()
 
 
 def fill_history() -> dict[str, Any]:
@@ -112,16 +98,13 @@ def measure_size() -> dict[str, Any]:
 
 
 def measure_merged_size() -> dict[str, Any]:
-    """Merge the newest raw spans, as upkeep would within two hours, and measure. Older commits don't merge."""
+    """Merge the newest raw spans, as upkeep would within two hours, and measure."""
     from brokers.registry.models import Broker
-    from brokers.series import spans
+    from brokers.series import merge, spans
 
-    if find_spec("brokers.series.merge"):
-        from brokers.series import merge
-
-        for broker in Broker.objects.all():
-            for start_ms, end_ms in merge.iter_mergeable_ranges(spans.list_history_periods(broker.pk, 0, 2**62), 2**62):
-                merge.merge_raw_history_windows(broker.pk, start_ms, end_ms)
+    for broker in Broker.objects.all():
+        for start_ms, end_ms in merge.iter_mergeable_ranges(spans.list_history_periods(broker.pk, 0, 2**62), 2**62):
+            merge.merge_raw_history_windows(broker.pk, start_ms, end_ms)
     return measure_size()
 
 
@@ -166,7 +149,3 @@ def time_reads() -> dict[str, Any]:
         lambda series: len(series.times_ms),
     )
     return timings
-
-
-if __name__ == "__main__":
-    main()

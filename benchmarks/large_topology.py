@@ -1,10 +1,11 @@
 """Times the topology page with 5,000 queues and 12,000 bindings in Chromium.
 
-Run with `python -m benchmarks.large_topology`. Starts its own RabbitMQ.
+Starts its own RabbitMQ.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import statistics
 import time
@@ -30,7 +31,7 @@ _SNAPSHOTS = """async () => {
 }"""
 
 
-def main() -> None:
+def run(_options: argparse.Namespace) -> None:
     """Print the graph's load time, and the frame time while scrolling."""
     with working_folder("warren-topology-") as folder:
         node = OwnBroker(folder / "rabbitmq")
@@ -89,7 +90,3 @@ def _measure_page(page: Page, url: str) -> None:
     print(
         f"  a frame while moving: median {statistics.median(snapshots):.1f} ms, 95 % {snapshots[-6]:.1f} ms", flush=True
     )
-
-
-if __name__ == "__main__":
-    main()

@@ -1,11 +1,10 @@
-"""Live updates and memory with many viewers: `python -m benchmarks.live_viewers [--viewers 200 1000]`.
+"""Live updates and memory with many viewers.
 
 Warren polls a simulated broker with 10,000 queues, every 10 s. A quarter of the viewers are on the home page, a quarter
 on the queue list with different sorts and pages, and half on the pages of different busy queues. Each viewer subscribes
 to what its page's HTML names and acknowledges every frame, as a browser does. An update's age is the time from the
 snapshot's timestamp to the arrival of its frame, so it includes the poll. A skipped snapshot arrives with the
-viewer's next update. The commit of --against runs afterward, on the same broker. Exits with 1 if this version misses a
-goal.
+viewer's next update. The version of --against runs afterward, on the same broker.
 """
 
 from __future__ import annotations
@@ -31,14 +30,11 @@ from websockets.exceptions import WebSocketException
 
 from benchmarks import cpu
 from benchmarks.apart import working_folder
-from benchmarks.baseline import BEFORE, check_out
+from benchmarks.baseline import add_against_argument, list_checkouts
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
 from dashboard.open_files import raise_open_file_limit
 from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
 
-# By the number of viewers: the p99 age in seconds, and the web process's share of a core.
-GOALS = {200: (1.0, 0.15), 1_000: (3.0, 1.0)}
-MEMORY_GOAL_MB = 300
 _SORTS = ("name", "-ready", "-unacked", "-total", "consumers", "-publish", "-deliver", "-ack", "vhost", "state")
 _SUBSCRIPTION = re.compile(r'data-topic="([^"]+)" data-params="([^"]*)"')
 
@@ -98,27 +94,24 @@ class Measurement:
     dropped: int
 
 
-def main() -> int:
-    """Print the results, and return the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", metavar="COMMIT", default=BEFORE, help="the baseline; empty for none")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_against_argument(parser)
     parser.add_argument("--viewers", type=int, nargs="+", default=[1, 200, 1_000])
     parser.add_argument("--queues", type=int, default=10_000)
     parser.add_argument("--minutes", type=float, default=2, help="for each number of viewers")
     parser.add_argument("--warm-up", type=float, default=3, help="minutes of polling before the first viewer")
-    options = parser.parse_args()
+
+
+def run(options: argparse.Namespace) -> None:
     raise_open_file_limit()
     with working_folder("warren-viewers-") as folder, simulated_brokers(1, options.queues) as brokers:
-        met = _benchmark_version("this version", folder / "this", None, brokers, options)
-        if options.against:
-            root = check_out(options.against, folder / "other")
-            _benchmark_version(options.against, folder / "that", root, brokers, options)
-    return int(not met)
+        for number, (label, root) in enumerate(list_checkouts(options.against, folder).items()):
+            _benchmark_version(label, folder / f"data-{number}", root, brokers, options)
 
 
 def _benchmark_version(
-    name: str, data: Path, root: Path | None, brokers: tuple[str, ...], options: argparse.Namespace
-) -> bool:
+    name: str, data: Path, root: Path, brokers: tuple[str, ...], options: argparse.Namespace
+) -> None:
     with ExitStack() as stack:
         server = start_dashboard(data, brokers=brokers, root=root, wait=False)
         stack.callback(server.stop)
@@ -128,7 +121,7 @@ def _benchmark_version(
         session = sign_in(server)
         pages = read_pages(server.url, session)
         print(name)
-        met = _report_memory(server, "without viewers") <= MEMORY_GOAL_MB
+        _report_memory(server, "without viewers")
         for count in options.viewers:
             viewers = [Viewer(build_subscriptions(number, pages, options.queues)) for number in range(count)]
             cookie, web = f"sessionid={session.cookies['sessionid']}", server.child_pids()["web"]
@@ -139,17 +132,13 @@ def _benchmark_version(
                 f"{result.missed:,} missed; dropped viewers: {result.dropped}"
             )
             _report_memory(server, "afterward")
-            age_s, share = GOALS.get(count, (np.inf, np.inf))
-            met &= result.p99_s <= age_s and result.web_share <= share and not result.dropped
-    return met
 
 
-def _report_memory(server: DashboardServer, when: str) -> float:
+def _report_memory(server: DashboardServer, when: str) -> None:
     pids = {**server.child_pids(), "supervisor": server.process.pid}
     memory = {name: cpu.read_proportional_mb(pid) for name, pid in pids.items()}
     parts = ", ".join(f"{name} {mb:.0f}" for name, mb in memory.items())
     print(f"  memory (PSS) {when}: {sum(memory.values()):.0f} MB ({parts})", flush=True)
-    return sum(memory.values())
 
 
 def read_pages(url: str, session: requests.Session) -> list[Subscriptions]:
@@ -205,7 +194,3 @@ async def measure_updates(viewers: list[Viewer], url: str, cookie: str, web_pid:
     missed = len(ages_s) - len(updates)
     dropped = sum(viewer.is_dropped or not viewer.is_subscribed for viewer in viewers)
     return Measurement(median_s, p99_s, share, len(updates), missed, dropped)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

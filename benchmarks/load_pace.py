@@ -1,4 +1,4 @@
-"""Compares the clients of `warren load` with pika: `python -m benchmarks.load_pace [VERSION]`.
+"""Compares the clients of `warren load` with pika.
 
 Takes one minute. Each client has a producer and a consumer process, and uses transient 100 B messages, a classic queue
 and automatic acknowledgments. On a quiet machine, a client that uses much less than a core is not the bottleneck. "per
@@ -60,14 +60,13 @@ def _run_pika_load(broker: TestBroker, load: LoadTestSettings) -> ClientCounters
     return ClientCounters(sent=producer.sent, deliveries=consumer.deliveries, cpu_s=max(producer.cpu_s, consumer.cpu_s))
 
 
-def main() -> None:
-    """Print a line for each rate and client."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", nargs="?")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seconds", type=int, default=4)
     parser.add_argument("--rates", type=int, nargs="+", default=[1_000, 10_000, 25_000, 50_000, 0], help="0: no limit")
-    options = parser.parse_args()
-    with temporary_vhost(options.version) as (broker, endpoint, address):
+
+
+def run(options: argparse.Namespace) -> None:
+    with temporary_vhost() as (broker, endpoint, address):
         print("    rate  client    sent/s  received/s    p50 ms    p99 ms  busiest client  per core")
         for rate in options.rates:
             load, warren = (
@@ -84,7 +83,3 @@ def main() -> None:
                     f"{total.client_cpu:16.0%}{total.received / tally.cpu_s:10,.0f}",
                     flush=True,
                 )
-
-
-if __name__ == "__main__":
-    main()

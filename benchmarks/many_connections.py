@@ -1,7 +1,5 @@
 """Measures the connection list's load time and broker CPU, with 5,000 connections and 20,000 channels.
 
-    WARREN_TEST_BROKERS=… python -m benchmarks.many_connections [--connections 5000]
-
 The broker must be local and otherwise unused. The broker and this process each need a file descriptor per connection.
 """
 
@@ -22,10 +20,12 @@ from tests.support.dashboard_server import DashboardServer, sign_in, start_dashb
 _CHANNELS, _CLIENTS, _READINGS, _BUDGET_PERCENT = 4, 250, 3, 2
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--connections", type=int, default=5_000)
-    count = parser.parse_args().connections
+
+
+def run(options: argparse.Namespace) -> None:
+    count = options.connections
     with working_folder("warren-connections-") as folder, ExitStack() as running:
         set_up_django(folder, "ERROR")
         broker = get_test_broker(list_broker_versions()[-1])
@@ -81,7 +81,3 @@ def _measure_page_times(server: DashboardServer, count: int) -> None:
     for query in ("", "?group=none", "?group=none&sort=-unacked"):
         times = [session.get(url + query).elapsed.total_seconds() * 1000 for _ in range(15)]
         print(f"  {query or 'by client'}: median {statistics.median(times):.0f} ms, most {max(times):.0f} ms")
-
-
-if __name__ == "__main__":
-    main()

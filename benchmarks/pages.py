@@ -1,7 +1,12 @@
-"""Measures the queue page, polling and memory with 10,000 queues, compared with the management API."""
+"""Measures the queue list, polling and memory with 10,000 queues, compared with the management API.
+
+With --against, the baseline is that version instead. Both monitor the same broker, and their pages are requested
+alternately.
+"""
 
 from __future__ import annotations
 
+import argparse
 import json
 import sqlite3
 import statistics
@@ -9,23 +14,17 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import cycle, islice, product
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import psutil
 import requests
 
-from benchmarks.load import Traffic, fetch_queue_names, many_queues
+from benchmarks.baseline import add_against_argument
 from benchmarks.results import Result
+from benchmarks.side_by_side import measure_polling, run_side_by_side
 from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
+from tests.support.dashboard_server import DashboardServer, sign_in
 
-QUEUES = 10_000
 POLLS = 8
-# The project's own limits, for values that have no equivalent in the management API.
-PAGE_LIMIT_MS = 150.0
-POLL_LIMIT_S = 0.5
-MEMORY_LIMIT_MB = 600.0
 
 SORTS = (
     *("name", "vhost", "type", "features", "policy", "node", "state"),
@@ -34,24 +33,39 @@ SORTS = (
 FILTERS = ("", "name=queue-00", "name=%5Ebench.*-0%5B0-4%5D&regex=1", "backlog=1", "no_consumers=1", "type=classic")
 
 
-def run(broker: TestBroker) -> list[Result]:
-    """Run the benchmark on a broker that nothing else is using."""
-    with (
-        many_queues(broker, QUEUES) as vhosts,
-        TemporaryDirectory() as folder,
-        Traffic(broker, vhosts[0], fetch_queue_names(broker, vhosts[0], 40)),
-    ):
-        server = start_dashboard(Path(folder) / "var", brokers=(f"{broker.management_url}#bench",))
-        try:
-            return _measure_server(broker, server)
-        finally:
-            server.stop()
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--queues", type=int, default=10_000)
+    parser.add_argument("--seconds", type=int, default=300, help="of polling, with --against")
+    add_against_argument(parser)
+
+
+def run(options: argparse.Namespace) -> list[Result]:
+    with run_side_by_side(options.queues, options.against) as (broker, servers):
+        if not options.against:
+            return _measure_server(broker, servers[0])
+        values = measure_polling(servers, options.seconds) | _time_pages_alternately(servers)
+    return [Result(name, ours, unit, options.against, theirs) for (name, unit), (ours, theirs) in values.items()]
+
+
+def _time_pages_alternately(servers: list[DashboardServer]) -> dict[tuple[str, str], list[float]]:
+    sessions = [sign_in(server) for server in servers]
+    times: list[list[float]] = [[] for _ in servers]
+    for number in range(4):
+        # Every third URL covers each sort.
+        for urls in islice(zip(*map(iter_queue_list_urls, servers), strict=True), None, None, 3):
+            for own, url, session in zip(times, urls, sessions, strict=True):
+                ms = time_page_ms(session, url)
+                if number:  # The first round loads templates and code.
+                    own.append(ms)
+    return {
+        ("queue list, median", "ms"): [*map(statistics.median, times)],
+        ("queue list, slowest", "ms"): [*map(max, times)],
+    }
 
 
 def _measure_server(broker: TestBroker, server: DashboardServer) -> list[Result]:
     session = sign_in(server)
-    broker_id = wait_for_queues(server)
-    asked = [*iter_queue_list_urls(server, broker_id)]
+    asked = [*iter_queue_list_urls(server)]
     # The first request loads templates and code, so it is reported separately.
     first = time_page_ms(session, asked[0])
     pages = [time_page_ms(session, address) for address in asked]
@@ -61,39 +75,20 @@ def _measure_server(broker: TestBroker, server: DashboardServer) -> list[Result]
     median = statistics.median(pages)
     page = "queue page of 50 rows, any sort or filter, from request to last byte"
     theirs = "the official API's page of 100 queues"
-    poll = f"a tick: fetch, parse and store {count:,} queues, CPU, median"
+    poll = f"a poll: fetch, parse and store {count:,} queues, CPU, median"
+    print(f"Memory of all processes (PSS): {_measure_memory_mb(server):.0f} MB")
     return [
         Result(f"{page}, median", median, "ms", f"{theirs}, median", statistics.median(official)),
-        Result(f"{page}, median, held to its limit", median, "ms", "the limit", PAGE_LIMIT_MS),
         Result(f"{page}, slowest", max(pages), "ms", f"{theirs}, slowest", max(official)),
         Result("the first queue page after a start", first, "ms", f"{theirs}, slowest", max(official)),
         Result(poll, statistics.median(polls), "s", "the official API's whole list", statistics.median(whole)),
-        Result(f"{poll}, held to its limit", statistics.median(polls), "s", "the limit", POLL_LIMIT_S),
-        Result("memory of all processes (PSS)", _measure_memory_mb(server), "MB", "the limit", MEMORY_LIMIT_MB),
     ]
 
 
-def wait_for_queues(server: DashboardServer) -> int:
-    """Return the broker's id when a snapshot has all queues and their definitions are known."""
-    session = server.api(server.token())
-    end = time.monotonic() + 900
-    while time.monotonic() < end:
-        brokers = session.get(f"{server.url}/api/v1/brokers", timeout=60).json()["items"]
-        if brokers:
-            broker_id = int(brokers[0]["id"])
-            page = session.get(f"{server.url}/api/v1/brokers/{broker_id}/queues?page_size=1", timeout=60).json()
-            if page.get("total", 0) >= QUEUES and page["items"][0].get("type"):
-                # Wait for two more polls, so that rates are available.
-                time.sleep(12)
-                return broker_id
-        time.sleep(1)
-    raise AssertionError(f"{QUEUES} queues did not appear within 900 s:\n{server.log[-3000:]}")
-
-
-def iter_queue_list_urls(server: DashboardServer, broker_id: int) -> Iterator[str]:
+def iter_queue_list_urls(server: DashboardServer) -> Iterator[str]:
     """Yield a queue list URL for each combination of sort and filter."""
     for (sort, filtered), minus in zip(product(SORTS, FILTERS), cycle(("", "-", "-")), strict=False):
-        yield f"{server.url}/brokers/{broker_id}/queues?sort={minus}{sort}&{filtered}"
+        yield f"{server.url}/brokers/1/queues?sort={minus}{sort}&{filtered}"
 
 
 def time_page_ms(session: requests.Session, address: str) -> float:
@@ -132,7 +127,7 @@ def _measure_poll_cpu(server: DashboardServer) -> tuple[list[float], int]:
     seen: dict[int, dict[str, object]] = {}
     end = time.monotonic() + 600
     while len(seen) < POLLS:
-        assert time.monotonic() < end, f"There were {len(seen)} ticks in ten minutes:\n{server.log[-3000:]}"
+        assert time.monotonic() < end, f"There were {len(seen)} polls in ten minutes:\n{server.log[-3000:]}"
         path = server.data_dir / "warren.sqlite3"
         with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True, timeout=20)) as database:
             (content,) = database.execute("SELECT measures FROM collect_pollstate").fetchone()

@@ -1,4 +1,4 @@
-"""CPU time of a whole poll, from request to stored row, at this commit and another, and without incremental parsing.
+"""CPU time of a whole poll, from request to stored row, with and without incremental parsing.
 
 A simulated broker has 10,000 queues, of which 1%, 10% or 50% change between polls. Its responses are prepared before
 each poll. Each measured poll reads the depths of all queues, and no definitions.
@@ -7,7 +7,6 @@ each poll. Each measured poll reads the depths of all queues, and no definitions
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import random
 import statistics
@@ -18,8 +17,12 @@ from unittest.mock import patch
 
 import django
 
-from benchmarks.baseline import BEFORE, ROOT, check_out, run_module
-from brokers.clock import now_ms
+from benchmarks.baseline import (
+    ROOT,
+    add_against_argument,
+    call_in_checkout,
+    list_checkouts,
+)
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.incremental_parser import IncrementalParser
 from tests.support.played_cluster import SimulatedCluster, SimulatedNode
@@ -60,35 +63,27 @@ class _PreparedCluster(SimulatedCluster):
         return status, content_type, body
 
 
-def main() -> None:
-    """Measure both commits, each in its own process."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", default=BEFORE, metavar="COMMIT")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_against_argument(parser)
     parser.add_argument("--queues", type=int, default=10_000)
     parser.add_argument("--polls", type=int, default=12)
-    parser.add_argument("--child", type=Path, help=argparse.SUPPRESS)
-    parser.add_argument("--plain-parser", action="store_true", help=argparse.SUPPRESS)
-    options = parser.parse_args()
-    if options.plain_parser:
-        patch.object(IncrementalParser, "parse_samples", staticmethod(exposition.parse_samples)).start()
-    if options.child:
-        print(json.dumps(_measure_polls(options.child, options.queues, options.polls)))
-        return
+
+
+def run(options: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(prefix="warren-poll-") as name:
         folder = Path(name)
         print(f"{'median ms':<12}", *(f"{share:>5.0%} busy" for share in _BUSY_SHARES))
-        for label, root, flags in (
-            (options.against, check_out(options.against, folder / "code"), ()),
-            ("this commit", ROOT, ()),
-            ("plain parser", ROOT, ("--plain-parser",)),
-        ):
-            arguments = ("--child", tempfile.mkdtemp(dir=folder), "--queues", options.queues, "--polls", options.polls)
-            medians = run_module(root, "benchmarks.poll_cpu", *arguments, *flags)
+        runs = [(label, root, False) for label, root in list_checkouts(options.against, folder).items()]
+        for label, root, is_plain in (*runs, ("plain parser", ROOT, True)):
+            data = tempfile.mkdtemp(dir=folder)
+            medians = call_in_checkout(root, _measure_polls, data, options.queues, options.polls, is_plain)
             print(f"{label:<12}", *(f"{ms:>10.0f}" for ms in medians), flush=True)
 
 
-def _measure_polls(folder: Path, queues: int, polls: int) -> list[float]:
-    os.environ |= {"DJANGO_SETTINGS_MODULE": "dashboard.settings", "WARREN_DATA_DIR": str(folder)}
+def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list[float]:
+    if is_plain:
+        patch.object(IncrementalParser, "parse_samples", staticmethod(exposition.parse_samples)).start()
+    os.environ |= {"DJANGO_SETTINGS_MODULE": "dashboard.settings", "WARREN_DATA_DIR": folder}
     django.setup()
     from django.core.management import call_command
 
@@ -113,7 +108,7 @@ def _measure_polls(folder: Path, queues: int, polls: int) -> list[float]:
                     queue.acked[queue.node] += chance.randrange(1, 50)
                 cluster.prepare()
                 PollState.objects.update(next_due_ms=0, claimed_until_ms=0, pace=b"")
-                claim = claims.claim_poll(broker.id, now_ms())
+                claim = claims.claim_poll(broker.id, time.time_ns() // 1_000_000)
                 assert claim is not None
                 began = time.process_time()
                 outcome = poll.poll_broker(broker.id, claim.token)
@@ -126,7 +121,3 @@ def _measure_polls(folder: Path, queues: int, polls: int) -> list[float]:
                     took.append(spent_ms)
             medians.append(statistics.median(took))
     return medians
-
-
-if __name__ == "__main__":
-    main()

@@ -8,6 +8,7 @@ sample, CPU per scrape and memory.
 
 from __future__ import annotations
 
+import argparse
 import json
 import math
 import statistics
@@ -23,6 +24,7 @@ from urllib.parse import urljoin, urlsplit
 import requests
 
 from benchmarks import cpu
+from benchmarks.apart import working_folder
 from benchmarks.history import run_warren_side
 from benchmarks.load import Traffic, fetch_queue_names, many_queues
 from benchmarks.polling_calls import CallRecorder, measure_call_costs, read_poll_stats
@@ -30,6 +32,7 @@ from benchmarks.prometheus import Prometheus, build_scrape_config, find_promethe
 from benchmarks.results import Result, format_results
 from tests.support.brokers import TestBroker
 from tests.support.dashboard_server import DashboardServer, start_dashboard
+from tests.support.own_broker import OwnBroker
 
 # The requests that the official UI's queue page sends every 5 s (observed in Chromium on 3.10.8 and 4.3.6), with the
 # default sort and sorted by backlog.
@@ -72,16 +75,25 @@ class CpuOverhead:
         return f"{self.mean:.1f} +- {self.error:.1f}"
 
 
-def run(
-    broker: TestBroker,
-    folder: Path,
-    *,
-    queues: int = 10_000,
-    stretch_s: int = 30,
-    rounds: int = 2,
-    together_s: int = 660,
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--queues", type=int, default=10_000)
+    parser.add_argument("--period", type=int, default=30, help="seconds of each period with the official UI")
+    parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--prometheus", type=int, default=660, help="seconds beside Prometheus; 0 to skip")
+
+
+def run(options: argparse.Namespace) -> list[Result]:
+    with working_folder("warren-polling-") as folder:
+        node = OwnBroker(folder / "rabbitmq")
+        try:
+            return _measure(node.start(), folder, options.queues, options.period, options.rounds, options.prometheus)
+        finally:
+            node.stop()
+
+
+def _measure(
+    broker: TestBroker, folder: Path, queues: int, stretch_s: int, rounds: int, together_s: int
 ) -> list[Result]:
-    """Measure on a dedicated local broker. If `together_s` is 0, skip the Prometheus comparison."""
     beam = cpu.find_listening_pid(urlsplit(broker.management).port or 15672)
     with (
         many_queues(broker, queues) as vhosts,
@@ -165,8 +177,8 @@ def _measure_broker_cpu(
     before, first_ms, depth_s = first
     idle_ms = statistics.mean([before, *idle])
     ways = {
-        "the broker's CPU for our polling, in turns": above["ours"].mean,
-        "the broker's CPU for our polling, call by call": by_calls,
+        "the broker's CPU for our polling, in alternating periods": above["ours"].mean,
+        "the broker's CPU for our polling, summed over requests": by_calls,
     }
     return [
         *(
@@ -241,13 +253,15 @@ def _compare_with_prometheus(
     theirs_is = f"Prometheus' process, {per_scrape:,} samples a scrape"
     return [
         Result(
-            "CPU a tick, fetch to row (the collector's own measure)",
+            "CPU per poll, fetch to row (the collector's own measure)",
             statistics.median(polls.values()),
             "s",
             theirs_is,
             their_cpu,
         ),
-        Result(f"CPU a tick, the worker's process and all it does ({count} ticks)", our_cpu, "s", theirs_is, their_cpu),
+        Result(
+            f"CPU per poll, the worker's process and all it does ({count} polls)", our_cpu, "s", theirs_is, their_cpu
+        ),
         Result("memory of the process that polls", memory[1], "MB RSS", "Prometheus' process", memory[0]),
     ]
 

@@ -1,4 +1,4 @@
-"""Compares the probe's latencies with two plain clients: `python -m benchmarks.probe_agreement [VERSION]`.
+"""Compares the probe's latencies with two plain clients.
 
 All clients perform the same steps, taking turns in random order. Each plain client runs twice, and the difference
 between its runs shows the noise. A round includes the client's own work, so its CPU time (including closing) is printed
@@ -111,16 +111,11 @@ def compare_clients(broker: TestBroker, address: Address, queue_type: str, secon
             print(f"  {part.replace('_', ' ')}, p{share * 100:.0f}: probe {ms['probe']:.2f} ms", *beside, sep="; ")
 
 
-def main() -> None:
-    """Compare the clients on classic and quorum queues."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", nargs="?")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seconds", type=int, default=50, help="for each type of queue")
-    options = parser.parse_args()
-    with temporary_vhost(options.version) as (broker, _, address):
+
+
+def run(options: argparse.Namespace) -> None:
+    with temporary_vhost() as (broker, _, address):
         for queue_type in ("classic", "quorum"):
             compare_clients(broker, address, queue_type, options.seconds)
-
-
-if __name__ == "__main__":
-    main()

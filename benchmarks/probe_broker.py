@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -13,12 +12,12 @@ from tests.support.brokers import TestBroker, get_test_broker, list_broker_versi
 
 
 @contextmanager
-def temporary_vhost(version: str | None) -> Iterator[tuple[TestBroker, Endpoint, Address]]:
-    """Create a vhost on a test broker (the newest by default), and delete it afterward."""
+def temporary_vhost() -> Iterator[tuple[TestBroker, Endpoint, Address]]:
+    """Create a vhost on the newest test broker, and delete it afterward."""
     with working_folder("warren-probe-"):
-        broker = get_test_broker(version or list_broker_versions()[-1])
+        broker = get_test_broker(list_broker_versions()[-1])
         endpoint, vhost = Endpoint(broker.management, broker.username, broker.password), broker.make_vhost("bench")
-        print(f"RabbitMQ {broker.version}, {os.cpu_count()} cores, load average {os.getloadavg()[0]:.1f}")
+        print(f"RabbitMQ {broker.version}")
         try:
             yield broker, endpoint, build_address_from_url(endpoint, broker.amqp, vhost)
         finally:

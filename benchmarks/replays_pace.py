@@ -1,10 +1,8 @@
-"""Compares replay speed with RabbitMQ's shovel, at this commit and another.
-
-    WARREN_TEST_BROKERS=… python -m benchmarks.replays_pace --kind classic
+"""Compares replay speed with RabbitMQ's shovel.
 
 Messages are persistent, 512 bytes long, and carry the headers of the queue that they expired in. The ledger is enabled,
-and SQLite syncs each commit. Brokers need the rabbitmq_shovel plugin. Both the replay and the shovel are timed from
-start to finish, `--rest` seconds after the last message was dead-lettered.
+and SQLite syncs each commit. Both the replay and the shovel are timed from start to finish, `--rest` seconds after the
+last message was dead-lettered.
 
 A replay includes two deliberate waits, which are printed separately. It waits until a classic queue reports that it is
 idle and has written its messages, and it waits for messages that fail again (only if the target has consumers or a
@@ -14,23 +12,26 @@ dead-letter exchange). With `--scan`, the benchmark measures how long grouping t
 from __future__ import annotations
 
 import argparse
-import json
-import os
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-import django
 from django.core.management import call_command
 
-from benchmarks.baseline import BEFORE, ROOT, check_out, run_module
-from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
+from benchmarks.apart import set_up_django, working_folder
+from benchmarks.baseline import (
+    add_against_argument,
+    call_in_checkout,
+    list_checkouts,
+)
+from tests.support.brokers import TestBroker
+from tests.support.own_broker import OwnBroker
 
 _SIZE = 512
 
@@ -45,47 +46,50 @@ class Setup:
     target_dead_letters: bool
 
 
-def main() -> int:
-    """Measure each available RabbitMQ version."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--messages", "--letters", type=int, default=60_000)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--messages", type=int, default=60_000)
     parser.add_argument("--kind", choices=["classic", "quorum"], default="classic")
     parser.add_argument("--rest", type=float, default=1.0, help="use 8 for a queue that is already idle")
     parser.add_argument("--target-dead-letters", action="store_true", help="give the target a dead-letter exchange")
-    parser.add_argument("--against", default=BEFORE, metavar="COMMIT")
+    add_against_argument(parser)
     parser.add_argument("--scan", action="store_true", help="peek at the messages and group them")
     parser.add_argument("--profile", action="store_true", help="print the functions that take most of the time")
-    parser.add_argument("--child", help=argparse.SUPPRESS)
-    options = parser.parse_args()
+
+
+def run(options: argparse.Namespace) -> None:
     setup = Setup(options.kind, options.messages, options.rest, options.target_dead_letters)
-    choose_source()
-    with tempfile.TemporaryDirectory(prefix="warren-pace-") as name:
-        _set_up_django(Path(name), migrate=bool(options.child or options.scan))
-        if options.child:
-            print(json.dumps(_time_replay(get_test_broker(options.child), setup, profile=options.profile)))
-        elif options.scan:
-            for version in list_broker_versions():
-                seconds, _ = _time_scan(get_test_broker(version), setup)
-                print(f"{version:<9}{setup.count:,} messages grouped in {seconds:.1f} s", flush=True)
+    with working_folder("warren-pace-") as folder, ExitStack() as stack:
+        checkouts = list_checkouts(options.against, folder)
+        set_up_django(folder, "CRITICAL")
+        node = OwnBroker(folder / "rabbitmq", plugins=["rabbitmq_shovel"])
+        stack.callback(node.stop)
+        broker = node.start()
+        print(f"RabbitMQ {broker.version}")
+        if options.scan:
+            call_command("migrate", verbosity=0)
+            print(f"{setup.count:,} messages grouped in {_time_scan(broker, setup)[0]:.1f} s")
         else:
-            _compare_with_shovel(
-                setup, {options.against: check_out(options.against, Path(name) / "code"), "this commit": ROOT}
-            )
-    return 0
+            _compare_with_shovel(broker, setup, checkouts, profile=options.profile)
 
 
-def _compare_with_shovel(setup: Setup, checkouts: dict[str, Path]) -> None:
-    print("version  commit       replay /s  shovel /s  ratio  waits, s  ratio without waits  CPU, us/message")
-    for version in list_broker_versions():
-        shovel_s = _time_shovel(get_test_broker(version), setup)
-        for label, root in checkouts.items():
-            seconds, waits_s, cpu_s = run_module(root, "benchmarks.replays_pace", *sys.argv[1:], "--child", version)
-            print(
-                f"{version:<9}{label:<12}{setup.count / seconds:>10,.0f}{setup.count / shovel_s:>11,.0f}"
-                f"{shovel_s / seconds:>7.2f}{waits_s:>10.1f}{shovel_s / (seconds - waits_s):>21.2f}"
-                f"{cpu_s / setup.count * 1e6:>17.0f}",
-                flush=True,
-            )
+def _compare_with_shovel(broker: TestBroker, setup: Setup, checkouts: dict[str, Path], *, profile: bool) -> None:
+    print("Warren       replay /s  shovel /s  ratio  waits, s  ratio without waits  CPU, us/message")
+    shovel_s = _time_shovel(broker, setup)
+    for label, root in checkouts.items():
+        seconds, waits_s, cpu_s = call_in_checkout(root, _replay_in_child, asdict(broker), asdict(setup), profile)
+        print(
+            f"{label:<12}{setup.count / seconds:>10,.0f}{setup.count / shovel_s:>11,.0f}"
+            f"{shovel_s / seconds:>7.2f}{waits_s:>10.1f}{shovel_s / (seconds - waits_s):>21.2f}"
+            f"{cpu_s / setup.count * 1e6:>17.0f}",
+            flush=True,
+        )
+
+
+def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], profile: bool) -> tuple[float, float, float]:
+    with working_folder("warren-pace-") as folder:
+        set_up_django(folder, "CRITICAL")
+        call_command("migrate", verbosity=0)
+        return _time_replay(TestBroker(**broker), Setup(**setup), profile=profile)
 
 
 def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[float, float, float]:
@@ -192,19 +196,6 @@ def _get_or_add_broker(broker: TestBroker) -> Any:
     )
 
 
-def _set_up_django(folder: Path, *, migrate: bool) -> None:
-    for name in [name for name in os.environ if name.startswith("WARREN_") and not name.startswith("WARREN_TEST_")]:
-        del os.environ[name]
-    os.environ |= {
-        "DJANGO_SETTINGS_MODULE": "dashboard.settings",
-        "WARREN_DATA_DIR": str(folder),
-        "WARREN_LOG_LEVEL": "CRITICAL",
-    }
-    django.setup()
-    if migrate:
-        call_command("migrate", verbosity=0, interactive=False)
-
-
 def _run_profiled(run: Callable[[], Any], *, on: bool) -> None:
     if not on:
         run()
@@ -215,7 +206,3 @@ def _run_profiled(run: Callable[[], Any], *, on: bool) -> None:
     profile = cProfile.Profile()
     profile.runcall(run)
     pstats.Stats(profile, stream=sys.stderr).sort_stats("tottime").print_stats(25)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

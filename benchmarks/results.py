@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import statistics
-from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
 LATEST = Path(__file__).parent / "results" / "latest.json"
@@ -26,9 +25,9 @@ class Result:
         return self.value / self.baseline_value if self.baseline_value else float("inf")
 
 
-def measure_median(run: Callable[[], float], times: int) -> float:
-    """Call `run` several times, and return the median result."""
-    return statistics.median(run() for _ in range(times))
+def load_results() -> list[Result]:
+    """Read results/latest.json."""
+    return [Result(*(row[field.name] for field in fields(Result))) for row in json.loads(LATEST.read_text())]
 
 
 def save_results(results: Sequence[Result]) -> None:

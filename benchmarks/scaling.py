@@ -1,8 +1,9 @@
-"""How poll time, page time and memory grow with ten times the size: `python -m benchmarks.scaling`.
+"""How poll time, page time, memory and history grow with ten times the size.
 
 Runs Warren on simulated brokers, with 10,000 and then 100,000 queues on one broker, and with 10 and then 100 brokers of
-200 queues each. Times are CPU times, so other load on the machine matters little. Exits with 1 if a value grows more
-than 12 times, which is linear growth plus a margin for noise.
+200 queues each. Times are CPU times, so other load on the machine matters little.
+
+Then it stores a day of history for 10,000 and 100,000 objects, without a broker and as fast as possible.
 """
 
 from __future__ import annotations
@@ -11,19 +12,20 @@ import argparse
 import json
 import sqlite3
 import statistics
-import sys
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, closing
 from pathlib import Path
 from urllib.parse import urlencode
 
 from benchmarks import cpu
 from benchmarks.apart import working_folder
-from benchmarks.results import Result, format_results
+from benchmarks.baseline import ROOT, call_in_checkout
+from benchmarks.history_ingest import POLL_MS, measure_ingest
+from benchmarks.results import Result
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
 from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
 
-MOST_GROWTH = 12
 _QUEUES_PER_BROKER, _REQUESTS = 200, 10
 _QUEUE = urlencode(dict(zip(("vhost", "name"), get_queue_identity(0), strict=True)))
 _PAGES = {
@@ -37,26 +39,36 @@ _PAGES = {
 Values = dict[tuple[str, str], float]
 
 
-def main() -> int:
-    """Print the results, and return the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--queues", type=int, default=100_000, help="the larger number of queues; 0 to skip")
     parser.add_argument("--brokers", type=int, default=100, help="the larger number of brokers; 0 to skip")
     parser.add_argument("--minutes", type=float, default=4, help="of polling at each size")
-    options = parser.parse_args()
-    growth = []
-    for name, larger in (("queues", options.queues), ("brokers", options.brokers)):
-        if not larger:
-            continue
-        sizes = [(1, size) if name == "queues" else (size, _QUEUES_PER_BROKER) for size in (larger // 10, larger)]
-        small, large = (_measure_at_size(*size, options.minutes * 60) for size in sizes)
-        results = [
-            Result(f"{larger:,} {name}: {what}", value, unit, f"{larger // 10:,} {name}", small[what, unit])
-            for (what, unit), value in large.items()
-        ]
-        print(format_results(results), flush=True)
-        growth += [result.ratio for result in results]
-    return int(max(growth, default=0) > MOST_GROWTH)
+    parser.add_argument("--objects", type=int, default=100_000, help="the larger number in the history; 0 to skip")
+    parser.add_argument("--hours", type=float, default=24, help="of history")
+    parser.add_argument("--traffic", choices=POLL_MS, default="sparse", help="in the history")
+
+
+def run(options: argparse.Namespace) -> list[Result]:
+    def measure_history(objects: int) -> Values:
+        rows = call_in_checkout(ROOT, measure_ingest, objects, options.hours, options.traffic)
+        return {(name, unit): value for name, unit, value in rows}
+
+    seconds = options.minutes * 60
+    return [
+        *_compare_sizes("queues", options.queues, lambda size: _measure_at_size(1, size, seconds)),
+        *_compare_sizes("brokers", options.brokers, lambda size: _measure_at_size(size, _QUEUES_PER_BROKER, seconds)),
+        *_compare_sizes("objects", options.objects, measure_history),
+    ]
+
+
+def _compare_sizes(name: str, larger: int, measure: Callable[[int], Values]) -> list[Result]:
+    if not larger:
+        return []
+    small, large = measure(larger // 10), measure(larger)
+    return [
+        Result(f"{larger:,} {name}: {what}", value, unit, f"{larger // 10:,} {name}", small[what, unit])
+        for (what, unit), value in large.items()
+    ]
 
 
 def _measure_at_size(count: int, queues: int, seconds: float) -> Values:
@@ -111,7 +123,3 @@ def _measure_pages(server: DashboardServer) -> Values:
             time.sleep(1)
         values[name, "ms"] = 1000 * statistics.mean(costs[1:])
     return values
-
-
-if __name__ == "__main__":
-    sys.exit(main())

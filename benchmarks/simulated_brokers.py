@@ -24,7 +24,7 @@ def get_queue_identity(index: int) -> tuple[str, str]:
 @contextmanager
 def simulated_brokers(count: int, queues: int) -> Iterator[tuple[str, ...]]:
     """Start brokers with `queues` queues each, and yield their URLs for `WARREN_BROKERS`."""
-    command = [sys.executable, "-m", __name__, str(count), str(queues)]
+    command = [sys.executable, "-c", f"import {__name__} as module; module.serve_brokers({count}, {queues})"]
     with subprocess.Popen(command, cwd=Path(__file__).parents[1], stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
@@ -45,7 +45,7 @@ def wait_for_brokers(server: DashboardServer, count: int, queues: int) -> None:
             time.sleep(2)
 
 
-def _serve_brokers(count: int, queues: int) -> None:
+def serve_brokers(count: int, queues: int) -> None:
     chance, busy, urls = random.Random(1), [], []
     with ExitStack() as stack:
         for number in range(count):
@@ -66,7 +66,3 @@ def _serve_brokers(count: int, queues: int) -> None:
                 queue.acked[queue.node] += acked
                 queue.ready += published - acked
             time.sleep(2)
-
-
-if __name__ == "__main__":
-    _serve_brokers(int(sys.argv[1]), int(sys.argv[2]))

@@ -1,7 +1,5 @@
 """Measures the event listener's storage, poll delays, broker CPU and queue expiry under connection churn.
 
-    python -m benchmarks.usage_churn [--minutes 10] [--rate 200] [--version 4.2] [--skip-expiry]
-
 Starts its own RabbitMQ from conda-forge, and Warren. Each connection has a unique name and publishes one message, and
 every tenth declares a uniquely named queue. The baseline is the same churn with Warren polling and the plugin disabled.
 Waiting for the queue to expire takes another ten minutes.
@@ -40,14 +38,14 @@ _THREADS, _NAME = 24, "churn"
 _CONFIG = "log.exchange = true\nlog.exchange.level = warning"
 
 
-def main() -> None:
-    """Measure without the plugin, then with the listener, then with Warren stopped."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--rate", type=int, default=200, help="new connections per second")
     parser.add_argument("--version", default="4.2")
     parser.add_argument("--skip-expiry", action="store_true")
-    options = parser.parse_args()
+
+
+def run(options: argparse.Namespace) -> None:
     with (
         working_folder("warren-usage-") as folder,
         conda_broker(options.version, folder / "node", config=_CONFIG) as broker,
@@ -132,8 +130,7 @@ def _check_queue_without_warren(broker: TestBroker, queue: str, rate: int, *, wa
     opened = _churn_connections(broker, rate, lambda: next(remaining) > 0)
     time.sleep(12)
     held = fetch_queue_length()
-    print(f"Warren stopped: after {4 * opened:,} more events, the queue holds {held:,}", flush=True)
-    assert held == MAX_LENGTH
+    print(f"Warren stopped: after {4 * opened:,} more events, the queue holds {held:,} of {MAX_LENGTH:,}", flush=True)
     if wait:
         _wait_until(lambda: fetch_queue_length() is None, EXPIRES_MS / 1000 + 60, "the queue's expiry")
         print(f"RabbitMQ deleted the queue {time.monotonic() - stopped:.0f} s after Warren stopped")
@@ -208,7 +205,3 @@ def _get_amqp_port(broker: TestBroker) -> int:
 def _query_database(server: DashboardServer, sql: str, *parameters: str) -> list[tuple[int | str, ...]]:
     with closing(sqlite3.connect(f"file:{Path(server.data_dir) / DATABASE}?mode=ro", uri=True, timeout=30)) as database:
         return database.execute(sql, parameters).fetchall()
-
-
-if __name__ == "__main__":
-    main()

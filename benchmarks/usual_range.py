@@ -1,7 +1,7 @@
 """Compares usual-range rules with fixed thresholds, by false alerts and detected outages.
 
-`python -m benchmarks.usual_range [--queues N --weeks N --seed N]` stores simulated traffic as rollups, and evaluates
-the rules with Warren's backtest, which shares its code with live evaluation. The first week only provides history.
+Stores simulated traffic as rollups, and evaluates the rules with Warren's backtest, which shares its code with live
+evaluation. The first week only provides history.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ RULE_SETS = {
 }
 
 
-def main() -> None:
-    """Run the simulation and print one result per rule set."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     for name, default in (("queues", 256), ("weeks", 8), ("seed", 4)):
         parser.add_argument(f"--{name}", type=int, default=default)
-    args = parser.parse_args()
-    traffic = simulate(args.queues, args.weeks, args.seed)
+
+
+def run(options: argparse.Namespace) -> None:
+    traffic = simulate(options.queues, options.weeks, options.seed)
     with working_folder("warren-bench-") as folder:
         set_up_django(folder, "WARNING")
         broker = _store_traffic(traffic)
@@ -42,8 +42,8 @@ def main() -> None:
         for title, rules in RULE_SETS.items():
             for rule in rules:
                 if str(rule) not in results:
-                    results[str(rule)] = _backtest_rule(broker, rule, args.weeks)
-            _print_report(title, traffic, [alert for rule in rules for alert in results[str(rule)]], args.weeks)
+                    results[str(rule)] = _backtest_rule(broker, rule, options.weeks)
+            _print_report(title, traffic, [alert for rule in rules for alert in results[str(rule)]], options.weeks)
 
 
 def _store_traffic(traffic: Traffic):
@@ -102,7 +102,3 @@ def _print_report(title: str, traffic: Traffic, alerts: list[tuple[int, float, s
         planted = [outage for outage in traffic.outages if traffic.patterns[outage.queue] == pattern]
         wrong = {metric: count for (of, metric), count in false.items() if of == pattern}
         print(f"    {pattern}: found {len(found.intersection(planted))} of {len(planted)}, false {wrong}", flush=True)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,7 +1,5 @@
 """Compares the broker CPU cost of monitoring with that of the official UI's sorted queue page.
 
-    python -m benchmarks.watching_cost [VERSION …] [--queues 10000]
-
 Each of Warren's requests is repeated, and its CPU time is weighted by its frequency in the poll schedule. The page,
 sorted by ready messages, is left open for a while. Both measure the broker process's CPU time above idle, so the broker
 must be local and otherwise unused.
@@ -29,14 +27,14 @@ _OPEN_S = 40
 _CALLS, _LEAST, _LONG_S = 8, 2, 0.5
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("versions", nargs="*")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--queues", type=int, default=10_000, help="0: those that the broker has already")
-    asked = parser.parse_args()
+
+
+def run(options: argparse.Namespace) -> None:
     choose_source()
     with working_folder("warren-watching-") as folder:
-        _measure_versions(folder, asked.versions or list_broker_versions(), asked.queues)
+        _measure_versions(folder, list_broker_versions(), options.queues)
 
 
 def _measure_versions(folder: Path, wanted: list[str], queues: int) -> None:
@@ -121,7 +119,3 @@ def _measure_call_ms(session: requests.Session, broker: TestBroker, beam: int, w
         # The management API caches a response for five times as long as it took to build.
         time.sleep(min(10.0, 6 * one) if managed else 0.0)
     return max(0.0, spent / count * 1000)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,51 +1,17 @@
-"""Measures the cost of teams with 10,000 queues, 100 teams and 500 rules that notify owners.
-
-`python -m benchmarks.teams [--queues N --teams N --rules N]` uses its own database and sends nothing. It prints the CPU
-time of each step without teams and with teams, measured in the same run.
-"""
+"""Measures what teams add to rules, notifications and the queue list. Sends nothing."""
 
 from __future__ import annotations
 
-import argparse
-import os
-import statistics
-import tempfile
-import time
-from collections.abc import Callable
-
 import numpy as np
 
+from benchmarks.cpu import REPEATS, measure_median_ms
+from benchmarks.results import Result
+
 EVERY_MS = 5_000
-REPEATS = 15
 FIRING = 1_000
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name, default in (("queues", 10_000), ("teams", 100), ("rules", 500)):
-        parser.add_argument(f"--{name}", type=int, default=default)
-    options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="warren-bench-") as folder:
-        os.environ |= {"WARREN_DATA_DIR": folder, "DJANGO_SETTINGS_MODULE": "dashboard.settings"}
-        import django
-        from django.core.management import call_command
-
-        django.setup()
-        call_command("migrate", verbosity=0)
-        _compare_with_and_without_teams(options.queues, options.teams, options.rules)
-
-
-def _measure_ms(step: Callable[[], object], prepare: Callable[[], object] = lambda: None) -> float:
-    times = []
-    for _ in range(REPEATS):
-        prepare()
-        began = time.thread_time()
-        step()
-        times.append((time.thread_time() - began) * 1000)
-    return statistics.median(times)
-
-
-def _compare_with_and_without_teams(queues: int, teams: int, rules: int) -> None:
+def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
     from brokers.alerts.evaluate import evaluate_rules
     from brokers.alerts.models import Alert, Channel, Notification, Rule
     from brokers.clock import now_ms
@@ -92,14 +58,14 @@ def _compare_with_and_without_teams(queues: int, teams: int, rules: int) -> None
 
     def measure_steps() -> dict[str, float]:
         return {
-            "evaluate the rules after a poll": _measure_ms(
+            "evaluate the rules after a poll": measure_median_ms(
                 lambda: evaluate_rules(broker.pk, directory), store_snapshot
             ),
-            f"write notifications for {min(FIRING, queues):,} alerts": _measure_ms(
+            f"write notifications for {min(FIRING, queues):,} alerts": measure_median_ms(
                 create_due_notifications, reset_notifications
             ),
-            "sort the queue list by owner": _measure_ms(list_queues),
-            "the same after a team changed": _measure_ms(
+            "sort the queue list by owner": measure_median_ms(list_queues),
+            "the same after a team changed": measure_median_ms(
                 list_queues, lambda: [one.save() for one in Team.objects.all()[:1]]
             ),
         }
@@ -109,11 +75,4 @@ def _compare_with_and_without_teams(queues: int, teams: int, rules: int) -> None
         patterns = [{"name": f"team{number}.*"}, {"name": f"*.team{number}.retry"}, {"vhost": f"own-{number}"}]
         Team.objects.create(name=f"Team {number}", queues=patterns, notify=[f"team{number}"])
     Rule.objects.update(notify_owners=True)
-    print(f"{queues:,} queues and {rules} rules; CPU time without teams and with {teams} teams")
-    for step, took_ms in measure_steps().items():
-        print(f"  {step}: {without[step]:.0f} ms, {took_ms:.0f} ms ({took_ms / without[step]:.2f} times)")
-    print(f"  {Notification.objects.count()} notifications with teams")
-
-
-if __name__ == "__main__":
-    main()
+    return [Result(step, ms, "ms", "without teams", without[step]) for step, ms in measure_steps().items()]

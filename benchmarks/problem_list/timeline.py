@@ -1,51 +1,26 @@
-"""Measures the timeline's cost: `python -m benchmarks.timeline [--queues 10000 --events 100000]`.
-
-Metrics polls run no timeline code. This compares the CPU time of recording changes with that of processing the fetched
-definitions, and times the timeline's queries. It needs no broker.
-"""
+"""Measures the CPU time of recording changes, and of the timeline's queries. Polls run no timeline code."""
 
 from __future__ import annotations
 
-import argparse
-import statistics
-import time
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from benchmarks.apart import set_up_django, working_folder
+from benchmarks.cpu import measure_median_ms
+from benchmarks.results import Result
 
 if TYPE_CHECKING:
     from brokers.registry.models import Broker
 
 
-def main() -> None:
-    """Print the median times."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--queues", type=int, default=10_000)
-    parser.add_argument("--events", type=int, default=100_000, help="audit entries, and as many found changes")
-    options = parser.parse_args()
-    with working_folder("warren-timeline-") as folder:
-        set_up_django(folder, "ERROR")
-        from django.core.management import call_command
+def measure_timeline(queues: int, events: int) -> list[Result]:
+    from tests.support.builders import make_broker
 
-        from tests.support.builders import make_broker
-
-        call_command("migrate", verbosity=0)
-        broker = make_broker("large")
-        _measure_recording(broker, options.queues)
-        _measure_reading(broker, options.queues, options.events)
+    broker = make_broker("large")
+    recording = _measure_recording(broker, queues)
+    _measure_reading(broker, queues, events)
+    return [recording]
 
 
-def _measure_cpu_ms(run: Callable[[], object]) -> float:
-    times = []
-    for _ in range(7):
-        start = time.thread_time()
-        run()
-        times.append(time.thread_time() - start)
-    return statistics.median(times) * 1000
-
-
-def _measure_recording(broker: Broker, count: int) -> None:
+def _measure_recording(broker: Broker, count: int) -> Result:
     from brokers.clock import now_ms
     from brokers.collect.definitions.fetch import BrokerDefinitions
     from brokers.collect.definitions.object_details import convert_definitions_to_object_details
@@ -65,9 +40,9 @@ def _measure_recording(broker: Broker, count: int) -> None:
         bindings_wanted=True,
         consumers=[Consumer(queue=QueueRef(vhost="shop", name=name)) for name in names],
     )
-    reading = _measure_cpu_ms(lambda: convert_definitions_to_object_details(definitions, {}))
-    recording = _measure_cpu_ms(lambda: record_changes(broker, definitions, now_ms()))
-    print(f"Recording: {recording:.0f} ms per definitions reading, {recording / reading:.2f} times its computation")
+    reading = measure_median_ms(lambda: convert_definitions_to_object_details(definitions, {}))
+    recording = measure_median_ms(lambda: record_changes(broker, definitions, now_ms()))
+    return Result("record changes", recording, "ms", "processing the definitions", reading)
 
 
 def _measure_reading(broker: Broker, queues: int, count: int) -> None:
@@ -108,8 +83,4 @@ def _measure_reading(broker: Broker, queues: int, count: int) -> None:
         "A queue's markers": lambda: list_chart_markers(rights, [queue]),
         "Changes before a problem": lambda: list_changes_in_preceding_hour(rights, queue, now),
     }.items():
-        print(f"{name}: {_measure_cpu_ms(run):.0f} ms")
-
-
-if __name__ == "__main__":
-    main()
+        print(f"{name}: {measure_median_ms(run):.0f} ms")

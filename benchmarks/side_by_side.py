@@ -1,0 +1,74 @@
+"""Runs Warren, and optionally a baseline version, on one dedicated broker with many queues and some traffic."""
+
+from __future__ import annotations
+
+import statistics
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from benchmarks import cpu
+from benchmarks.apart import working_folder
+from benchmarks.baseline import list_checkouts
+from benchmarks.load import Traffic, fetch_queue_names, many_queues
+from benchmarks.polling_calls import read_poll_stats
+from benchmarks.simulated_brokers import wait_for_brokers
+from tests.support.brokers import TestBroker
+from tests.support.dashboard_server import DashboardServer, start_dashboard
+from tests.support.own_broker import OwnBroker
+
+
+@contextmanager
+def run_side_by_side(queues: int, against: str | None) -> Iterator[tuple[TestBroker, list[DashboardServer]]]:
+    """Yield the broker and the servers, this version first, once they have rates for all queues."""
+    with working_folder("warren-bench-") as folder, ExitStack() as stack:
+        checkouts = list_checkouts(against, folder)
+        node = OwnBroker(folder / "rabbitmq")
+        stack.callback(node.kill)
+        broker = node.start()
+        vhosts = stack.enter_context(many_queues(broker, queues))
+        stack.enter_context(Traffic(broker, vhosts[0], fetch_queue_names(broker, vhosts[0], 40)))
+        servers, urls = [], (f"{broker.management_url}#bench",)
+        for number, root in enumerate(checkouts.values()):
+            servers.append(start_dashboard(folder / f"data-{number}", brokers=urls, root=root))
+            stack.callback(servers[-1].stop)
+        for server in servers:
+            wait_for_brokers(server, 1, queues)
+        time.sleep(12)  # Rates need two polls.
+        yield broker, servers
+
+
+def measure_polling(servers: list[DashboardServer], seconds: int) -> dict[tuple[str, str], list[float]]:
+    """Lift the polling budgets, and return each server's polling cost, by name and unit."""
+    for server in servers:
+        budget = {"budget_percent": 50, "budget_kb_s": 100_000}
+        server.api(server.token()).patch(f"{server.url}/api/v1/brokers/1", json=budget, timeout=60).raise_for_status()
+    time.sleep(min(90, seconds))  # Polling speeds up to its new budget.
+    before = [_read_background_cpu_s(server) for server in servers]
+    seen: list[dict[int, dict[str, Any]]] = [{} for _ in servers]
+    end = time.monotonic() + seconds
+    while time.monotonic() < end or min(map(len, seen)) < 2:
+        assert time.monotonic() < end + 120, "Polling stopped."
+        for own, server in zip(seen, servers, strict=True):
+            poll, _ = read_poll_stats(server.data_dir / "warren.sqlite3")
+            own[poll["began_ms"]] = poll
+        time.sleep(1)
+    rows = []
+    for server, start_s, own in zip(servers, before, seen, strict=True):
+        _, *polls = own.values()  # The first poll ended before the measurement.
+        spent_s = _read_background_cpu_s(server) - start_s
+        rows.append(
+            {
+                ("polls", ""): len(polls),
+                ("requests", ""): sum(len(poll["calls"]) for poll in polls),
+                ("CPU per poll, median", "ms"): 1000 * statistics.median(poll["cpu_s"] for poll in polls),
+                ("CPU per poll, with all background work", "ms"): 1000 * spent_s / len(polls),
+                ("worker memory", "MB"): cpu.read_resident_mb(server.child_pids()["worker"]),
+            }
+        )
+    return {key: [row[key] for row in rows] for key in rows[0]}
+
+
+def _read_background_cpu_s(server: DashboardServer) -> float:
+    return sum(cpu.read_cpu_seconds(pid) for name, pid in server.child_pids().items() if name != "web")
