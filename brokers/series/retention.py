@@ -22,7 +22,7 @@ LEAST_RAW_H = 3
 MOST_DAYS = 3660
 
 # The default bytes per known value, used until the broker has its own blocks. Rollups store five fields per value.
-# Measured by benchmarks/series_read.py with 10,000 queues and mixed traffic.
+# Measured by `python -m benchmarks scaling --traffic mixed`, with 10,000 queues.
 _USUAL_BYTES = {Level.RAW: 0.2, Level.MINUTE: 1.5, Level.TEN_MINUTES: 2.5, Level.HOUR: 4.0}
 # After a gap this long, the clock may have jumped, so the new time is trusted only after this much data.
 _HOLE_MS = DAY_MS

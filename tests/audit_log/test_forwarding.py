@@ -1,4 +1,4 @@
-"""Forwarding to receivers on loopback. `benchmarks.audit_kills` repeats this with real processes and SIGKILL."""
+"""Forwarding to receivers on loopback. tests/soak/test_audit_kills.py repeats this with SIGKILL."""
 
 from __future__ import annotations
 

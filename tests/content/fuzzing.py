@@ -1,4 +1,4 @@
-"""Hostile and randomly damaged messages, for the tests and for benchmarks/decoder_fuzz.py."""
+"""Hostile and randomly damaged messages, for tests/soak/test_decoder_fuzz.py."""
 
 from __future__ import annotations
 

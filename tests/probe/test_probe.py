@@ -177,7 +177,7 @@ def test_every_configured_url_is_probed(any_broker, vhost):
 
 
 def test_probe_fails_to_connect_to_a_stopped_node(any_broker, vhost, monkeypatch):
-    # benchmarks/probe_faults.py kills a real one.
+    # tests/soak/test_probe_faults.py kills a real one.
     monkeypatch.setattr(Management, "list_nodes", lambda _: [Node(name="rabbit@two", running=False)])
     down, running = services.probe_broker(register_test_broker(any_broker), ProbeSettings(vhost, "classic"))
     assert (down.address, down.failed, running.failed) == ("rabbit@two", "connect", "")
