@@ -22,7 +22,7 @@ import psutil
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.dashboard_server import DashboardServer, free_port, start_dashboard
+from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
 from tests.support.processes import list_process_tree
 from tests.support.waiting import wait_until
 
@@ -82,6 +82,7 @@ def _kill_warren(server: DashboardServer) -> None:
 def test_forwarding_loses_no_entries(scheme: str, tmp_path: Path) -> None:
     port, stored = free_port(), tmp_path / "received.jsonl"
     stored.touch()
+    _prepare_data_dir(tmp_path / "data")
     environment = {"WARREN_AUDIT_FORWARD": f"{scheme}://127.0.0.1:{port}", "WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}
 
     def query_entry_ids(condition: str) -> set[int]:

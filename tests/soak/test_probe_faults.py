@@ -75,7 +75,7 @@ def test_probe_reports_a_memory_alarm_and_a_killed_node(local_cluster: LocalClus
     row = register_test_broker(local_cluster.start(2))
     _wait_for_failed_steps(row, ["", ""])
     local_cluster.ctl("set_vm_memory_high_watermark", "0")
-    _wait_for_failed_steps(row, ["Publish", "Publish"])
+    _wait_for_failed_steps(row, ["Confirm", "Confirm"])
     assert all("memory" in diagram.steps[-1].because for diagram in _run_probe(row))
     local_cluster.ctl("set_vm_memory_high_watermark", "0.6")
     _wait_for_failed_steps(row, ["", ""])

@@ -16,7 +16,7 @@ import psutil
 import requests
 
 from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, free_port, start_dashboard
+from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
 from tests.support.processes import list_process_tree
 
 # Generous, because startup is slow on an overloaded machine.
@@ -34,6 +34,7 @@ class Warren:
 
     def __init__(self, folder: Path, broker: TestBroker) -> None:
         self._folder, self._environment = folder, {"WARREN_PORT": str(free_port())}
+        _prepare_data_dir(folder)
         self._server = self._start_server()
         self._api = self._server.api(self._server.token(seconds=STARTS_WITHIN_S))
         self._api.trust_env = False
