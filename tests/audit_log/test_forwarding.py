@@ -69,6 +69,16 @@ def test_webhook_gets_each_entry_once_in_batches(webhook: Receiver, settings: An
     assert not has_entries_ready_to_forward(now_ms())
 
 
+def test_entry_larger_than_a_batch_is_sent_alone(webhook: Receiver) -> None:
+    write_entry("before")
+    queues = ["q" * 200] * (forwarding.BATCH_BYTES // 200)
+    AuditEntry.objects.filter(pk=write_entry("large")).update(intent={"queues": queues})
+    write_entry("after")
+    forward_entries()
+    assert list_received_entries(webhook) == [("before", "done"), ("large", "done"), ("after", "done")]
+    assert [len(request.body) > forwarding.BATCH_BYTES for request in webhook.requests] == [False, True, False]
+
+
 def test_failure_is_shown_and_retried_after_a_pause(webhook: Receiver) -> None:
     write_entry("orders")
     webhook.answer = status(503, **{"Retry-After": "60"})

@@ -15,7 +15,13 @@ from dashboard.actions.problems import acknowledge_problems
 from dashboard.problems.tracking import GRACE_MS, record_new_and_resolved_problems
 from dashboard.queries.alerts.problem_urls import get_alerts_url
 from tests.alerts.rows import make_rule
-from tests.problems.support import get_problem_statuses, list_problem_rows, queue_without_consumers, store_poll
+from tests.problems.support import (
+    fire_alert,
+    get_problem_statuses,
+    list_problem_rows,
+    queue_without_consumers,
+    store_poll,
+)
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.pages import Page, signed_in
 
@@ -30,6 +36,17 @@ def test_start_time_of_a_preexisting_problem_is_marked_inexact() -> None:
     record_new_and_resolved_problems(now + 15_000)
     starts = [(row.object, row.since_ms, row.since_before) for row in list_problem_rows()]
     assert starts == [("old", now, True), ("orders", now + 15_000, False)]
+
+
+def test_recorded_problem_keeps_its_highest_severity() -> None:
+    broker = store_poll(HEALTHY)
+    fire_alert(make_rule("Long", measure="ready", above=100), broker, "a", "orders")
+    recorded = []
+    for severity in ("warning", "critical", "warning"):
+        Alert.objects.update(severity=severity)
+        record_new_and_resolved_problems(now_ms())
+        recorded.append(Occurrence.objects.get().severity)
+    assert recorded == ["warning", "critical", "critical"]
 
 
 def test_acknowledgment_survives_a_brief_recovery() -> None:

@@ -51,6 +51,14 @@ def test_incompatible_khepri_setting_blocks_the_upgrade():
     assert find("4.2.5", flags=flags("enabled")) == {}
 
 
+def test_exclusive_transient_queue_does_not_affect_the_upgrade():
+    queues = [
+        Queue(vhost="/", name=name, type="classic", durable=False, exclusive=name == "exclusive")
+        for name in ("exclusive", "shared")
+    ]
+    assert find("4.2.5", queues=queues) == {"transient_queue": ["shared"]}
+
+
 def test_only_stable_feature_flags_must_be_enabled():
     flags = [FeatureFlag(name=name, state="disabled", stability=name) for name in ("stable", "experimental")]
     assert find("4.0.5", "4.1", flags=flags) == {"feature_flag_disabled": ["stable"]}

@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 
 from brokers.access.models import Plan
 from brokers.clock import now_ms
+from brokers.reviews import lifecycle
 from brokers.reviews.models import Review
 from brokers.usage import coverage
 from brokers.usage.operations import AMQP_091, UsageSource
@@ -45,6 +46,23 @@ class Reviewer:
 
     def apply(self, plan):
         return self.api.status(f"{self.access}/plans/{plan.json()['id']}/apply", "POST", {})
+
+
+def test_refresh_keeps_a_decision_that_was_applied_while_it_was_reading(shop, monkeypatch):
+    ana, fetch = Reviewer(shop), lifecycle.fetch_permissions_and_usage
+    ana.decide(shop.worker, "narrow")
+    plan = ana.post("plan")
+
+    def fetch_then_apply(*arguments):
+        reading = fetch(*arguments)
+        assert ana.apply(plan) == 200
+        return reading
+
+    monkeypatch.setattr(lifecycle, "fetch_permissions_and_usage", fetch_then_apply)
+    review = Review.objects.get()
+    assert lifecycle.refresh_review(review) == 0
+    entry = review.entries.get(user=shop.worker)
+    assert (entry.decision, entry.applied_by) == ("narrow", "ana")
 
 
 def test_a_closed_review_has_an_immutable_report(shop):
