@@ -1,0 +1,169 @@
+"""Which notifications are sent, retried or dropped, using a channel that records them in memory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from brokers import leases
+from brokers.alerts import delivery
+from brokers.alerts.channels.base import DeliveryError
+from brokers.alerts.channels.kinds import KINDS
+from brokers.alerts.channels.services import requeue_undelivered_alerts
+from brokers.alerts.delivery import FIRST_WAIT_MS, GIVEN_UP_AFTER_MS, get_due_notifications, send_due_notifications
+from brokers.alerts.message import AlertedObject, Message, serialize_notification
+from brokers.alerts.models import Alert, AlertPhase, Channel, Notification
+from tests.alerts.rows import NOW, make_alerts, make_rule, make_webhook
+from tests.support.builders import make_broker
+
+DAY_AGO = NOW - GIVEN_UP_AFTER_MS
+
+
+class Outbox:
+    """Creates alerts and notifications for one channel, rule and broker."""
+
+    def __init__(self) -> None:
+        self.channel, self.send = make_webhook(), Mock(return_value="Accepted.")
+        self.source = {"rule": make_rule(), "broker": make_broker()}
+
+    def add(self, content=(), **fields) -> Notification:
+        message = serialize_notification(Message(fields.get("kind", "firing"), "Backlog", NOW, **dict(content)))
+        defaults = {"channel": self.channel, "kind": "firing", "created_ms": NOW, "next_try_ms": NOW, **self.source}
+        return Notification.objects.create(
+            key=delivery.generate_notification_key(), message=message, **defaults | fields
+        )
+
+    def fire(self, **fields) -> Alert:
+        fields = self.source | fields
+        return make_alerts(fields.pop("rule"), fields.pop("broker"), "orders", **fields)[0]
+
+    def deliver(self, error: Exception | None = None) -> list[Message]:
+        self.send.reset_mock()
+        self.send.side_effect = error
+        send_due_notifications(self.channel.pk)
+        return [call.args[1] for call in self.send.call_args_list]
+
+
+@pytest.fixture
+def outbox(db, clock, monkeypatch) -> Outbox:
+    clock.freeze(NOW)
+    outbox = Outbox()
+    monkeypatch.setitem(KINDS, "webhook", replace(KINDS["webhook"], send=outbox.send))
+    return outbox
+
+
+def get_schedule(notification: Notification) -> tuple[str, int, int | None]:
+    notification.refresh_from_db()
+    return notification.outcome, notification.tries, notification.next_try_ms
+
+
+def list_unrelated_alert_fields() -> list[dict]:
+    return [{"rule": make_rule()}, {"broker": make_broker()}, {"team_id": 7}, {"state": AlertPhase.ENDED}]
+
+
+def test_notification_waits_only_for_its_own_channel_rule_and_broker(outbox):
+    outbox.add(next_try_ms=NOW + 1)
+    outbox.add(kind="resolved")
+    failed = outbox.add(rule=make_rule(), tries=1)
+    fresh = [outbox.add(broker=make_broker()), outbox.add(channel=make_webhook("other"))]
+    assert list(get_due_notifications()) == [*fresh, failed]
+    Channel.objects.update(enabled=False)
+    assert not get_due_notifications()
+
+
+def test_notification_that_another_worker_just_sent_is_skipped(outbox, monkeypatch):
+    first, second, acquire = outbox.add(kind="channel"), outbox.add(), leases.acquire_lease
+
+    def acquire_too_late(*arguments, **options):
+        Notification.objects.filter(pk=first.pk).update(outcome="sent", next_try_ms=None)
+        return acquire(*arguments, **options)
+
+    monkeypatch.setattr(leases, "acquire_lease", acquire_too_late)
+    assert [message.status for message in outbox.deliver()] == ["firing"]
+    assert get_schedule(second) == ("sent", 1, None)
+    assert second.attempts.get().error == ""
+
+
+def test_unexpected_error_is_retried(outbox):
+    notification = outbox.add()
+    outbox.deliver(ValueError("secret"))
+    assert get_schedule(notification) == ("due", 1, NOW + FIRST_WAIT_MS)
+    assert notification.attempts.get().error == "Unexpected error: ValueError. See the log for details."
+
+
+def test_outage_postpones_or_expires_only_the_channels_own_waiting_notifications(outbox):
+    outbox.add()
+    waiting, expired = outbox.add(created_ms=DAY_AGO + 1), outbox.add(created_ms=DAY_AGO)
+    untouched = [
+        outbox.add(created_ms=DAY_AGO, **fields)
+        for fields in ({"channel": make_webhook("other")}, {"outcome": "sent"}, {"claimed_until_ms": NOW + 1})
+    ]
+    assert len(outbox.deliver(DeliveryError("Down."))) == 1
+    assert get_schedule(waiting) == ("due", 0, NOW + FIRST_WAIT_MS)
+    assert get_schedule(expired) == ("given_up", 0, None)
+    assert [get_schedule(one) for one in untouched] == [("due", 0, NOW), ("sent", 0, NOW), ("due", 0, NOW)]
+
+
+def test_recovery_retries_only_the_channels_own_unsent_notifications(outbox):
+    other = make_webhook("other")
+    Channel.objects.update(failing_since_ms=NOW - delivery.LONG_FAILURE_MS, failure_told_ms=NOW)
+    outbox.add()
+    later = [outbox.add(next_try_ms=NOW + 1, **fields) for fields in ({}, {"outcome": "sent"}, {"channel": other})]
+    outbox.deliver()
+    assert [get_schedule(one) for one in later] == [("sent", 1, None), ("sent", 0, NOW + 1), ("due", 0, NOW + 1)]
+    assert Channel.objects.get(failure_told_ms=None, last_ms=NOW) == outbox.channel
+
+
+@pytest.mark.parametrize("sent_field", ["told_ms", "escalated_ms"])
+def test_resent_notification_lists_only_its_own_firing_alerts(outbox, sent_field):
+    others = [*list_unrelated_alert_fields(), {sent_field: NOW + 1}]
+    alerts = [outbox.fire(**{sent_field: NOW} | fields) for fields in ({}, *others)]
+    objects = tuple(AlertedObject(alert.pk, "queue", "orders", "") for alert in alerts)
+    outbox.add({"objects": objects, "count": len(objects), "escalated": sent_field == "escalated_ms"}, outcome="sent")
+    assert [(message.objects, message.count) for message in outbox.deliver()] == [(objects[:1], 1)]
+
+
+def test_resolution_is_not_retried_after_a_new_alert_unless_it_closes_an_incident(outbox):
+    outbox.add({"recipients": ("ana",)}, kind="resolved", outcome="sent")
+    assert len(outbox.deliver()) == 1
+    outbox.fire(told_ms=NOW + 1)
+    for recipient in ("ana", "incident"):
+        outbox.add({"recipients": (recipient,), "incidents": ("incident",)}, kind="resolved", outcome="sent")
+    assert [message.recipients for message in outbox.deliver()] == [("incident",)]
+
+
+def test_partly_delivered_channel_warning_is_retried_for_the_missing_recipients(outbox, clock):
+    notification = outbox.add(kind="channel")
+    for tries in (1, 2):
+        outbox.deliver(DeliveryError("Mailbox full.", missing=("ana",)))
+        assert get_schedule(notification) == ("sent", tries, clock.now_ms + tries * FIRST_WAIT_MS)
+        clock.freeze(notification.next_try_ms)
+    assert [message.recipients for message in outbox.deliver()] == [("ana",)]
+
+
+def test_failed_repeat_of_a_firing_alert_is_never_given_up(outbox):
+    outbox.fire(told_ms=DAY_AGO)
+    repeat = outbox.add(outcome="sent", created_ms=DAY_AGO, tries=50)
+    outbox.deliver(DeliveryError("Down."))
+    assert get_schedule(repeat) == ("sent", 50, NOW + FIRST_WAIT_MS)
+
+
+@pytest.mark.parametrize("sent_field", ["told_ms", "escalated_ms"])
+def test_only_alerts_that_reached_nobody_are_requeued(outbox, sent_field):
+    other = make_webhook("other")
+    lost = outbox.fire(**{sent_field: NOW})
+    for fields in (*list_unrelated_alert_fields(), {"end_told_ms": NOW}, {sent_field: NOW - 1}):
+        outbox.fire(**{sent_field: NOW} | fields)
+    outbox.add(outcome="given_up")
+    outbox.add(outcome="sent", kind="resolved")
+    outbox.add(outcome="given_up", created_ms=NOW - 1)
+    outbox.add(outcome="sent", created_ms=NOW - 1, channel=other)
+    requeued = Alert.objects.filter(**{sent_field: None})
+    requeue_undelivered_alerts(other.pk)
+    requeue_undelivered_alerts(outbox.channel.pk, NOW - 1)
+    assert not requeued.exists()
+    requeue_undelivered_alerts(outbox.channel.pk, NOW)
+    assert requeued.get() == lost
+    assert requeued.get().escalate_at_ms == (NOW if sent_field == "escalated_ms" else None)
