@@ -83,13 +83,20 @@ def files(release: str, engine: str) -> dict[str, bytes]:
 
 
 @pytest.fixture
-def expected(files: dict[str, bytes]) -> dict[str, Any]:
+def expected(release: str, files: dict[str, bytes]) -> dict[str, Any]:
     """The values that the release itself read back."""
     values = json.loads(files["expected.json"])
     assert len(values["long_history"]["raw"]["times"]) > 250
     assert len(values["short_history"]["production"]["polls"]) > 100
     assert all(values["decrypted"].values())
     assert all(column for table in values["tables"].values() for column in table.values())
+    if release == "d5c33e8":
+        # The last poll has no capacity. This release reads it as unknown, and the others reuse the previous value.
+        previous = values["long_history"]["raw"]["capacity"][0][0][-2]
+        for series in values["long_history"].values():
+            for first_queue, _ in series["capacity"]:
+                assert first_queue[-1] is None
+                first_queue[-1] = previous
     return values
 
 
