@@ -27,7 +27,8 @@ _HISTORY_FIELDS: Final = frozenset({b"queue", b"reason", b"exchange", b"count", 
 _TRUNCATION_MARGIN: Final = 1024
 _BASE64: Final = re.compile(rb"(?![0-9a-f]*+\Z)[A-Za-z0-9+/\r\n]{40,}+={0,2}\s*+")
 _JSON_START: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*+[\[{]")
-_PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:[^\\]++|\\(?!";).)*+)', re.DOTALL)
+# Before Python 3.11.5, a possessive group keeps what its last alternative consumed before failing, so order matters.
+_PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
 _BINARY: Final = "The body is hidden because masking rules can't be applied to data that Warren can't decode."
 _UNNAMED: Final = "Numbered fields are masked because their names are unknown. An administrator can upload the schema."
 _TOO_COMPLEX: Final = "The body and headers are hidden because the message has too many values to mask."
