@@ -32,6 +32,7 @@ from dashboard.api.series_rows import (
 from tests.api.conftest import Api, check_problem, make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 pytestmark = pytest.mark.django_db
 
@@ -154,7 +155,7 @@ def test_escaped_name_never_starts_like_a_formula(name: str) -> None:
     assert shown.lstrip()[:1] not in {"=", "+", "-", "@", "＝", "＋", "－", "＠"}
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=scale_examples(100), deadline=None)
 @given(st.integers(0, 12), st.integers(1, 7), st.integers(1, 40), st.integers(1, 400), st.integers(1, 100))
 def test_export_has_no_missing_or_duplicate_rows(
     objects: int, metrics: int, step_ms: int, span_ms: int, most: int
@@ -245,7 +246,9 @@ def test_concurrent_exports_are_limited_per_user(admin: Api, shop: Broker) -> No
     assert running[-1].status_code == 200
     running.clear()
     gc.collect()
-    assert [admin.status(path), admin.status(path)] == [200, 200]
+    for answer in [admin.call("GET", path), admin.call("GET", path)]:
+        assert answer.status_code == 200
+        assert list(answer.streaming_content)
 
 
 def test_vhost_viewer_exports_only_visible_objects(limited: Api, shop: Broker) -> None:

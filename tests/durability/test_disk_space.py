@@ -13,6 +13,7 @@ import pytest
 from django.db import OperationalError, connection
 from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.collect import disk as rooms
 from brokers.collect import tasks
 from brokers.collect.disk import LOG_BYTES, DiskSpace, get_disk_space, record_disk_full_error
@@ -82,7 +83,7 @@ def test_nothing_is_polled_while_the_disk_is_full(monkeypatch: pytest.MonkeyPatc
 @ON_OUR_DISK
 def test_pages_explain_full_disk_and_its_remedy(client: Client) -> None:
     broker = make_broker("shop")
-    long_ago = rooms.time.time_ns() // 1_000_000 - 600_000
+    long_ago = now_ms() - 600_000
     PollState.objects.filter(broker=broker).update(last_tick_ms=long_ago, last_ok_ms=long_ago)
     client.force_login(make_user("ann", Role.VIEWER))
     fleet = client.get("/").content.decode()

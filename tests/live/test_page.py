@@ -91,12 +91,14 @@ def test_prolonged_disconnect_shows_a_notice(server: FakeServer, bare_page: Show
     server.wait_for("subscribe")
     server.send("state", ack=False, cells={"x": make_cell("5")})
     page.route_web_socket("**/ws/live", lambda socket: socket.close(code=1012))
+    page.route(f"{HOST}/", lambda route: route.abort())
     server.sockets[-1].close(code=1012)
     expect(page.locator("#live-state")).to_have_text("Reconnecting…")
     page.clock.run_for(20_000)
     notice = page.locator('[data-live-notice="lost"]')
     expect(notice).to_contain_text("No connection to Warren since")
     expect(notice).to_contain_text("The data may be stale.")
+    page.close()
     complaints.clear()
 
 

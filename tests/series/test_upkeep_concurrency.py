@@ -9,6 +9,7 @@ import pytest
 from django.db import close_old_connections, connection
 
 from brokers import leases
+from brokers.clock import now_ms
 from brokers.series import rollup, snapshots, spans, upkeep
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
@@ -57,7 +58,7 @@ def test_maintenance_stops_if_its_lock_is_lost(written: Written, monkeypatch: py
 def test_maintenance_waits_for_another_lock_to_expire(written: Written) -> None:
     Upkeep.objects.create(broker=written.broker, claim="other", claimed_until_ms=2**62 // 10**6)
     claim = Upkeep.objects.filter(broker=written.broker)
-    soon = upkeep.time.time_ns() // 1_000_000 + upkeep.CLAIM_MS // 2
+    soon = now_ms() + upkeep.CLAIM_MS // 2
     claim.update(claimed_until_ms=soon)
     assert upkeep.maintain_history(written.broker.id) == 0
     claim.update(claimed_until_ms=soon - upkeep.CLAIM_MS)
