@@ -22,13 +22,13 @@ INSTALL := bash .ci/install-packages
 # Extra arguments for pytest: make test PYTEST_ARGS="tests/queues"
 PYTEST_ARGS ?=
 # More workers than a small machine has cores, because tests spend much of their time waiting.
-WORKERS ?= 4
+WORKERS ?= 3
 # The stages to run: make release-check STAGES="messages soak"
 STAGES ?=
 # Extra arguments for the benchmarks: make bench BENCH_ARGS="--parts history"
 BENCH_ARGS ?=
 
-LINTERS := lint-types lint-markup lint-style lint-imports
+LINTERS := lint-style lint-imports lint-markup lint-types
 
 .PHONY: help setup run demo test test-quick test-needs gate release-check lint $(LINTERS)
 .PHONY: docs reference bench screenshots lock clean
@@ -75,8 +75,9 @@ test-needs:
 lint: setup ## Check style, types, import rules and templates
 	@$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync=target $(LINTERS)
 
+# At low priority, mypy uses the time in which the tests are waiting.
 lint-types:
-	@$(BIN)/mypy
+	@nice -n 7 $(BIN)/mypy
 
 lint-markup:
 	@$(BIN)/djlint --quiet --lint templates

@@ -7,6 +7,7 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import hypothesis
 import pika
@@ -14,17 +15,25 @@ import pytest
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
+from xdist.scheduler import LoadFileScheduling
 
 from brokers import by_broker
 from brokers.series import snapshots
+from dashboard.api import streaming
 from dashboard.queries.charts import series as chart_series
+from tests.checks.stages import find_promise_files
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker
+from tests.support.examples import scale_examples
 from tests.support.rabbitmq_versions import parse_version
 
 # Hypothesis is slow on a busy machine, which says nothing about the code. Every run uses the same examples.
 hypothesis.settings.register_profile(
-    "patient", deadline=None, derandomize=True, suppress_health_check=[hypothesis.HealthCheck.too_slow]
+    "patient",
+    max_examples=scale_examples(100),
+    deadline=None,
+    derandomize=True,
+    suppress_health_check=[hypothesis.HealthCheck.too_slow],
 )
 hypothesis.settings.load_profile("patient")
 
@@ -93,6 +102,19 @@ def pytest_collection_finish() -> None:
     """Exclude the collected modules and tests from garbage collection, since they live until the end."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileScheduling | None:
+    return _FileScheduling(config, log) if config.option.dist == "loadfile" else None
+
+
+class _FileScheduling(LoadFileScheduling):
+    """Spreads files over the workers, but keeps the `promise` tests together, so that `make test` starts one Warren."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        file = str(super()._split_scope(nodeid))
+        return "promise" if file.removeprefix("tests/") in find_promise_files() else file
 
 
 @pytest.fixture(scope="session")
@@ -169,6 +191,9 @@ def _fresh_memory() -> Iterator[None]:
     by_broker.clear_broker_caches()
     chart_series.clear_series_cache()
     snapshots.clear_table_cache()
+    if streaming._running.total():
+        # The test client doesn't close an unread download, which would count against the next test's limit.
+        gc.collect()
 
 
 @pytest.fixture

@@ -15,10 +15,11 @@ from brokers.registry.models import Broker
 from dashboard.api import brokers as api_brokers
 from tests.api.conftest import Api, check_problem
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 pytestmark = pytest.mark.django_db
 FEW = settings(
-    max_examples=40,
+    max_examples=scale_examples(40),
     deadline=None,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )

@@ -10,11 +10,11 @@ from typing import Any
 
 import dj_database_url
 import pytest
-from django.core.management import call_command
 from django.db import DEFAULT_DB_ALIAS, connections
 
 from dashboard.backup.databases import open_temporary_connection
 from tests.backup.filling import fill
+from tests.support.dashboard_server import copy_migrated_database
 
 Place = Callable[[str], AbstractContextManager[Any]]
 
@@ -43,11 +43,10 @@ def _databases_of_its_own(django_db_blocker: Any) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def empty_file(tmp_path_factory: pytest.TempPathFactory, django_db_blocker: Any) -> Path:
+def empty_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """An SQLite database with Warren's tables and nothing in them."""
     path = tmp_path_factory.mktemp("backup") / "empty.sqlite3"
-    with django_db_blocker.unblock(), use_database(str(path)):
-        call_command("migrate", verbosity=0)
+    copy_migrated_database(path)
     return path
 
 

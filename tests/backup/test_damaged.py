@@ -33,6 +33,7 @@ def read_all_rows(path: Path) -> list[Any]:
         return [(name, sql, file.execute(f'SELECT * FROM "{name}" NOT INDEXED').fetchall()) for name, sql in tables]
 
 
+@pytest.mark.slow
 def test_bit_flips_are_detected_or_harmless(backup: Path) -> None:
     whole, chance, refused = backup.read_bytes(), random.Random(1), list[str]()
     wanted = read_all_rows(backup)

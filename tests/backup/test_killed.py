@@ -56,6 +56,7 @@ def installation(filled: str, tmp_path: Path) -> Path:
     return Path(filled).rename(folder / "warren.sqlite3").parent
 
 
+@pytest.mark.slow
 def test_killed_backup_leaves_only_a_partial_file(installation: Path, tmp_path: Path) -> None:
     done = run_and_interrupt(signal.SIGKILL, installation, "backup", str(tmp_path / "backup"))
     assert done.returncode == -signal.SIGKILL, done.stderr
@@ -63,12 +64,14 @@ def test_killed_backup_leaves_only_a_partial_file(installation: Path, tmp_path: 
     assert left.suffix == ".part"
 
 
+@pytest.mark.slow
 def test_terminated_backup_leaves_no_files(installation: Path, tmp_path: Path) -> None:
     done = run_and_interrupt(signal.SIGTERM, installation, "backup", str(tmp_path / "backup"))
     assert (done.returncode, done.stderr) == (1, "The backup was not written: the command was interrupted.\n")
     assert list(tmp_path.iterdir()) == [installation]
 
 
+@pytest.mark.slow
 def test_killed_restore_leaves_the_database_unchanged(installation: Path, tmp_path: Path) -> None:
     with use_database(str(installation / "warren.sqlite3")) as here:
         # More than SQLite keeps in memory: half of it is in the file when the process dies.

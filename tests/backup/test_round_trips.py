@@ -67,6 +67,7 @@ def test_backup_restores_into_sqlite_through_a_pipe(filled: str, empty: str) -> 
             assert cursor.execute("PRAGMA journal_mode").fetchone() == ("wal",)
 
 
+@pytest.mark.slow
 def test_data_round_trips_through_postgresql(filled: str, empty: str, tmp_path: Path, postgres: Postgres) -> None:
     url = postgres.create_database()
     with use_database(filled) as here:
@@ -114,6 +115,7 @@ def test_firing_alerts_are_resent_after_a_restore(filled: str, empty: str, tmp_p
         assert list(Alert.objects.filter(told_ms=None).values_list("pk", flat=True)) == [1]
 
 
+@pytest.mark.slow
 def test_characters_unsupported_by_postgresql_are_replaced(filled: str, postgres: Postgres) -> None:
     url = postgres.create_database()
     with use_database(filled):

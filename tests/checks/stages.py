@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 from tests.support.rabbitmq_versions import VERSIONS
@@ -30,10 +31,13 @@ def _pytest(*paths: str, markers: str = "", workers: int = 3) -> tuple[str, ...]
     return (sys.executable, "-m", "pytest", *options, *(f"tests/{path}" for path in paths))
 
 
-def _find_files(text: str) -> list[str]:
-    """Return the test files that contain a text. Collecting only those is much faster than collecting all."""
+@cache
+def find_promise_files() -> list[str]:
+    """Return the files with a `promise` test. Collecting only those is much faster than collecting all."""
     tests = ROOT / "tests"
-    return sorted(str(file.relative_to(tests)) for file in tests.rglob("test_*.py") if text in file.read_text())
+    return sorted(
+        str(file.relative_to(tests)) for file in tests.rglob("test_*browser.py") if "mark.promise" in file.read_text()
+    )
 
 
 GATE = (
@@ -47,12 +51,21 @@ GATE = (
     Stage(
         "base-path",
         "The four main jobs in a browser, under a path behind nginx",
-        _pytest(*_find_files("mark.promise"), markers="promise", workers=2),
+        _pytest(*find_promise_files(), markers="promise", workers=0),
         (NEWEST,),
         {"WARREN_TEST_BASE_PATH": "/warren"},
     ),
-    Stage("replay-kill", "A replay whose process is killed", _pytest("KILL", workers=0), (OLDEST,)),
-    Stage("upgrade", "An upgrade from the latest release", _pytest("UPGRADE", workers=0)),
+    Stage(
+        "replay-kill",
+        "A replay whose worker is killed",
+        _pytest(f"soak/test_replay_kills.py::test_killed_replays_lose_no_messages[{OLDEST}-seed9]", workers=0),
+        (OLDEST,),
+    ),
+    Stage(
+        "upgrade",
+        "An upgrade from the latest release",
+        _pytest("releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[ba4dd7e3-sqlite]", workers=0),
+    ),
     Stage("sections", "Every section in a browser", _pytest("shell/test_sections_browser.py", workers=0), (NEWEST,)),
 )
 
@@ -62,11 +75,13 @@ FOLDERS = {
     "replays": "confirmations content dead_letters jobs message_pages replays",
     "polling": "collect hosted lag probe rabbitmq readiness series states",
     "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
-    "install": "backup durability install kubernetes packaging releases running",
+    "install": "durability install kubernetes packaging running",
+    "upgrades": "backup releases",
     "soak": "soak",
 }
 # The quick tests that don't depend on the version run again, to see a broker with more plugins and default statistics.
 _REMAINING = "slow or any_broker"
+_ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
 _CONTRACT = (
     # Connection test and permissions
@@ -94,6 +109,7 @@ RELEASE = (
             f"Slow tests in {', '.join(folders.split())}",
             _pytest(*folders.split(), markers=_REMAINING),
             (OLDEST, NEWEST),
+            _ALL_EXAMPLES,
         )
         for name, folders in FOLDERS.items()
     ),
@@ -102,6 +118,14 @@ RELEASE = (
         "Slow tests in all other folders",
         (*_pytest(markers=_REMAINING), *(f"--ignore=tests/{name}" for name in " ".join(FOLDERS.values()).split())),
         (OLDEST, NEWEST),
+        _ALL_EXAMPLES,
+    ),
+    Stage(
+        "properties",
+        "The quick property tests, with four times as many examples",
+        _pytest(markers="hypothesis and not slow", workers=2),
+        (OLDEST,),
+        _ALL_EXAMPLES,
     ),
     Stage(
         "messages-4.0",

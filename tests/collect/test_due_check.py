@@ -12,6 +12,7 @@ from brokers.collect.due_check import is_anything_due
 from brokers.collect.models import PollState
 from brokers.registry import services
 from brokers.registry.models import Broker
+from tests.support.examples import scale_examples
 
 NOW = 1_800_000_000_000
 
@@ -47,7 +48,7 @@ moments = st.one_of(
 )
 
 
-@settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=scale_examples(200), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(moments, moments, st.sampled_from([1, 5, 300]), st.booleans())
 def test_scheduler_never_misses_a_poll_that_is_due(
     shop: Broker, tick_ms: int, definitions_ms: int, cadence_s: int, paused: bool

@@ -24,6 +24,7 @@ from tests.collect.test_snapshot_build import (
     make_label_cache,
     make_next_base,
 )
+from tests.support.examples import scale_examples
 
 QUEUES = [(vhost, f"q{number}") for number in range(6) for vhost in ("/", "b")]
 FAMILIES = (READY, UNACKED, CONSUMERS, DELIVERED, INTO)
@@ -82,7 +83,7 @@ def format_exposition(told: dict[str, dict[tuple[str, str], int]]) -> bytes:
 
 
 @pytest.mark.slow
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scale_examples(150), deadline=None)
 @given(st.lists(st.tuples(ticks(), ticks(), st.booleans()), min_size=2, max_size=6))
 def test_cached_and_uncached_snapshots_are_identical(told: list[tuple[dict, dict, bool]]) -> None:  # type: ignore[type-arg]
     held, again = make_label_cache(QUEUES), {"a": IncrementalParser(), "b": IncrementalParser()}

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from brokers.lag.arrivals import SPACING, ArrivalHistory, wrap_to_uint32
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 SLOTS = np.array([3, 8], dtype=np.uint32)
 
@@ -29,7 +30,7 @@ def test_older_samples_are_kept_at_a_lower_resolution() -> None:
     assert (gaps <= np.maximum(5_000, SPACING * ages[:-1])).all()
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=scale_examples(50), deadline=None)
 @given(st.integers(2, 2_000), st.floats(0.5, 19_000))
 def test_oldest_messages_arrival_time_is_estimated_from_queue_depth(count: int, behind: float) -> None:
     history = make_history(count)

@@ -11,6 +11,7 @@ from brokers.lag.arrivals import wrap_to_uint32
 from brokers.lag.state import METRICS, QueuePoll, QueueTrends, update_consumer_states
 from brokers.lag.statistics_interval import QueueCounters
 from brokers.lag.time_lag import LagModel, compute_lag
+from tests.support.examples import scale_examples
 
 pytestmark = pytest.mark.slow
 QUEUES = 5
@@ -73,7 +74,7 @@ def compute_lags(
     return found
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(histories(), st.booleans())
 def test_lag_is_independent_of_other_queues(rows: list[tuple[int, dict[int, dict[str, float]]]], live: bool) -> None:
     together = compute_lags(rows, live=live)
@@ -86,7 +87,7 @@ def test_lag_is_independent_of_other_queues(rows: list[tuple[int, dict[int, dict
                 assert value == other or (np.isnan(value) and np.isnan(other)), (number, slot, found, together[number])
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(histories(), st.booleans())
 def test_arrival_counts_never_decrease(rows: list[tuple[int, dict[int, dict[str, float]]]], live: bool) -> None:
     ages = LagModel()
@@ -98,7 +99,7 @@ def test_arrival_counts_never_decrease(rows: list[tuple[int, dict[int, dict[str,
         assert all((np.diff(np.array(entered), axis=0).astype(np.int32) >= 0).flat), entered
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(histories())
 def test_consumer_state_is_independent_of_other_queues(
     rows: list[tuple[int, dict[int, dict[str, float]]]],

@@ -27,10 +27,11 @@ from tests.lag.simulated import (
     read_queue,
 )
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 
 @pytest.mark.slow
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=scale_examples(40), deadline=None)
 @given(
     st.lists(st.tuples(st.integers(10, 60), st.sampled_from([0.0, 2.0, 20.0, 60.0])), min_size=2, max_size=5),
     st.sampled_from([5.0, 15.0, 40.0]),

@@ -15,6 +15,7 @@ from dashboard.live import frames
 from dashboard.live.messages import MOST_SUBSCRIPTIONS
 from dashboard.live.subscriptions import Subscriptions
 from tests.live.client import ClientView
+from tests.support.examples import scale_examples
 
 keys = st.sampled_from(["b.1.ready", "b.1.state", "q.1.7.ready", "q.1.8.ready", "page.summary"])
 cells = st.builds(
@@ -144,7 +145,7 @@ class Browser:
 
 
 @pytest.mark.slow
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scale_examples(200), deadline=None)
 @given(views, steps)
 def test_browser_eventually_shows_the_newest_data(first: View, taken: list[tuple[str, Any]]) -> None:
     browser = Browser(first)

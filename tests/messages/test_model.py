@@ -35,6 +35,7 @@ from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
+from tests.support.examples import scale_examples
 from tests.support.letters import enqueue_replay, run_job_inline
 from tests.support.model_broker import KilledError, ModelBroker, Queue, wait
 
@@ -233,6 +234,7 @@ def test_pausing_after_a_lost_connection_causes_no_duplicates(model, monkeypatch
     people.no_letter_is_sent_twice()
 
 
+@pytest.mark.hypothesis
 def test_no_sequence_of_actions_loses_a_message(model):
     class Machine(DeadLetterQueueMachine):
         pass
@@ -241,7 +243,7 @@ def test_no_sequence_of_actions_loses_a_message(model):
     run_state_machine_as_test(
         Machine,
         settings=settings(
-            max_examples=40,
+            max_examples=scale_examples(40),
             stateful_step_count=12,
             deadline=None,
             derandomize=True,

@@ -18,6 +18,7 @@ from dashboard.lists.selection import compute_page_number_and_count
 from dashboard.queries.metrics.cell_keys import build_queue_key
 from dashboard.queries.queues.arrays import BrokerQueues, QueueRows
 from tests.queues.row_builders import NAN, names, part, queue
+from tests.support.examples import scale_examples
 
 # Sorting by owner reads the teams.
 pytestmark = pytest.mark.django_db
@@ -209,7 +210,7 @@ QUESTION = st.builds(
 )
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(MANY, MANY, QUESTION)
 def test_filtering_preserves_the_sort_order(one: list, two: list, params: QueuesQuery) -> None:
     rows = QueueRows([part(one, broker_id=1, broker="one"), part(two, broker_id=2, broker="two")])
@@ -223,7 +224,7 @@ def test_filtering_preserves_the_sort_order(one: list, two: list, params: Queues
     assert [row for row in every if row in set(found)] == found
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(MANY, st.sampled_from(QUEUES.sortable_column_keys))
 def test_every_column_sorts_with_unknown_values_last(queues: list, key: str) -> None:
     rows = QueueRows([part(queues)])

@@ -11,6 +11,7 @@ import pytest
 from brokers.rabbitmq.decoding import MalformedError, decode_list, decode_object
 from brokers.rabbitmq.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost, Whoami
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 
 def test_keeps_valid_fields_of_a_malformed_object() -> None:
@@ -100,7 +101,7 @@ queue_like = st.dictionaries(st.sampled_from(list(Queue.__struct_encode_fields__
 
 
 @pytest.mark.slow
-@hypothesis.settings(max_examples=200, deadline=None)
+@hypothesis.settings(max_examples=scale_examples(200), deadline=None)
 @hypothesis.given(st.lists(queue_like, max_size=4))
 def test_invalid_field_values_never_discard_an_object(rows: list[dict[str, object]]) -> None:
     found = decode_list(json.dumps(rows).encode(), Queue)

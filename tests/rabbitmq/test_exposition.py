@@ -17,6 +17,7 @@ from brokers.rabbitmq import exposition
 from brokers.rabbitmq.exposition import ExpositionError, TruncatedExpositionError
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 NAMES = ["up", "rabbitmq_queue_messages", "rabbitmq_queue_messages_ready", "a:b_total", "le_bucket"]
 Sample = tuple[str, tuple[tuple[str, str], ...], float]
@@ -118,7 +119,7 @@ def same(one: list[Sample], other: list[Sample]) -> bool:
     return [repr(sample) for sample in one] == [repr(sample) for sample in other]
 
 
-@hypothesis.settings(max_examples=300, deadline=None)
+@hypothesis.settings(max_examples=scale_examples(300), deadline=None)
 @hypothesis.given(bodies)
 @pytest.mark.slow
 def test_parser_matches_the_reference_parser(body: bytes) -> None:
@@ -129,7 +130,7 @@ def test_parser_matches_the_reference_parser(body: bytes) -> None:
     assert same(list_fast_samples(body), expected)
 
 
-@hypothesis.settings(max_examples=100, deadline=None)
+@hypothesis.settings(max_examples=scale_examples(100), deadline=None)
 @hypothesis.given(bodies, st.data())
 def test_body_truncated_mid_line_is_rejected(body: bytes, data: st.DataObject) -> None:
     cut = body[: data.draw(st.integers(0, len(body)))]
@@ -140,7 +141,7 @@ def test_body_truncated_mid_line_is_rejected(body: bytes, data: st.DataObject) -
             exposition.parse_samples(cut, NAMES)
 
 
-@hypothesis.settings(max_examples=200, deadline=None)
+@hypothesis.settings(max_examples=scale_examples(200), deadline=None)
 @hypothesis.given(st.one_of(st.binary(max_size=80), st.text(alphabet=string.printable, max_size=80).map(str.encode)))
 def test_arbitrary_bytes_never_raise(body: bytes) -> None:
     for raws, values in exposition.parse_samples(body + b"\n", NAMES).values():

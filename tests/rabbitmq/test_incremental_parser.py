@@ -13,6 +13,7 @@ from brokers.rabbitmq import exposition
 from brokers.rabbitmq.exposition import Samples, TruncatedExpositionError
 from brokers.rabbitmq.incremental_parser import IncrementalParser, ParsersByUrl
 from tests.support.cases import all_cases
+from tests.support.examples import scale_examples
 
 NAMES = frozenset({"ready", "unacked", "up", "absent"})
 
@@ -83,7 +84,7 @@ def test_replaced_lines_are_parsed_correctly(before: str, line: str) -> None:
 
 
 @pytest.mark.slow
-@hypothesis.settings(max_examples=400, deadline=None)
+@hypothesis.settings(max_examples=scale_examples(400), deadline=None)
 @hypothesis.given(st.data())
 def test_arbitrary_byte_changes_are_parsed_correctly(data: st.DataObject) -> None:
     again, body = IncrementalParser(), bytearray(build_body(build_random_values(data.draw(st.integers(0, 9)), 3)))
@@ -99,7 +100,7 @@ def test_arbitrary_byte_changes_are_parsed_correctly(data: st.DataObject) -> Non
         assert same(again.parse_samples(bytes(body), NAMES), exposition.parse_samples(bytes(body), NAMES))
 
 
-@hypothesis.settings(max_examples=100, deadline=None)
+@hypothesis.settings(max_examples=scale_examples(100), deadline=None)
 @hypothesis.given(st.lists(st.dictionaries(st.integers(0, 29), st.integers(0, 10**7), max_size=30), max_size=6))
 def test_changed_values_are_parsed_correctly(moves: list[dict[int, int]]) -> None:
     again, told = IncrementalParser(), build_random_values(3, 10)

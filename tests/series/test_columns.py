@@ -15,6 +15,7 @@ from brokers.series import blocks, columns
 from brokers.series.columns import CorruptBlockError
 from brokers.series.samples import SampleTimes
 from tests.series.histories import encode_block
+from tests.support.examples import scale_examples
 
 anything = st.one_of(
     st.floats(width=64),
@@ -40,7 +41,7 @@ def matrices(draw: st.DrawFn) -> NDArray[np.float64]:
     return np.array(found, dtype=np.float64)
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scale_examples(150), deadline=None)
 @given(st.one_of(matrices(), matrices().map(np.trunc)), st.sampled_from(["ready", "ready:total"]), st.data())
 def test_column_round_trips(values: NDArray[np.float64], name: str, data: st.DataObject) -> None:
     objects, samples = values.shape
@@ -53,7 +54,7 @@ def test_column_round_trips(values: NDArray[np.float64], name: str, data: st.Dat
         np.testing.assert_array_equal(np.broadcast_to(one, samples), values[row])
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(matrices(), matrices())
 def test_each_column_can_be_read_separately(one: NDArray[np.float64], two: NDArray[np.float64]) -> None:
     objects, samples = min(len(one), len(two)), min(one.shape[1], two.shape[1])

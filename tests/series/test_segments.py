@@ -17,6 +17,7 @@ from brokers.series.metrics import Kind
 from brokers.series.samples import FIELDS, aggregate_samples, find_interval_start_indexes
 from brokers.series.snapshots import SnapshotRow
 from tests.series.histories import BEGIN
+from tests.support.examples import scale_examples
 
 POLLS, PACE_MS = 24, 10_000
 # A gauge, a rarely read gauge, a state, a counter and an always unknown metric.
@@ -34,7 +35,7 @@ rows = st.one_of(
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scale_examples(60), deadline=None)
 @given(st.data(), st.integers(1, 12), st.integers(0, 8))
 def test_downsampling_matches_the_aggregated_raw_samples(data: st.DataObject, objects: int, first: int) -> None:
     matrices = {name: np.array([data.draw(rows) for _ in range(objects)]) for name in METRICS[:-1]}

@@ -18,6 +18,7 @@ from brokers.topology.name_groups import group_names_by_prefix
 from brokers.topology.reading import build_topology
 from brokers.topology.retry import plan_retry
 from dashboard.queries.topology.diagram import NodeStyle, build_diagram
+from tests.support.examples import scale_examples
 from tests.topology.test_advice import queue
 from tests.topology.test_journey import SHOP, bound
 
@@ -47,7 +48,7 @@ def test_large_vhost_is_collapsed_into_groups() -> None:
     assert {node.name for node in build_graph(shop, "a.x.17").nodes} >= {"all", "a.x.17"}
 
 
-@settings(max_examples=60)
+@settings(max_examples=scale_examples(60))
 @given(st.lists(st.text("ab.-1", min_size=1, max_size=8), max_size=60), st.integers(2, 20))
 def test_grouping_by_prefix_loses_no_names(names: list[str], most: int) -> None:
     found = group_names_by_prefix(names, most)
@@ -58,7 +59,7 @@ def test_grouping_by_prefix_loses_no_names(names: list[str], most: int) -> None:
         assert group is None or name.startswith(group.prefix)
 
 
-@settings(max_examples=40)
+@settings(max_examples=scale_examples(40))
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=40))
 def test_layout_has_no_overlapping_nodes(edges: list[tuple[int, int]]) -> None:
     found = lay_out_graph(range(13), edges)
