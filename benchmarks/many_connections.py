@@ -56,7 +56,7 @@ def _measure_broker_cpu(broker: TestBroker, count: int) -> None:
     from brokers.rabbitmq.management import Management
     from brokers.registry.connections import LIST_LIMITS
     from dashboard.queries.on_demand import compute_cache_ttl_seconds
-    from tests.support.collected import wait_until
+    from tests.support.waiting import wait_until
 
     endpoint = Endpoint(management_url=broker.management, username=broker.username, password=broker.password)
     api, pid = Management(endpoint, LIST_LIMITS), cpu.find_listening_pid(endpoint.port)
@@ -73,7 +73,7 @@ def _measure_broker_cpu(broker: TestBroker, count: int) -> None:
 
 
 def _measure_page_times(server: DashboardServer, count: int) -> None:
-    from tests.support.collected import wait_until
+    from tests.support.waiting import wait_until
 
     session, url = sign_in(server), f"{server.url}/brokers/1/connections"
     print(f"  first page, while the broker lists them: {session.get(url).elapsed.total_seconds() * 1000:.0f} ms")

@@ -31,8 +31,8 @@ from brokers.rabbitmq.amqp.fields import Field, encode_table
 from brokers.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
 from dashboard.data_folder import DATABASE
 from tests.support.brokers import TestBroker
-from tests.support.conda_brokers import conda_broker
 from tests.support.dashboard_server import DashboardServer, start_dashboard
+from tests.support.own_broker import run_own_broker
 
 _THREADS, _NAME = 24, "churn"
 _CONFIG = "log.exchange = true\nlog.exchange.level = warning"
@@ -48,7 +48,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> None:
     with (
         working_folder("warren-usage-") as folder,
-        conda_broker(options.version, folder / "node", config=_CONFIG) as broker,
+        run_own_broker(options.version, folder / "node", config=_CONFIG) as broker,
     ):
         broker.api("PUT", "users/job", {"password": "job", "tags": ""})
         broker.api("PUT", "permissions/%2F/job", dict.fromkeys(("configure", "write", "read"), ".*"))

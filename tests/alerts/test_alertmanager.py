@@ -19,8 +19,8 @@ from dashboard.notifying.compose import create_due_notifications
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule
 from tests.support.builders import make_broker
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import free_port
+from tests.support.waiting import wait_until
 
 PROGRAM = shutil.which("prometheus-alertmanager")
 pytestmark = [

@@ -14,8 +14,8 @@ from urllib.parse import quote, urlencode, urlsplit
 import pytest
 
 from tests.support.brokers import TestBroker
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import DashboardServer
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(420)
 NAMES = [

@@ -11,7 +11,7 @@ from mcp.client.streamable_http import create_mcp_http_client, streamable_http_c
 from dashboard.assistants.caller import mark_as_untrusted
 from dashboard.assistants.tools import TOOLS
 from dashboard.assistants.write_tools import ACTING
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 

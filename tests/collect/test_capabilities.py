@@ -31,8 +31,8 @@ from brokers.registry.models import Broker
 from tests.collect.conftest import Poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.collected import wait_until
 from tests.support.own_broker import OwnBroker
+from tests.support.waiting import wait_until
 
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.django_db, pytest.mark.timeout(420)]

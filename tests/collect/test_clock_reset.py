@@ -15,7 +15,7 @@ from brokers.series.codec import Snapshot
 from brokers.series.models import Snapshot as StoredSnapshot
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 YEAR_MS = 365 * 86_400_000
 

@@ -18,8 +18,8 @@ from brokers.series.metrics import Kind
 from tests.collect.conftest import Poll, get_gone_ms, load_detail, load_directory, load_latest_snapshot
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.collected import wait_until
 from tests.support.misbehaving import Behaviour, misbehaving_server, never_respond, respond_with, route_by_path
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -23,9 +23,9 @@ from dashboard.assistants.write_tools import purge_queue, replay_messages
 from dashboard.confirmations.preview import DestructiveAction
 from dashboard.management.commands.replay import Command
 from tests.confirmations.race import QUEUE, Case, Scene
-from tests.support.collected import wait_until
 from tests.support.letters import run_job_inline
 from tests.support.pages import Page
+from tests.support.waiting import wait_until
 
 Previewed = tuple[int, Callable[[], object]]
 

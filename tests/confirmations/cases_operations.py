@@ -14,9 +14,9 @@ from brokers.jobs.models import LIVE, Job
 from dashboard.actions import step_report
 from dashboard.confirmations.preview import DestructiveAction
 from tests.confirmations.race import QUEUE, Case, Scene
-from tests.support.collected import wait_until
 from tests.support.letters import run_job_inline
 from tests.support.pages import Page
+from tests.support.waiting import wait_until
 
 LIMIT = {"pattern": f"^{QUEUE}$", "apply-to": "queues", "priority": 1, "definition": {"max-length": 2}}
 NO_LIMIT = {**LIMIT, "priority": 2, "definition": {"max-length": 1000}}

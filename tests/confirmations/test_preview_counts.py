@@ -22,10 +22,10 @@ from dashboard.queries.operations.losses import count_messages_at_risk, count_me
 from dashboard.queries.operations.queue_counter import QueueCounter
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import free_port
 from tests.support.letters import register_test_broker
 from tests.support.pages import Page, signed_in
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 DELETE = OPERATIONS["queue.delete"]

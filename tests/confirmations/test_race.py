@@ -13,9 +13,9 @@ from dashboard.confirmations.preview import DestructiveAction
 from tests.api.conftest import make_api_client
 from tests.confirmations.race import QUEUE, Scene
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
 from tests.support.pages import signed_in
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 CASES = [

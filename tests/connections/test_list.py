@@ -16,8 +16,8 @@ from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.collected import wait_until
 from tests.support.pages import Page
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Connect = Callable[[str], pika.BlockingConnection]

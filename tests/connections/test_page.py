@@ -12,8 +12,8 @@ from dashboard.queries.connections.handles import hash_connection_name
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.pages import Page, signed_in
+from tests.support.waiting import wait_until
 
 # RabbitMQ reports a connection and its channels some seconds late.
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]

@@ -16,7 +16,7 @@ from brokers.series.metrics import Kind
 from tests.collect.conftest import Poll, load_detail, read, register, tick
 from tests.dead_letters.topologies import CAUGHT_BY_POLICY, build_binding, exchange, find_routes
 from tests.support.brokers import TestBroker
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 __all__ = ["read", "tick"]
 WEEK_MS = 604_800_000

@@ -18,9 +18,10 @@ from brokers.clock import now_ms
 from brokers.collect.state import Condition
 from brokers.series.codec import decode_snapshot
 from tests.support.brokers import TestBroker
-from tests.support.collected import list_snapshot_times, wait_for_condition, wait_until
+from tests.support.collected import list_snapshot_times, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.postgres import Postgres
+from tests.support.waiting import wait_until
 
 SIZE_MIB = 192
 

@@ -13,9 +13,9 @@ import pytest
 import requests
 
 from tests.support.brokers import TestBroker
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.postgres import Postgres
+from tests.support.waiting import wait_until
 
 _ROOT = Path(__file__).resolve().parents[2]
 # Tests that use the database and need no broker.

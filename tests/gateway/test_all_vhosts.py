@@ -11,7 +11,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.actions.monitoring_access import grant_monitoring_access
 from tests.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 FULL = {"configure": ".*", "write": ".*", "read": ".*"}

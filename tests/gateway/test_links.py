@@ -9,8 +9,8 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.api.conftest import make_api_client
 from tests.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 PLUGINS = ("rabbitmq_shovel_management", "rabbitmq_federation_management")

@@ -12,9 +12,9 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.gateway import views
 from tests.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
 from tests.support.stream_reader import stalled_stream
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

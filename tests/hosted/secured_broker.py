@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from dashboard.demo.local_rabbitmq import reserve_free_ports
 from tests.sso.provider import SECRET, Provider
 from tests.support.brokers import TestBroker
-from tests.support.conda_brokers import conda_broker
+from tests.support.own_broker import run_own_broker
 
 MONITOR_SCOPE = "rabbitmq.tag:monitoring rabbitmq.read:*/*"
 FULL_SCOPE = f"{MONITOR_SCOPE} rabbitmq.tag:policymaker rabbitmq.write:*/* rabbitmq.configure:*/warren.*"
@@ -95,7 +95,7 @@ ssl_options.verify = verify_peer
 ssl_options.fail_if_no_peer_cert = true
 """
         plugins = ["rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl"]
-        with conda_broker(version, folder / "node", config=config, plugins=plugins) as broker:
+        with run_own_broker(version, folder / "node", config=config, plugins=plugins) as broker:
             broker.api("PUT", "users/client", {"password_hash": "", "tags": ""})
             broker.api("PUT", "permissions/%2F/client", {"configure": r"^warren\.", "write": ".*", "read": ".*"})
             yield SecuredBroker(broker, provider, f"amqps://127.0.0.1:{port}", folder)

@@ -17,9 +17,9 @@ import requests
 
 from tests.support import services
 from tests.support.brokers import TestBroker
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import ADMIN, DashboardServer, _prepare_data_dir, sign_in
 from tests.support.postgres import Postgres
+from tests.support.waiting import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 BASE_PATH = "/tools/warren"

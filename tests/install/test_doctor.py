@@ -15,8 +15,8 @@ import pytest
 from brokers.registry.models import Broker
 from dashboard.install import local_checks, process_health
 from dashboard.settings_catalog import VARIABLES
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import DashboardServer
+from tests.support.waiting import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -17,9 +17,9 @@ from dashboard.install import broker_check, process_health
 from tests.jobs.conftest import make_worker, worker
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
 from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.waiting import wait_until
 
 __all__ = ["make_worker", "worker"]
 

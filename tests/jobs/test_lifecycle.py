@@ -19,7 +19,7 @@ from brokers.jobs.services import BusyError, JobEndedError
 from brokers.jobs.signals import job_ended
 from brokers.jobs.worker import LEASE_MS, MOST_INTERRUPTIONS, Worker
 from tests.jobs.conftest import RunFunction
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Runs = Callable[[RunFunction], None]

@@ -16,7 +16,7 @@ from brokers.jobs import services
 from brokers.jobs.models import Job, JobState
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(240), pytest.mark.django_db(transaction=True)]
 ROOT = Path(__file__).resolve().parents[2]

@@ -11,8 +11,8 @@ from brokers.rabbitmq.structs import Queue
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.message_pages.test_queue_page import build_queue_url, client_of, make_user
-from tests.support.collected import wait_until
 from tests.support.letters import Shop, replay
+from tests.support.waiting import wait_until
 
 
 def test_requeued_messages_do_not_count_as_unacked() -> None:

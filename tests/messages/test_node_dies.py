@@ -19,8 +19,8 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from tests.messages.test_replay_failures import running, wait_for_job
-from tests.support.collected import wait_until
 from tests.support.letters import enqueue_replay, register_test_broker
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(400)]
 

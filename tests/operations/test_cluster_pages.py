@@ -6,8 +6,8 @@ from brokers.rabbitmq.cluster import NodeDetail
 from dashboard.accounts.models import Role
 from tests.collect.conftest import register
 from tests.support.builders import make_broker, make_user
-from tests.support.collected import wait_until
 from tests.support.stream_reader import stalled_stream
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

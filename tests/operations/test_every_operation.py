@@ -16,7 +16,7 @@ from tests.api.conftest import Api, make_api_client
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 # The fields that are compared before and after an operation.

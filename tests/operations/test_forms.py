@@ -16,8 +16,8 @@ from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.collected import wait_until
 from tests.support.pages import Page, signed_in
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

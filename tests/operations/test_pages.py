@@ -15,8 +15,8 @@ from dashboard.actions import step_report
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.pages import Page
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -22,8 +22,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

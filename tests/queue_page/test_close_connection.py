@@ -20,7 +20,7 @@ from dashboard.queries.connections.handles import hash_connection_name
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -39,8 +39,8 @@ from dashboard.actions import retries
 from tests.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.letters import Shop, replay
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 AddBroker = Callable[[PermissionLevel], Broker]

@@ -17,8 +17,8 @@ from tests.api.conftest import make_api_client
 from tests.readiness.legacy import CLIENTS, connect_client, declare_objects
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.conda_brokers import conda_broker
 from tests.support.letters import register_test_broker
+from tests.support.own_broker import run_own_broker
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 VHOST = "legacy"
@@ -28,7 +28,7 @@ TRANSIENT = {("queue", "transient"), ("queue", "celeryev.4f1c")}
 def test_predicted_incompatibilities_match_a_real_rabbitmq_4_3(any_broker, vhost, tmp_path):
     if any_broker.release[:2] != (4, 3):
         pytest.skip("This test requires RabbitMQ 4.3.")
-    with conda_broker("3.13", tmp_path / "node", config="collect_statistics_interval = 500") as old:
+    with run_own_broker("3.13", tmp_path / "node", config="collect_statistics_interval = 500") as old:
         predicted, definitions = predict(old)
 
     rejected = {("client", name) for name in CLIENTS if not accepts_client(any_broker, vhost, name)}

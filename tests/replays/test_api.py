@@ -11,7 +11,7 @@ from brokers.messages.models import LedgerPage
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.api.conftest import check_problem, make_api_client
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 COUNTS = {"total": None, "left": None} | dict.fromkeys(

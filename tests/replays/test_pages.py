@@ -14,8 +14,8 @@ from dashboard.accounts.rights import load_rights
 from dashboard.live.topics import TOPICS
 from dashboard.time_zone import parse_time_zone
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.letters import enqueue_replay, replay, run_job_inline
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

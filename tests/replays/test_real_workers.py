@@ -23,9 +23,9 @@ from tests.replays.dialogs import Dialog
 from tests.replays.test_selections import url
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.collected import wait_until
 from tests.support.letters import Shop, run_job_inline
 from tests.support.scans import scan_queue
+from tests.support.waiting import wait_until
 
 __all__ = ["read"]
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]

@@ -22,10 +22,10 @@ from brokers.usage.listener import listen_in_background
 from brokers.usage.settings import disable_listener, enable_listener
 from dashboard.problems.narrowing import find_access_problems
 from tests.access_editing.conftest import apply
-from tests.support.collected import wait_until
-from tests.support.conda_brokers import conda_broker
 from tests.support.lag_run import run_poll_now
 from tests.support.letters import register_test_broker
+from tests.support.own_broker import run_own_broker
+from tests.support.waiting import wait_until
 from tests.usage.conftest import add_user, connect_as
 from tests.usage.test_listener import wait_for_listener
 
@@ -40,7 +40,7 @@ def rabbit(request, tmp_path):
     if os.environ.get("WARREN_TEST_EVENT_BROKER"):
         yield request.getfixturevalue("any_broker")
         return
-    with conda_broker("3.13", tmp_path / "node", config=CONFIG, plugins=["rabbitmq_event_exchange"]) as broker:
+    with run_own_broker("3.13", tmp_path / "node", config=CONFIG, plugins=["rabbitmq_event_exchange"]) as broker:
         yield broker
 
 

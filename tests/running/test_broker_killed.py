@@ -8,9 +8,10 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.collect.state import Condition
-from tests.support.collected import read_broker_state, read_poll_facts, wait_for_condition, wait_until
+from tests.support.collected import read_broker_state, read_poll_facts, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.own_broker import OwnBroker
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.faults

@@ -17,9 +17,10 @@ import requests
 from brokers.collect.state import Condition
 from dashboard.data_folder import BASE_DIR
 from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
-from tests.support.collected import wait_for_condition, wait_until
+from tests.support.collected import wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.processes import is_process_alive, list_process_tree
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(420)
 BROKER = "demo-shop"

@@ -13,8 +13,9 @@ import pytest
 from brokers.clock import now_ms
 from brokers.collect.state import Condition
 from tests.support.brokers import TestBroker
-from tests.support.collected import list_snapshot_times, read_broker_state, wait_for_condition, wait_until
+from tests.support.collected import list_snapshot_times, read_broker_state, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.faults

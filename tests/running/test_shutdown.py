@@ -10,9 +10,10 @@ import pytest
 
 from brokers.collect.state import Condition
 from tests.support.brokers import TestBroker
-from tests.support.collected import wait_for_condition, wait_until
+from tests.support.collected import wait_for_condition
 from tests.support.dashboard_server import DashboardServer
 from tests.support.processes import is_process_alive, list_process_tree
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(420)
 # The supervisor kills each child after its grace period, so load can't make shutdown take longer.

@@ -20,8 +20,8 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page
-from tests.support.collected import wait_until
 from tests.support.dashboard_server import DashboardServer
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 

@@ -20,8 +20,8 @@ from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.collected import wait_until
 from tests.support.pages import Page
+from tests.support.waiting import wait_until
 
 VALUE = {
     "src-queue": "orders",

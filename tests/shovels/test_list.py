@@ -12,9 +12,9 @@ from dashboard.accounts.models import Role, User
 from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll
 from tests.support.builders import make_broker, make_user
-from tests.support.collected import wait_until
 from tests.support.pages import Page, signed_in
 from tests.support.played_cluster import SimulatedCluster, simulated_cluster
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -19,7 +19,7 @@ from dashboard.demo.local_rabbitmq import LocalRabbitMQ
 from tests.access.permission_oracle import PermissionOracle
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.brokers import TestBroker
-from tests.support.conda_brokers import conda_broker
+from tests.support.own_broker import run_own_broker
 from tests.support.rabbitmq_node import read_node
 from tests.support.rabbitmq_versions import install_rabbitmq
 
@@ -107,7 +107,7 @@ def test_access_decisions_match_a_real_broker(broker: TestBroker, vhost: str) ->
 def test_expressions_match_the_brokers_regex_engine(broker: TestBroker, tmp_path: Path) -> None:
     cases, expected, folder = list(generate_regex_cases(EXPRESSIONS, seed=17)), [], tmp_path / "node"
     # rabbitmqctl needs the node's folder, which a shared broker may not have on this machine.
-    with conda_broker(broker.version, folder) as own:
+    with run_own_broker(broker.version, folder) as own:
         engine = _fetch_access(own).engine
         for first in range(0, EXPRESSIONS, _AT_ONCE):
             expected += match_on_broker(folder, own.version, cases[first : first + _AT_ONCE], bounded=engine.bounded)

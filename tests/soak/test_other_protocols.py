@@ -20,10 +20,10 @@ from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.conda_brokers import conda_broker
 from tests.support.dashboard_server import free_port
 from tests.support.lag_run import read_definitions, run_poll_now
 from tests.support.letters import register_test_broker
+from tests.support.own_broker import run_own_broker
 
 if TYPE_CHECKING:
     from tests.soak.protocol_clients import Clients
@@ -48,7 +48,7 @@ def clients(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Clients
 
     mqtt = f"127.0.0.1:{free_port()}"
     config = f"mqtt.listeners.tcp.1 = {mqtt}"
-    with conda_broker("4.3", tmp_path / "node", config=config, plugins=["rabbitmq_mqtt"]) as broker:
+    with run_own_broker("4.3", tmp_path / "node", config=config, plugins=["rabbitmq_mqtt"]) as broker:
         running = Clients(broker, broker.make_vhost("protocols"), mqtt)
         try:
             running.start()

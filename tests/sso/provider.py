@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.brokers import file_lock
 from tests.support.dashboard_server import free_port
+from tests.support.downloads import file_lock
 
 _SOURCE = Path(__file__).with_name("provider")
 SECRET = "a secret: with/odd+characters%"

@@ -25,7 +25,8 @@ import pytest
 import requests
 
 from dashboard.data_folder import DATABASE
-from tests.support.brokers import RUN_DIR, TestBroker, file_lock
+from tests.support.brokers import RUN_DIR, TestBroker
+from tests.support.downloads import file_lock
 
 _ROOT = Path(__file__).resolve().parents[2]
 ADMIN = "admin"

@@ -6,11 +6,13 @@ import os
 import signal
 import subprocess
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.support.brokers import TestBroker, as_test_broker
+from tests.support.downloads import UnavailableError
 from tests.support.rabbitmq_node import read_node, start_node
 from tests.support.rabbitmq_versions import list_selected_versions
 
@@ -55,6 +57,25 @@ class OwnBroker:
                 self._keeper.send_signal(number)
             self._keeper.wait(15)
             self._keeper = None
+
+
+@contextmanager
+def run_own_broker(
+    version: str, folder: Path, *, config: str = "", plugins: Sequence[str] = ()
+) -> Iterator[TestBroker]:
+    """Run an OwnBroker, or skip the test if the version can't be installed.
+
+    With `config`, the administrator must still be able to use a password.
+    """
+    node = OwnBroker(folder, version=version, config=f"cluster_name = warren-test\n{config}", plugins=plugins)
+    try:
+        broker = node.start()
+    except UnavailableError as error:
+        pytest.skip(f"RabbitMQ {version} is not available: {error}")
+    try:
+        yield broker
+    finally:
+        node.stop()
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.queries.teams.unowned import CONSUMERS, list_unowned_queues
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 
 def test_most_specific_pattern_wins() -> None:

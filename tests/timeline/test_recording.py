@@ -19,8 +19,8 @@ from dashboard.timeline.models import ObservedChange
 from dashboard.timeline.recorder import record_changes
 from tests.collect.conftest import read
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
+from tests.support.waiting import wait_until
 
 __all__ = ["read"]
 pytestmark = pytest.mark.django_db(transaction=True)

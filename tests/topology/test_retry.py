@@ -25,7 +25,7 @@ from dashboard.confirmations.contract import UNCHECKED
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.collected import wait_until
+from tests.support.waiting import wait_until
 
 
 def shop(queue: Queue, version: str = "4.3.6", policy: dict[str, Any] | None = None) -> Topology:

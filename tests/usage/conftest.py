@@ -9,14 +9,14 @@ from brokers.clock import DAY_MS, now_ms
 from brokers.usage import store
 from brokers.usage.models import CoveredPeriod, UsageState
 from brokers.usage.operations import UsageSource
-from tests.support.conda_brokers import conda_broker
+from tests.support.own_broker import run_own_broker
 
 
 @pytest.fixture(scope="module")
 def event_broker(tmp_path_factory):
     config = "log.exchange = true\nlog.exchange.level = warning"
     folder = tmp_path_factory.mktemp("events") / "node"
-    with conda_broker("4.2", folder, config=config, plugins=["rabbitmq_event_exchange"]) as broker:
+    with run_own_broker("4.2", folder, config=config, plugins=["rabbitmq_event_exchange"]) as broker:
         yield broker
 
 

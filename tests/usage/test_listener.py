@@ -17,9 +17,9 @@ from brokers.usage.operations import UsageSource
 from brokers.usage.settings import disable_listener, enable_listener
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.queries.timeline import TimelineTarget, read_timeline
-from tests.support.collected import wait_until
 from tests.support.lag_run import read_definitions, run_poll_now
 from tests.support.letters import register_test_broker
+from tests.support.waiting import wait_until
 from tests.usage.conftest import add_user, connect_as
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

@@ -12,9 +12,9 @@ from brokers.usage.publishers import resolve_unknown_exchanges
 from brokers.usage.store import ActivityKey
 from dashboard.accounts.models import AuditEntry, Role
 from tests.support.builders import make_broker, make_user
-from tests.support.collected import wait_until
 from tests.support.letters import register_test_broker
 from tests.support.pages import Page, signed_in
+from tests.support.waiting import wait_until
 from tests.usage.conftest import add_user, connect_as, observe
 
 pytestmark = pytest.mark.django_db
