@@ -25,7 +25,7 @@ PYTEST_ARGS ?=
 WORKERS ?= 3
 # The stages to run: make release-check STAGES="messages soak"
 STAGES ?=
-# Extra arguments for the benchmarks: make bench BENCH_ARGS="--parts history"
+# Extra arguments for the benchmarks: make bench BENCH_ARGS="--list"
 BENCH_ARGS ?=
 
 LINTERS := lint-style lint-imports lint-markup lint-types
@@ -70,7 +70,7 @@ test-needs:
 	@# Needed even with external brokers, because some tests start their own to kill it. The same goes for PostgreSQL.
 	@$(INSTALL) --optional rabbitmq-server
 	@$(INSTALL) --optional postgresql prometheus-alertmanager
-	@$(INSTALL) --optional nginx pgbouncer redis-server
+	@$(INSTALL) --optional nginx pgbouncer redis-server strace
 
 lint: setup ## Check style, types, import rules and templates
 	@$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync=target $(LINTERS)
@@ -89,6 +89,7 @@ lint-style:
 
 lint-imports:
 	@$(BIN)/lint-imports --no-cache
+	@$(BIN)/python -m benchmarks --list >/dev/null
 
 docs: setup ## Build the manual into site/; fails on a broken link
 	@$(BIN)/mkdocs build --quiet

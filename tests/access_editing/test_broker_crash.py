@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 
 import pytest
 
@@ -27,10 +26,6 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(600)]
 VHOSTS = 100
 NEW = {"configure": "", "write": "^app-", "read": "^app-"}
-
-
-def wait(until: Callable[[], bool], what: str, seconds: float = 240) -> None:
-    wait_until(until, seconds, what)
 
 
 def rows(real: TestBroker) -> list[dict[str, str]]:
@@ -65,11 +60,11 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     # The broker restarts in time, so the job resumes by itself.
     monkeypatch.setattr(jobs, "PATIENCE_S", 500.0)
     acting.apply_plan(get_command_line_actor(), plan, UNCHECKED)
-    wait(lambda: done() >= 20, "No step was made.")
+    wait_until(lambda: done() >= 20, 240, "20 steps are applied")
     own_broker.kill()
     assert 20 <= done() < VHOSTS
     own_broker.start()
-    wait(lambda: not Plan.objects.get(pk=plan.pk).job.is_live, describe_plan(plan))
+    wait_until(lambda: not Plan.objects.get(pk=plan.pk).job.is_live, 240, describe_plan(plan))
     plan.refresh_from_db()
     assert plan.state == PlanState.APPLIED, describe_plan(plan)
     assert rows(real) == [NEW] * VHOSTS
@@ -79,9 +74,9 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     monkeypatch.setattr(jobs, "PATIENCE_S", 1.0)
     undo = acting.create_undo_plan(get_command_line_actor(), plan)
     acting.apply_plan(get_command_line_actor(), undo, UNCHECKED)
-    wait(lambda: undo.steps.filter(outcome=StepOutcome.DONE).count() >= 20, "No step was undone.")
+    wait_until(lambda: undo.steps.filter(outcome=StepOutcome.DONE).count() >= 20, 240, "20 steps are undone")
     own_broker.kill()
-    wait(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, describe_plan(undo))
+    wait_until(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, 240, describe_plan(undo))
     undo.refresh_from_db()
     made = undo.steps.filter(outcome=StepOutcome.DONE).count()
     assert (undo.state, undo.job.state) == (PlanState.STOPPED, JobState.FAILED)
@@ -89,7 +84,7 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     own_broker.start()
     assert VHOSTS - len(rows(real)) in {made, made + 1}
     acting.apply_plan(get_command_line_actor(), undo, UNCHECKED)
-    wait(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, describe_plan(undo))
+    wait_until(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, 240, describe_plan(undo))
     undo.refresh_from_db()
     assert undo.state == PlanState.APPLIED, describe_plan(undo)
     assert rows(real) == []

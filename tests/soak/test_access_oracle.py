@@ -81,9 +81,13 @@ def match_on_broker(folder: Path, version: str, some: Sequence[tuple[str, str]],
     installation, node = install_rabbitmq(version), read_node(folder)
     environment = LocalRabbitMQ(folder, server=installation.server)._build_environment(node)
     environment |= {"PATH": installation.search_path, "RABBITMQ_CTL_ERL_ARGS": ""}
-    del environment["ERL_AFLAGS"]  # rabbitmqctl's own node must be able to look up the broker's
     command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", "eval", program]
-    return [bool(one) for one in json.loads(subprocess.check_output(command, env=environment, cwd=folder, timeout=300))]
+    return [
+        bool(one)
+        for one in json.loads(
+            subprocess.check_output(command, stdin=subprocess.DEVNULL, env=environment, cwd=folder, timeout=300)
+        )
+    ]
 
 
 def test_access_decisions_match_a_real_broker(broker: TestBroker, vhost: str) -> None:

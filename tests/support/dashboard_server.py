@@ -168,14 +168,14 @@ def start_dashboard(
 def free_port() -> int:
     """Return an unused loopback port.
 
-    Each xdist worker has its own range outside the ephemeral ports, so that nothing else takes the port before it is
-    used.
+    The port is outside the ephemeral range, and is reserved among all test processes until this one exits.
     """
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     while True:
-        port = 20_000 + 1000 * (worker % 12) + secrets.randbelow(1000)
-        with socket.socket() as probe, suppress(OSError):
+        port = 20_000 + secrets.randbelow(12_000)
+        with socket.socket() as probe, socket.socket(socket.AF_UNIX) as reservation, suppress(OSError):
+            reservation.bind(f"\0warren-test-port-{port}")
             probe.bind(("127.0.0.1", port))
+            reservation.detach()
             return port
 
 
