@@ -291,10 +291,12 @@ def _track_outflow(m: dict[str, Floats], now: QueueChanges) -> None:
     m["silent"][(now.consumers > 0) & (m["consumers"] == 0)] = 0
     since_ms = np.where(np.isnan(m["consumers"]), -np.inf, float(now.tick.at_ms))
     alone_ms = np.where(np.isnan(m["alone_ms"]), since_ms, m["alone_ms"])
-    m["alone_ms"] = np.where(now.consumers == 0, alone_ms, np.where(now.consumers > 0, np.nan, m["alone_ms"]))
+    # A quorum queue counts a basic.get as a consumer until the ack. If a client is fetching, wait for a second poll.
+    subscribed = (now.consumers > 0) & ((m["consumers"] != 0) | (m["fetches"] == 0))
+    m["alone_ms"] = np.where(now.consumers == 0, alone_ms, np.where(subscribed, np.nan, m["alone_ms"]))
     # The last consumer's acks can be counted up to one statistics interval after it left.
-    fetched = moved & (m["told_ms"] >= m["alone_ms"] + _LATE_MS)
-    m["fetches"] = np.where(fetched, m["fetches"] + 1, np.where(now.consumers > 0, 0, m["fetches"]))
+    fetched = moved & ~(now.consumers > 0) & (m["told_ms"] >= m["alone_ms"] + _LATE_MS)
+    m["fetches"] = np.where(fetched, m["fetches"] + 1, np.where(subscribed, 0, m["fetches"]))
     m["job_ms"] = np.where(fetched & (m["state"] == STOPPED), now.tick.at_ms, m["job_ms"])
     any_moved = now.counted & ~((now.entered == 0) & (now.delivered == 0) & (now.acked == 0))
     rate = left / now.counted_s

@@ -226,3 +226,34 @@ def test_state_is_unknown_without_a_queue_definition() -> None:
     poll = QueuePoll(5000, np.zeros(1, dtype=np.uint32), figures, none, none, none, undefined=~none)
     _, states = update_consumer_states(QueueTrends(), poll)
     assert math.isnan(states[0])
+
+
+def test_basic_get_that_is_briefly_counted_as_a_consumer_stays_ok() -> None:
+    """Recorded on a quorum queue on RabbitMQ 4.3. The last three polls are added: the client stops."""
+    names = ("ready", "unacked", "consumers", "published", "delivered")
+    polls = [(0, 0, 0, 20, 0), (4, 0, 0, 63, 62), (0, 0, 0, 107, 107), (0, 1, 1, 141, 139), (1, 0, 0, 182, 181)]
+    polls += [
+        (1, 0, 0, 223, 223),
+        (1, 0, 0, 265, 264),
+        (41, 0, 0, 305, 264),
+        (81, 0, 0, 345, 264),
+        (121, 0, 0, 385, 264),
+    ]
+    trends, states, no = QueueTrends(), [], np.array([False])
+    for number, poll in enumerate(polls):
+        values = dict(zip(names, poll, strict=True)) | {"acknowledged": poll[-1], "redelivered": 0, "held_back": 0}
+        metrics = {name: np.array([float(value)]) for name, value in values.items()}
+        # The queue's definition arrives with the third poll.
+        reading = QueuePoll(
+            1_000_000 + number * 5000,
+            np.array([7], dtype=np.uint32),
+            metrics,
+            no,
+            no,
+            no,
+            undefined=np.array([number < 2]),
+        )
+        trends, (state,) = update_consumer_states(trends, reading)
+        states.append(state)
+    assert states[2:7] == [OK] * 5
+    assert states[-1] == STOPPED
