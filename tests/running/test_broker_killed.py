@@ -8,7 +8,7 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.collect.state import Condition
-from tests.support.collected import read_broker_state, read_poll_facts, wait_for_condition
+from tests.support.collected import list_snapshot_times, read_broker_state, read_poll_facts, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.own_broker import OwnBroker
 from tests.support.waiting import wait_until
@@ -47,9 +47,9 @@ def test_broker_outage_and_recovery_are_detected(
     state = read_broker_state(folder, "mortal")
     assert held is not None
     assert state is not None
-    # The failure is detected within two polling intervals.
     assert held.failing_since_ms is not None
-    assert held.failing_since_ms - killed_ms <= 2 * held.cadence_ms
+    # Only a poll that was already running may have succeeded after the kill.
+    assert sum(at_ms > killed_ms for at_ms in list_snapshot_times(folder, "mortal")) <= 1
     assert held.failures >= 2
     assert not state.collector_stopped
     assert "refuse" in state.reason

@@ -6,14 +6,11 @@ import pytest
 from playwright.sync_api import expect
 
 from dashboard.shell.menu import SECTIONS
+from dashboard.shell.scope import Scope
 from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.letters import fill_dead_letter_queue
 
 pytestmark = pytest.mark.browser
-
-
-def list_links(page, selector):
-    return page.locator(selector).evaluate_all("(links) => links.map((link) => link.href)")
 
 
 def open_page(page, url, section):
@@ -29,10 +26,6 @@ def test_every_section_and_tab_opens(shop_dashboard, any_broker, vhost, page):
     sign_in_page(page, shop_dashboard)
     broker_url = f"{shop_dashboard.url}/brokers/1"
     wait_for_dead_letter_queue(page, f"{broker_url}/dead-letters/queue?{urlencode({'vhost': vhost, 'name': 'dead'})}")
-    page.goto(broker_url)
-    for section, url in zip(SECTIONS, list_links(page, "nav.side a[data-go]"), strict=True):
-        open_page(page, url, section)
-        tabs = list_links(page, "main nav.tabs a:not([aria-current])")
-        assert tabs or len(section.pages) == 1, section.label
-        for tab in tabs:
-            open_page(page, tab, section)
+    for section in SECTIONS:
+        for tab in section.pages:
+            open_page(page, shop_dashboard.url + tab.build_url(Scope(1)), section)

@@ -34,7 +34,7 @@ WRITE_ENTRIES = f"""
 from dashboard.accounts.audit import act, get_command_line_actor
 for number in range({ENTRIES_PER_KILL}):
     with act(get_command_line_actor(), "queue.delete", needs=None, subject=f"orders.{{number}}") as done:
-        done.changed({{"durable": True}}, None)
+        done.record_change({{"durable": True}}, None)
 """
 
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from itertools import pairwise
+from itertools import pairwise, product
 from pathlib import Path
 
 from brokers.lag.state import METRICS, ConsumerState
@@ -159,7 +159,8 @@ def test_consumer_states_are_detected_and_kept(any_broker: TestBroker) -> None:
     _print_phases(verdicts)
     conclusive = [one for one in verdicts if one.is_correct or one.is_conclusive]
     assert [(one.version, one.passed.queue, one.states) for one in conclusive if not one.is_correct] == []
-    assert {one.passed.phase.state[0] for one in conclusive} == set(ConsumerState), "Too many polls were missing."
+    checked = {(one.passed.queue.split(".")[0], one.passed.phase.state[0]) for one in conclusive}
+    assert checked == set(product(("classic", "quorum"), ConsumerState)), "Too many polls were missing."
 
 
 def _print_phases(verdicts: Sequence[PhaseResult]) -> None:

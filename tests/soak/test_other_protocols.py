@@ -15,6 +15,7 @@ import pytest
 
 from brokers.health.checks import find_broker_problems
 from brokers.lag.state import ConsumerState
+from brokers.lag.time_lag import LagSource
 from brokers.metrics.current_values import get_metric_column
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
@@ -60,7 +61,7 @@ def clients(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Clients
 def test_healthy_clients_cause_no_false_problems(clients: Clients) -> None:
     broker = clients.broker
     here = register_test_broker(broker, "protocols")
-    said: dict[tuple[str, str], list[tuple[float, float, tuple[float, ...]]]] = defaultdict(list)
+    samples: dict[tuple[str, str], list[tuple[float, float, tuple[float, ...]]]] = defaultdict(list)
     warned: dict[tuple[str, str], set[str]] = defaultdict(set)
     ends, polls = time.monotonic() + SECONDS, 0
     while time.monotonic() < ends:
@@ -70,14 +71,20 @@ def test_healthy_clients_cause_no_false_problems(clients: Clients) -> None:
         run_poll_now(here.pk)
         polls += 1
         shown = get_latest_snapshot(here.pk)
-        assert shown is not None, "Nothing was stored of the broker."
-        states, lags = (get_metric_column(shown, Kind.QUEUE, name) for name in ("consumer_state", "time_lag"))
+        assert shown is not None, "No snapshot was stored."
+        states, lags, sources = (
+            get_metric_column(shown, Kind.QUEUE, name) for name in ("consumer_state", "time_lag", "lag_source")
+        )
         rows = {one.name: row for row, one in enumerate(shown.table(Kind.QUEUE).objects) if one.vhost == clients.vhost}
         problems = find_broker_problems(Broker.objects.get(pk=here.pk), time.time_ns() // 1_000_000)
         for one in clients.queues:
             key = (one.name, one.phase)
             if one.name in rows:
-                said[key].append((float(states[rows[one.name]]), float(lags[rows[one.name]]), one.list_recent_ages()))
+                row, ages = rows[one.name], one.list_recent_ages()
+                if sources[row] == LagSource.AT_LEAST:
+                    # A lower bound, shown as "> 4 s", is correct for any greater age.
+                    ages += (min(float(lags[row]), max(ages)),)
+                samples[key].append((float(states[row]), float(lags[row]), ages))
             warned[key] |= {
                 problem.code.value
                 for problem in problems
@@ -87,7 +94,7 @@ def test_healthy_clients_cause_no_false_problems(clients: Clients) -> None:
     print(f"RabbitMQ {broker.version}, {polls} polls in {SECONDS} s")
     print(f"{'queue':<31} {'phase':<8} {'polls':>5}  {'lag, s':<12} {'off by':>7}  states; warnings")
     false = 0
-    for key, told in said.items():
+    for key, told in samples.items():
         names = {"unknown" if math.isnan(state) else ConsumerState(int(state)).name.lower() for state, _, _ in told}
         known = [(lag, min(abs(lag - age) for age in ages)) for _, lag, ages in told if not math.isnan(lag)]
         off = max((one for _, one in known), default=0.0)
@@ -102,6 +109,6 @@ def test_healthy_clients_cause_no_false_problems(clients: Clients) -> None:
             print(
                 "    lag and true age, poll by poll: " + ", ".join(f"{lag:.0f}/{ages[0]:.0f}" for _, lag, ages in told)
             )
-    assert {name for name, _ in said} == {one.name for one in clients.queues}
+    assert {name for name, _ in samples} == {one.name for one in clients.queues}
     assert all(one.taken for one in clients.queues if one.use != "idle")
     assert false == 0
