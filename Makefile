@@ -61,6 +61,7 @@ gate: $(STAGE_NEEDS)
 	@$(BIN)/python -m tests.checks gate $(STAGES)
 
 release-check: $(STAGE_NEEDS) ## Run the tests that .ci/run leaves out; STAGES=--list shows the stages
+	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional strace gcc python3-dev)
 	@$(BIN)/python -m tests.checks release $(STAGES)
 
 test-needs:
@@ -70,7 +71,7 @@ test-needs:
 	@# Needed even with external brokers, because some tests start their own to kill it. The same goes for PostgreSQL.
 	@$(INSTALL) --optional rabbitmq-server
 	@$(INSTALL) --optional postgresql prometheus-alertmanager
-	@$(INSTALL) --optional nginx pgbouncer redis-server strace
+	@$(INSTALL) --optional nginx pgbouncer redis-server
 
 lint: setup ## Check style, types, import rules and templates
 	@$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync=target $(LINTERS)

@@ -1,7 +1,7 @@
 """The current time, and time units.
 
-All code reads the time and sleeps through this module, so that a test can advance the clock instead of waiting. Only
-`time.perf_counter` is used directly, to measure how long something really took.
+All code reads the time and sleeps through this module, so that a test can advance the clock instead of waiting. The
+exceptions are `asyncio.sleep`, and timers such as `time.perf_counter` that measure what something really cost.
 """
 
 from __future__ import annotations

@@ -26,6 +26,11 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/run
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: gate
+          path: var/checks
 
   release-stages:
     if: github.ref_type == 'tag' || github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -47,7 +52,8 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: buildpack-deps:bookworm
-      options: --init
+      # Tests slow down a disk with strace, and mount a small one to fill it.
+      options: --init --cap-add SYS_PTRACE --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     timeout-minutes: 30
     strategy:
       fail-fast: false
@@ -61,3 +67,8 @@ jobs:
       - run: make release-check
         env:
           STAGES: ${{ matrix.stage }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: ${{ matrix.stage }}
+          path: var/checks

@@ -20,12 +20,15 @@ from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule
 from tests.support.builders import make_broker
 from tests.support.dashboard_server import free_port
+from tests.support.downloads import UNAVAILABLE
 from tests.support.waiting import wait_until
 
 PROGRAM = shutil.which("prometheus-alertmanager")
 pytestmark = [
     pytest.mark.django_db,
-    pytest.mark.skipif(PROGRAM is None, reason="Debian's package prometheus-alertmanager is not installed"),
+    pytest.mark.skipif(
+        PROGRAM is None, reason=f"{UNAVAILABLE}Debian's package prometheus-alertmanager is not installed"
+    ),
 ]
 
 

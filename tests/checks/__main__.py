@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import argparse
 import sys
+import time
 
-from tests.checks.runner import run_stages
+from tests.checks.runner import BUDGET_MINUTES, run_stages
 from tests.checks.stages import GATE, RELEASE, ROOT
 
 SUITES = {"gate": GATE, "release": RELEASE}
@@ -25,7 +26,11 @@ def main(argv: list[str] | None = None) -> int:
         for stage in selected:
             print(f"{stage.name:<14} {' '.join(stage.versions):<9} {stage.description}")
         return 0
-    return 0 if run_stages(selected, ROOT / "var" / "checks") else 1
+    started = time.monotonic()
+    passed = run_stages(selected, ROOT / "var" / "checks")
+    if arguments.suite == "gate" and time.monotonic() - started > BUDGET_MINUTES * 60:
+        print(f"Warning: the gate took over {BUDGET_MINUTES} minutes. Mark the most expensive tests as slow.")
+    return 0 if passed else 1
 
 
 if __name__ == "__main__":

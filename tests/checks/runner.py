@@ -13,7 +13,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 from tests.checks.stages import ROOT, Stage
-from tests.support.downloads import UnavailableError
+from tests.support.downloads import UNAVAILABLE, UnavailableError
 from tests.support.rabbitmq_versions import install_rabbitmq, parse_version
 
 BUDGET_MINUTES = 20
@@ -27,7 +27,7 @@ class Result:
     status: str = "NOT RUN"
     seconds: float = 0
     counts: Counter[str] = field(default_factory=Counter)
-    failures: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
     releases: list[str] = field(default_factory=list)
 
 
@@ -39,7 +39,11 @@ def run_stages(stages: Sequence[Stage], reports: Path) -> bool:
         for stage, result in zip(stages, results, strict=True):
             print(f"\n=== {stage.name}: {stage.description}", flush=True)
             started = time.monotonic()
-            _run_stage(stage, result, reports / f"{stage.name}.xml", unavailable)
+            try:
+                _run_stage(stage, result, reports / f"{stage.name}.xml", unavailable)
+            except (OSError, ET.ParseError) as error:
+                result.status = "FAILED"
+                result.notes.append(f"{type(error).__name__}: {error}")
             result.seconds = time.monotonic() - started
             print(f"=== {stage.name}: {result.status} in {_format_time(result.seconds)}", flush=True)
     except KeyboardInterrupt:
@@ -88,7 +92,11 @@ def _read_report(report: Path, result: Result) -> None:
         outcome = "failed" if tags & {"failure", "error"} else "skipped" if "skipped" in tags else "passed"
         result.counts[outcome] += 1
         if outcome == "failed":
-            result.failures.append(f"{case.get('classname')} {case.get('name')}".strip())
+            result.notes.append(f"{case.get('classname')} {case.get('name')}".strip())
+        elif outcome == "skipped" and (reason := case.find("skipped").get("message", "")).startswith(UNAVAILABLE):
+            result.notes.append(reason)
+            if result.status == "passed":
+                result.status = "INCOMPLETE"
 
 
 def _print_summary(results: Sequence[Result], unavailable: dict[str, str]) -> None:
@@ -97,8 +105,8 @@ def _print_summary(results: Sequence[Result], unavailable: dict[str, str]) -> No
         line = f"{result.name:<14} {result.status:<10} {_format_time(result.seconds):>6}"
         warning = f" (over {BUDGET_MINUTES} minutes: split this stage)" if result.seconds > BUDGET_MINUTES * 60 else ""
         print(f"{line}  {_format_counts(result.counts)}{warning}")
-        for failure in result.failures:
-            print(f"    {failure}")
+        for note in dict.fromkeys(result.notes):
+            print(f"    {note}")
     tested = sorted({release for result in results for release in result.releases}, key=parse_version)
     print(f"RabbitMQ tested: {', '.join(tested) or 'none'}")
     print(f"RabbitMQ not available: {', '.join(unavailable) or 'none'}")

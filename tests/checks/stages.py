@@ -1,4 +1,4 @@
-"""The stages of the CI gate and of the release check. Together, they run every test."""
+"""The stages of the CI gate and of the release check. Every test is in at least one of them."""
 
 from __future__ import annotations
 
@@ -41,7 +41,12 @@ def find_promise_files() -> list[str]:
 
 
 GATE = (
-    Stage("quick", "make test: linters and the quick tests", ("make", "--no-print-directory", "test"), (OLDEST,)),
+    Stage(
+        "quick",
+        "make test: linters and the quick tests",
+        ("make", "--no-print-directory", "test", "PYTEST_ARGS="),
+        (OLDEST,),
+    ),
     Stage(
         "newest",
         f"The quick tests that depend on the version, on RabbitMQ {NEWEST}",
@@ -133,6 +138,7 @@ RELEASE = (
         _pytest("confirmations", "messages", "scans", markers="version"),
         ("4.0",),
     ),
+    Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
     *(
         Stage(
             f"crash-{version}",

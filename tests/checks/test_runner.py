@@ -7,6 +7,7 @@ import pytest
 from tests.checks.__main__ import main
 from tests.checks.runner import run_stages
 from tests.checks.stages import GATE, RELEASE, ROOT, Stage
+from tests.support.downloads import UNAVAILABLE
 from tests.support.rabbitmq_versions import VERSIONS
 
 
@@ -44,6 +45,15 @@ def test_unavailable_version_is_listed_and_fails_the_run(tmp_path, capfd, monkey
     summary = read_summary(capfd)
     assert summary[0].startswith("old NOT RUN")
     assert summary[1:4] == ["RabbitMQ tested: none", "RabbitMQ not available: 3.6", "3.6: micromamba is not installed."]
+
+
+def test_missing_programs_are_reported(tmp_path, capfd):
+    partial = make_stage(tmp_path, "partial", f"pytest.skip('{UNAVAILABLE}nginx')\ndef test_other(): assert True")
+    assert not run_stages([Stage("broken", "", (str(tmp_path / "missing"),)), partial], tmp_path)
+    summary = read_summary(capfd)
+    assert summary[0].startswith("broken FAILED")
+    assert summary[2].startswith("partial INCOMPLETE")
+    assert summary[3] == "Not available: nginx"
 
 
 def test_unknown_stage_is_refused_with_the_valid_names(capsys):

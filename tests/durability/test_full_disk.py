@@ -20,6 +20,7 @@ from brokers.series.codec import decode_snapshot
 from tests.support.brokers import TestBroker
 from tests.support.collected import list_snapshot_times, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.downloads import skip_unavailable
 from tests.support.postgres import Postgres
 from tests.support.waiting import wait_until
 
@@ -30,7 +31,7 @@ SIZE_MIB = 192
 def small_disk() -> Iterator[Path]:
     """A mounted file system of SIZE_MIB. Not below pytest's own folder, which PostgreSQL's user may not enter."""
     if os.geteuid() != 0:
-        pytest.skip("Only root may mount a file system of its own to fill.")
+        skip_unavailable("Mounting a small disk requires root.")
     place = Path(tempfile.mkdtemp(prefix="warren-disk-"))
     done = subprocess.run(
         ["mount", "-t", "tmpfs", "-o", f"size={SIZE_MIB}m", "warren-test", str(place)],
@@ -40,7 +41,7 @@ def small_disk() -> Iterator[Path]:
     )
     if done.returncode != 0:
         place.rmdir()
-        pytest.skip(f"This machine lets nobody mount a file system: {done.stderr.strip()}")
+        skip_unavailable(f"Mounting a small disk failed: {done.stderr.strip()}")
     place.chmod(0o755)
     yield place
     subprocess.run(["umount", "--lazy", str(place)], check=True)

@@ -16,7 +16,7 @@ from brokers.registry.services import load_broker_settings
 from dashboard.settings_catalog import VARIABLES
 from tests.kubernetes.control_plane import PACKAGES, Tools, control_plane
 from tests.support import conda
-from tests.support.downloads import UnavailableError
+from tests.support.downloads import UnavailableError, skip_unavailable
 
 pytestmark = pytest.mark.slow
 
@@ -30,7 +30,7 @@ def tools(tmp_path: Path) -> Tools:
     try:
         return Tools(conda.install("k8s", *PACKAGES), tmp_path)
     except UnavailableError as error:
-        pytest.skip(f"Helm and Kubernetes are not available: {error}")
+        skip_unavailable(f"Helm and Kubernetes. {error}")
 
 
 def render(tools: Tools, values: dict[str, Any], *options: str) -> dict[str, Any]:

@@ -29,6 +29,7 @@ from brokers.clock import now_ms
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.brokers import get_test_broker, list_broker_versions
 from tests.support.dashboard_server import free_port
+from tests.support.downloads import UNAVAILABLE
 from tests.support.played_cluster import SimulatedCluster
 from tests.support.postgres import make_cluster
 
@@ -90,7 +91,7 @@ class Processes:
             time.sleep(1)
 
 
-@pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed.")
+@pytest.mark.skipif(shutil.which("redis-server") is None, reason=f"{UNAVAILABLE}redis-server is not installed.")
 def test_stored_polls_survive_restarts_and_kills(tmp_path: Path) -> None:
     with ExitStack() as stack:
         postgres = make_cluster(durable=True)

@@ -18,6 +18,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.queries.probe.page import ProbeRunDiagram, build_latest_probe_diagrams
 from tests.soak.size import SOAK_MARKS
+from tests.support.downloads import UNAVAILABLE
 from tests.support.letters import register_test_broker
 from tests.support.local_cluster import LocalCluster
 from tests.support.waiting import wait_until
@@ -60,7 +61,7 @@ def _wait_for_failed_steps(row: Broker, expected: list[str]) -> None:
     wait_until(lambda: sorted(list_failed_steps()) == sorted(expected), 90, f"the failed steps are {expected}")
 
 
-@pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed.")
+@pytest.mark.skipif(shutil.which("strace") is None, reason=f"{UNAVAILABLE}strace is not installed.")
 def test_probe_reports_a_slow_disk(local_cluster: LocalCluster) -> None:
     row = register_test_broker(local_cluster.start(1))
     _wait_for_failed_steps(row, [""])

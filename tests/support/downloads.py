@@ -9,10 +9,21 @@ import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NoReturn
+
+import pytest
+
+# A stage that skips a test with this prefix is incomplete.
+UNAVAILABLE = "Not available: "
 
 
 class UnavailableError(Exception):
     """A program can't be installed on this machine. The message gives the reason."""
+
+
+def skip_unavailable(reason: str) -> NoReturn:
+    """Skip a test because this machine lacks something that it needs."""
+    pytest.skip(UNAVAILABLE + reason)
 
 
 @contextmanager

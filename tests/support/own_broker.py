@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.brokers import TestBroker, as_test_broker
-from tests.support.downloads import UnavailableError
+from tests.support.downloads import UnavailableError, skip_unavailable
 from tests.support.rabbitmq_node import read_node, start_node
 from tests.support.rabbitmq_versions import list_selected_versions
 
@@ -71,7 +71,7 @@ def run_own_broker(
     try:
         broker = node.start()
     except UnavailableError as error:
-        pytest.skip(f"RabbitMQ {version} is not available: {error}")
+        skip_unavailable(f"RabbitMQ {version}. {error}")
     try:
         yield broker
     finally:

@@ -23,6 +23,8 @@ from urllib.parse import quote
 import psycopg
 import pytest
 
+from tests.support.downloads import skip_unavailable
+
 OWNER = "warren"
 _PORT = 5432  # names the socket; nothing listens on the network
 _PR_SET_PDEATHSIG = 1
@@ -195,7 +197,7 @@ def make_cluster(*, durable: bool = False) -> Postgres:
     """Start a cluster in a new folder, with fsync if `durable`. Skips the test without PostgreSQL."""
     binaries = find_binaries()
     if binaries is None:
-        pytest.skip(MISSING)
+        skip_unavailable(MISSING)
     # pytest's own folder won't do, because socket paths are limited to 107 characters and only its owner can enter it.
     cluster = Postgres(Path(tempfile.mkdtemp(prefix="warren-pg-")), binaries, durable=durable)
     try:

@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import pytest
 import redis
 
 from tests.support.certificates import make_certificate
 from tests.support.dashboard_server import DashboardServer, free_port, start_dashboard
+from tests.support.downloads import skip_unavailable
 from tests.support.postgres import OWNER, Postgres
 
 MASTER = "Warren-Main"
@@ -37,7 +37,7 @@ def _run_service(program: str, config: str, port: int, *flags: str, **options: A
     """Run a server in a temporary directory. Its configuration file is the argument that `{}` marks."""
     path = shutil.which(program, path=f"{os.environ['PATH']}:/usr/sbin")
     if path is None:
-        pytest.skip(f"{program} is not installed. `make test` installs it if it has permission.")
+        skip_unavailable(f"{program} is not installed. `make test` installs it if it has permission.")
     with tempfile.TemporaryDirectory(prefix="warren-service-") as name:
         folder = Path(name)
         folder.chmod(0o755)
