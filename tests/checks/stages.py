@@ -79,6 +79,7 @@ FOLDERS = {
     "messages": "messages scans",
     "replays": "confirmations content dead_letters jobs message_pages replays",
     "polling": "collect hosted lag probe rabbitmq readiness series states",
+    "operations": "api definitions operations policies shovels topology",
     "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
     "install": "durability install kubernetes packaging running",
     "upgrades": "backup releases",

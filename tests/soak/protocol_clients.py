@@ -16,6 +16,7 @@ from proton.utils import BlockingConnection
 from rstream import AMQPMessage, Consumer, ConsumerOffsetSpecification, OffsetType, Producer, amqp_decoder
 
 from tests.support.brokers import TestBroker
+from tests.support.waiting import wait_until
 
 BACKLOG, RATE, DRAINED_A_SECOND = 2_000, 10, 100
 # Two poll intervals.
@@ -148,6 +149,9 @@ class Clients:
                 sender.publish(topic, "x" * 100, qos=1).wait_for_publish(20)
             reader.reconnect()
             reader.loop_start()
+            # The queue really had no consumer until now, and the broker reports that for a few more seconds.
+            path = f"queues/{self.vhost}/{one.name}"
+            wait_until(lambda: self.broker.api("GET", path).get("consumers"), 30, "the broker reports the consumer")
         one.ready.set()
         while not self.over.wait(1 / RATE):
             if one.use == "steady":

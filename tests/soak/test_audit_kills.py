@@ -94,8 +94,11 @@ def test_forwarding_loses_no_entries(scheme: str, tmp_path: Path) -> None:
     backlogs = []
     try:
         for number in range(KILLS):
+            # A running Warren could forward the entries as fast as they are written, leaving nothing to interrupt.
+            server.stop()
             server.manage("shell", "-c", WRITE_ENTRIES, seconds=300)
             size = stored.stat().st_size
+            server = start_dashboard(tmp_path / "data", environment=environment, wait=False)
             wait_until(lambda size=size: stored.stat().st_size > size, 300, "forwarding starts")
             time.sleep(random.uniform(0, 1))
             backlogs.append(len(query_entry_ids("forwarded_version IS NULL")))

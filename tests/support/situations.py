@@ -127,7 +127,7 @@ class _ScriptRunner:
         while self.owed >= 1:
             self.channel.basic_publish("", self.queue, b"x")
             self.owed -= 1
-        self.gets_owed = min(self.gets_owed + phase.gets * span, 3)
+        self.gets_owed = min(self.gets_owed + phase.gets * span, phase.gets)
         while self.gets_owed >= 1:
             method, _, _ = self.channel.basic_get(self.queue)
             if method is not None:
