@@ -57,7 +57,7 @@ test-quick:
 # Listing the stages installs no system packages.
 STAGE_NEEDS := setup $(if $(filter --list,$(STAGES)),,test-needs)
 
-gate: $(STAGE_NEEDS)
+gate: $(STAGE_NEEDS) ## Run the CI gate; the same as .ci/run
 	@$(BIN)/python -m tests.checks gate $(STAGES)
 
 release-check: $(STAGE_NEEDS) ## Run the tests that .ci/run leaves out; STAGES=--list shows the stages
