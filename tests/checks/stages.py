@@ -80,6 +80,7 @@ FOLDERS = {
     "replays": "confirmations content dead_letters jobs message_pages replays",
     "polling": "collect hosted lag probe rabbitmq readiness series states",
     "operations": "api definitions operations policies shovels topology",
+    "charts": "charts live",
     "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
     "install": "durability install kubernetes packaging running",
     "upgrades": "backup releases",
@@ -113,7 +114,8 @@ RELEASE = (
         Stage(
             name,
             f"Slow tests in {', '.join(folders.split())}",
-            _pytest(*folders.split(), markers=_REMAINING),
+            # Drawing charts keeps a core busy, whereas other slow tests mostly wait.
+            _pytest(*folders.split(), markers=_REMAINING, workers=2 if name == "charts" else 3),
             (OLDEST, NEWEST),
             _ALL_EXAMPLES,
         )
