@@ -158,6 +158,7 @@ def test_every_url_requires_sign_in(shop: Broker) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("sees", [True, False])
+@pytest.mark.timeout(900)
 def test_no_url_leaks_hidden_data(shop: Broker, sees: bool) -> None:
     person = make_user("limited", (Role.OPERATOR, shop, "mine")) if sees else make_user("nobody")
     token = tokens.create_token(person, "test")[0]

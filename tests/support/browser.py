@@ -87,7 +87,9 @@ def new_context(browser: Browser, complaints: BrowserErrors) -> Iterator[Callabl
     made: list[BrowserContext] = []
 
     def make_context(**options: Any) -> BrowserContext:
-        context = browser.new_context(**{"viewport": {"width": 1280, "height": 800}, **options})
+        # Without a GPU, the endless animations of the live indicator and of loading charts take CPU time from the page.
+        defaults = {"viewport": {"width": 1280, "height": 800}, "reduced_motion": "reduce"}
+        context = browser.new_context(**defaults | options)
         context.set_default_timeout(30_000)
         # The first page with charts is slow if several tests share two cores.
         context.set_default_navigation_timeout(60_000)
