@@ -81,6 +81,7 @@ FOLDERS = {
     "polling": "collect hosted lag probe rabbitmq readiness series states",
     "operations": "api definitions operations policies shovels topology",
     "charts": "charts live",
+    "navigation": "overview problems shell",
     "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
     "install": "durability install kubernetes packaging running",
     "upgrades": "backup releases",
