@@ -81,6 +81,7 @@ def test_owner_acknowledges_incident_and_undoes_policy_change(
 
         page.goto(f"{server.url}/brokers/1/problems?vhost={vhost}")
         page.get_by_role("searchbox", name="Filter problems").fill("stalled payments")
+        page.wait_for_url(lambda url: "stalled" in url)
         expect(page.locator("#problem-list tbody tr")).to_have_count(1)
         page.get_by_role("button", name="Details: Consumers stalled").click()
         undo = page.get_by_role("link", name="Undo: Policy limits changed")
