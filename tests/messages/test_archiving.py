@@ -186,7 +186,7 @@ def _crash_while_archiving(
         if len(list_archived_bodies()) >= 3:
             raise KeyboardInterrupt
         done(reader, consumer, tags)
-        consumer.channel.fetch_queue_counts(b"dlq")  # A round trip, so that the crash can't overtake the acks.
+        consumer.channel.fetch_queue_counts(b"dlq")  # A round trip, so that the acks reach the broker.
         acknowledged.extend(tags)
 
     with monkeypatch.context() as patched:
@@ -195,9 +195,11 @@ def _crash_while_archiving(
         with pytest.raises(KeyboardInterrupt):
             archiving.archive_messages(here, vhost, "dlq", 100, "")
     # The first letters can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
-    gone = len(acknowledged)
     with connect(address, "Warren tests") as connection:
-        peeking.wait_for_requeue(connection, "dlq", 300 - gone)
+        peeking.wait_for_requeue(connection, "dlq", 300 - len(acknowledged))
+        # Only the broker knows which acks it applied before the crash.
+        gone = 300 - connection.channel().fetch_queue_counts(b"dlq")[0]
+    assert gone <= len(acknowledged)
     return len(list_archived_bodies()), gone
 
 
