@@ -87,7 +87,9 @@ def take_all(page: Page) -> None:
 def photograph(url: str, password: str) -> None:
     """Sign in to a running demo and take every screenshot."""
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        browser = playwright.chromium.launch(
+            executable_path=shutil.which("chromium-headless-shell") or shutil.which("chromium")
+        )
         page = browser.new_page(base_url=url, viewport={"width": 1440, "height": 900}, color_scheme="dark")
         page.set_default_timeout(90_000)
         page.goto("/account/sign-in")

@@ -14,6 +14,8 @@ from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, e
 
 from tests.support.dashboard_server import ADMIN, DashboardServer
 
+# The headless shell, which Playwright also prefers, doesn't spend CPU time on a browser window for every context.
+_PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
 _ARGUMENTS = [
     "--disable-gpu",
     "--disable-quic",
@@ -50,7 +52,7 @@ class BrowserErrors:
 def find_chromium() -> str | None:
     """Return the path of Chromium, or None if it isn't installed."""
     given = os.environ.get("WARREN_TEST_CHROMIUM")
-    return given or next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
+    return given or next(filter(None, map(shutil.which, _PROGRAMS)), None)
 
 
 @pytest.fixture(scope="module")
