@@ -7,7 +7,6 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import hypothesis
 import pika
@@ -15,13 +14,11 @@ import pytest
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
-from xdist.scheduler import LoadFileScheduling
 
 from brokers import by_broker
 from brokers.series import snapshots
 from dashboard.api import streaming
 from dashboard.queries.charts import series as chart_series
-from tests.checks.stages import find_promise_files
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker
 from tests.support.examples import scale_examples
@@ -81,15 +78,13 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Add the markers that select tests for a stage in tests/checks.
 
-    A test is slow if it kills processes, needs a running Warren or starts its own RabbitMQ, unless it is marked
-    `promise`.
+    A test is slow if it kills processes, needs a running Warren or starts its own RabbitMQ.
     """
     for item in items:
         names = set(getattr(item, "fixturenames", ()))
         if "any_broker" in names:
             item.add_marker(pytest.mark.any_broker)
-        needs = _SLOW & names or item.get_closest_marker("faults")
-        if needs and not item.get_closest_marker("promise"):
+        if _SLOW & names or item.get_closest_marker("faults"):
             item.add_marker(pytest.mark.slow)
 
 
@@ -102,19 +97,6 @@ def pytest_collection_finish() -> None:
     """Exclude the collected modules and tests from garbage collection, since they live until the end."""
     gc.collect()
     gc.freeze()
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileScheduling | None:
-    return _FileScheduling(config, log) if config.option.dist == "loadfile" else None
-
-
-class _FileScheduling(LoadFileScheduling):
-    """Spreads files over the workers, but keeps the `promise` tests together, so that `make test` starts one Warren."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        file = str(super()._split_scope(nodeid))
-        return "promise" if file.removeprefix("tests/") in find_promise_files() else file
 
 
 @pytest.fixture(scope="session")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import cache
 from pathlib import Path
 
 from tests.support.rabbitmq_versions import VERSIONS
@@ -31,8 +30,7 @@ def _pytest(*paths: str, markers: str = "", workers: int = 3) -> tuple[str, ...]
     return (sys.executable, "-m", "pytest", *options, *(f"tests/{path}" for path in paths))
 
 
-@cache
-def find_promise_files() -> list[str]:
+def _find_promise_files() -> list[str]:
     """Return the files with a `promise` test. Collecting only those is much faster than collecting all."""
     tests = ROOT / "tests"
     return sorted(
@@ -56,7 +54,7 @@ GATE = (
     Stage(
         "base-path",
         "The four main jobs in a browser, under a path behind nginx",
-        _pytest(*find_promise_files(), markers="promise", workers=0),
+        _pytest(*_find_promise_files(), markers="promise", workers=0),
         (NEWEST,),
         {"WARREN_TEST_BASE_PATH": "/warren"},
     ),
