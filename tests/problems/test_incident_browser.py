@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlsplit
@@ -13,7 +14,7 @@ from playwright.sync_api import Page, expect
 from tests.alerts.receivers import http_receiver
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page
+from tests.support.browser import BrowserErrors, sign_in_page
 from tests.support.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
@@ -29,6 +30,7 @@ ESCALATE = (
 
 def test_owner_acknowledges_incident_and_undoes_policy_change(
     page: Page,
+    complaints: BrowserErrors,
     make_dashboard: Callable[..., DashboardServer],
     any_broker: TestBroker,
     vhost: str,
@@ -80,20 +82,39 @@ def test_owner_acknowledges_incident_and_undoes_policy_change(
         assert "escalations: 0" in server.manage("shell", "-c", ESCALATE)
 
         page.goto(f"{server.url}/brokers/1/problems?vhost={vhost}")
-        page.get_by_role("searchbox", name="Filter problems").fill("stalled payments")
-        page.wait_for_url(lambda url: "stalled" in url)
-        expect(page.locator("#problem-list tbody tr")).to_have_count(1)
-        page.get_by_role("button", name="Details: Consumers stalled").click()
+        toggle = page.get_by_role("button", name="Details: Consumers stalled")
         undo = page.get_by_role("link", name="Undo: Policy limits changed")
+        # The user expands the problem while the filtered list is still loading.
+        filtered = re.compile(r"open=&.*q=stalled")
+        page.route(filtered, lambda _: None)
+        with page.expect_request(filtered):
+            page.get_by_role("searchbox", name="Filter problems").fill("stalled payments")
+        toggle.click()
+        expect(undo).to_be_visible()
+        expect(page).to_have_url(re.compile("q=stalled"))
+        expect(page.locator("#problem-list .twist")).to_have_count(1)
+        page.unroute(filtered)
+        # htmx logs the request that it canceled.
+        complaints.found[:] = [
+            line for line in complaints.found if not re.search("htmx:(sendAbort|afterRequest)", line)
+        ]
+        page.get_by_role("combobox", name="Severity").select_option("critical")
+        expect(page).to_have_url(re.compile(r"open=[^&].*severity=critical"))
+        toggle.click()
+        expect(undo).to_be_hidden()
+        toggle.click()
         expect(undo).to_be_visible()
         assert find_axe_violations(page) == []
         undo.click()
-        page.locator("#dialog").get_by_role("button", name="Undo").click()
+        with page.expect_event("load"):
+            page.locator("#dialog").get_by_role("button", name="Undo").click()
         expect(page.locator("#main")).to_contain_text("Policy limits changed by undo")
         assert any_broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 90_000}
 
         # Without the acknowledgment, the same run of the notifier escalates.
         page.get_by_role("link", name="Acknowledged by admin").click()
-        page.get_by_role("button", name="Unacknowledge").click()
+        # Until the stylesheet has loaded, the row has both its phone and its desktop buttons.
+        with page.expect_event("load"):
+            page.get_by_role("button", name="Unacknowledge").click()
         expect(page.get_by_role("button", name="Acknowledge", exact=True)).to_be_visible()
         assert "escalations: 1" in server.manage("shell", "-c", ESCALATE)
