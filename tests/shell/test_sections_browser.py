@@ -26,6 +26,11 @@ def test_every_section_and_tab_opens(shop_dashboard, any_broker, vhost, page):
     sign_in_page(page, shop_dashboard)
     broker_url = f"{shop_dashboard.url}/brokers/1"
     wait_for_dead_letter_queue(page, f"{broker_url}/dead-letters/queue?{urlencode({'vhost': vhost, 'name': 'dead'})}")
+    page.goto(broker_url)
     for section in SECTIONS:
         for tab in section.pages:
-            open_page(page, shop_dashboard.url + tab.build_url(Scope(1)), section)
+            # The sidebar links to the first tab, and each tab links to the next.
+            path = tab.build_url(Scope(1))
+            area = page.locator("nav.side" if tab is section.pages[0] else "main")
+            expect(area.locator(f"a[href='{path}']").first, f"{path} on {page.url}").to_be_visible()
+            open_page(page, shop_dashboard.url + path, section)
