@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 import pytest
@@ -261,11 +260,11 @@ def test_check_times_out_on_a_slow_server(monkeypatch: pytest.MonkeyPatch, silen
     assert "did not finish responding within" in slow[0].sentence
 
 
-def test_remaining_steps_are_skipped_after_total_timeout() -> None:
+def test_remaining_steps_are_skipped_after_total_timeout(clock) -> None:
     with misbehaving_server(server.never_respond) as up:
         run = connect_check.run_connection_test(Endpoint(up.url), total_s=1.5)
         first = next(run)
-        time.sleep(1.5)
+        clock.advance(1.5)
         rest = list(run)
     assert first.verdict is CheckStatus.OK
     assert [step.verdict for step in rest] == [CheckStatus.CRITICAL, *[CheckStatus.IDLE] * 6]
