@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shutil
 import sys
 import time
 
@@ -20,12 +21,14 @@ def main(argv: list[str] | None = None) -> int:
     arguments = parser.parse_intermixed_args(argv)
     stages = {stage.name: stage for stage in SUITES[arguments.suite]}
     if unknown := [name for name in arguments.stages if name not in stages]:
-        parser.error(f"Unknown stage: {', '.join(unknown)}. Choose from: {', '.join(stages)}.")
+        parser.exit(2, f"Unknown stage: {', '.join(unknown)}. Choose from: {', '.join(stages)}.\n")
     selected = [stages[name] for name in arguments.stages or stages]
     if arguments.list:
         for stage in selected:
             print(f"{stage.name:<14} {' '.join(stage.versions):<9} {stage.description}")
         return 0
+    if not shutil.which("micromamba"):
+        print("Warning: stages that download RabbitMQ will fail. Install micromamba: https://mamba.readthedocs.io/")
     started = time.monotonic()
     passed = run_stages(selected, ROOT / "var" / "checks")
     if arguments.suite == "gate" and time.monotonic() - started > BUDGET_MINUTES * 60:

@@ -49,7 +49,7 @@ GATE = (
         "newest",
         f"The quick tests that depend on the version, on RabbitMQ {NEWEST}",
         _pytest(markers=f"version(number='{NEWEST}') and not slow"),
-        (OLDEST, NEWEST),  # One test replays from the newest to the oldest.
+        (NEWEST,),
     ),
     Stage(
         "base-path",
@@ -137,8 +137,11 @@ RELEASE = (
     Stage(
         "messages-4.0",
         "Reading, moving and deleting messages, under this version's delivery limits",
-        _pytest("confirmations", "messages", "scans", markers="version"),
+        _pytest("confirmations", "message_pages", "messages", "replays", "scans", markers="version"),
         ("4.0",),
+    ),
+    Stage(
+        "overload", "States and alerts beside busy loops", _pytest("soak/test_busy_machine.py", workers=0), (OLDEST,)
     ),
     Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
     *(
@@ -158,6 +161,6 @@ RELEASE = (
             (version,),
         )
         for version in VERSIONS
-        if version not in {OLDEST, "4.0", NEWEST}
+        if version not in {OLDEST, NEWEST}
     ),
 )

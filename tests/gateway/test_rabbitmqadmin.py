@@ -9,6 +9,8 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
+from tests.support.downloads import skip_unavailable
+
 pytestmark = pytest.mark.timeout(300)
 
 
@@ -18,7 +20,7 @@ def script(any_broker, tmp_path_factory):
     found = requests.get(f"{any_broker.management}/cli/rabbitmqadmin", timeout=10)
     if found.status_code == 404:
         installed = shutil.which("rabbitmqadmin")
-        return installed or pytest.skip("this broker serves no rabbitmqadmin, and none is installed")
+        return installed or skip_unavailable("This broker serves no rabbitmqadmin, and none is installed.")
     assert found.status_code == 200
     path = tmp_path_factory.mktemp("cli") / "rabbitmqadmin"
     path.write_bytes(found.content)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import os
 import subprocess
 import sys
 import threading
@@ -21,17 +22,17 @@ import pytest
 import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker
-from tests.soak.size import IS_FULL, SOAK_MARKS
+from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.dashboard_server import DashboardServer, start_dashboard
 
 pytestmark = SOAK_MARKS
 
-LOOPS, SECONDS = 8, 1800
+LOOPS, SECONDS = 8, choose_size(180, full=1800)
 EVERY_S, OLDEST_S = 5.0, 30.0
 # How long the broker may disagree before a state counts as wrong. The two are read a few seconds apart.
 CONTRADICTED_S = 60.0
 QUEUE, VHOST = "bench.work", "shop"
-FOR_S, ALERT_WITHIN_S = 60, 60
+FOR_S, ALERT_WITHIN_S = choose_size(10, full=60), 60
 RULE = {
     "name": "Nobody works", "measure": "consumer_state", "vhost": VHOST, "object": QUEUE, "is": ["stopped"],
     "for": f"{FOR_S}s",
@@ -77,9 +78,9 @@ class StateChecker:
         # Since when the broker contradicts a state, by queue.
         self._since: defaultdict[str, float] = defaultdict(float)
 
-    def record_reading(self, told: list[dict[str, Any]], truth: dict[str, dict[str, Any]], now: float) -> None:
-        self.ages.append(max(now - dt.datetime.fromisoformat(queue["at"]).timestamp() for queue in told))
-        for queue in told:
+    def record_reading(self, reported: list[dict[str, Any]], truth: dict[str, dict[str, Any]], now: float) -> None:
+        self.ages.append(max(now - dt.datetime.fromisoformat(queue["at"]).timestamp() for queue in reported))
+        for queue in reported:
             name, state = f"{queue['vhost']}/{queue['name']}", queue["state"]
             if self._states.get(name, state) != state:
                 self.changes[f"{name}: {self._states[name]} → {state}"] += 1
@@ -104,7 +105,7 @@ def _is_contradicted(state: str, fact: dict[str, Any]) -> bool:
 
 
 @pytest.mark.skipif(
-    not IS_FULL, reason="Busy loops would starve other tests. Run it alone, with WARREN_TEST_SOAK=full."
+    "PYTEST_XDIST_WORKER" in os.environ, reason="It would starve other tests. See the stage `overload`."
 )
 def test_states_and_alerts_are_correct_on_an_overloaded_machine(tmp_path: Path) -> None:
     loops: list[subprocess.Popen[bytes]] = []
@@ -123,8 +124,10 @@ def test_states_and_alerts_are_correct_on_an_overloaded_machine(tmp_path: Path) 
     print(f"{len(judge.wrong)} states that the broker contradicts:", *judge.wrong, sep="\n  ")
     print(f"alert {alert_s:.0f} s after the consumer stopped" if alert_s else "no alert")
     assert not judge.wrong
-    assert ages[-1] <= OLDEST_S
-    assert 0 < alert_s <= FOR_S + ALERT_WITHIN_S
+    assert alert_s
+    if IS_FULL:
+        assert ages[-1] <= OLDEST_S
+        assert alert_s <= FOR_S + ALERT_WITHIN_S
 
 
 def _monitor_demo(
@@ -142,11 +145,11 @@ def _monitor_demo(
     began, stopped = time.time(), 0.0
     while time.time() < began + seconds:
         time.sleep(EVERY_S)
-        told = api.get(f"{address}/brokers/1/queues?page_size=500", timeout=60).json()["items"]
+        reported = api.get(f"{address}/brokers/1/queues?page_size=500", timeout=60).json()["items"]
         now = time.time()
         truth = requests.get(f"{broker.management}/api/queues", auth=(broker.username, broker.password), timeout=60)
         judge.record_reading(
-            told, {f"{one['vhost']}/{one['name']}": one for one in truth.json() if "messages" in one}, now
+            reported, {f"{one['vhost']}/{one['name']}": one for one in truth.json() if "messages" in one}, now
         )
         if not stopped and now > began + seconds / 2:
             work.consumer_over.set()
