@@ -53,9 +53,13 @@ export function createPageRefresher({ after, signedOut }) {
   async function fetchNow() {
     try {
       const headers = { Accept: "text/html", "Warren-Refresh": "1" };
+      const query = location.search;
       const response = await fetch(location.href, { headers, cache: "no-store" });
+      const html = await response.text();
       if (response.redirected && new URL(response.url).pathname !== location.pathname) signedOut();
-      else if (response.ok) patchPage(await response.text());
+      // The user changed a filter in the meantime, so this response is outdated.
+      else if (location.search !== query) requested.clear();
+      else if (response.ok) patchPage(html);
       else if (response.status >= 500) {
         // Retry after a temporary failure, such as during startup. The WebSocket reports objects that were deleted.
         requested.clear();
