@@ -21,7 +21,14 @@ AREAS = tomllib.loads(Path(__file__).with_name("areas.toml").read_text())
 SOURCES = ["brokers", "dashboard", "static", "templates", "tests"]
 FILES = ["manage.py", "requirements.txt"]
 # Naming the plugins saves a search of all installed packages for every mutant.
-PLUGINS = ["pytest_asyncio.plugin", "pytest_django.plugin", "pytest_timeout", "xdist.plugin", "tests.mutation.plugin"]
+PLUGINS = [
+    "_hypothesis_pytestplugin",
+    "pytest_asyncio.plugin",
+    "pytest_django.plugin",
+    "pytest_timeout",
+    "xdist.plugin",
+    "tests.mutation.plugin",
+]
 CPU_LIMIT_S = 120
 # Only a failed test is a kill. Timeouts and crashes are inconclusive.
 VERDICTS = {0: "survived", 1: "killed", 33: "not covered"}
