@@ -25,7 +25,8 @@ def main(argv: list[str] | None = None) -> int:
     selected = [stages[name] for name in arguments.stages or stages]
     if arguments.list:
         for stage in selected:
-            print(f"{stage.name:<14} {' '.join(stage.versions):<9} {stage.description}")
+            versions = f"RabbitMQ {', '.join(stage.versions)}" if stage.versions else "No broker"
+            print(f"{stage.name:<14} {versions:<19} {stage.description}")
         return 0
     if not shutil.which("micromamba"):
         print("Warning: stages that download RabbitMQ will fail. Install micromamba: https://mamba.readthedocs.io/")
