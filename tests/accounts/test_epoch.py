@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any
 
 import pytest
 from django.contrib.auth.models import AnonymousUser
 from django.test import Client
 
+from brokers.clock import now
 from dashboard.accounts import members, tokens
 from dashboard.accounts.models import Grant, Power, Role, User
-from dashboard.accounts.rights import NOBODY, Rights, Scope, get_rights_epoch, load_rights
+from dashboard.accounts.rights import (
+    NOBODY,
+    Rights,
+    Scope,
+    get_request_rights,
+    get_rights_epoch,
+    increment_epoch,
+    load_rights,
+)
 from dashboard.accounts.sessions import get_session_user
 from tests.support.builders import make_broker, make_user
 
@@ -118,3 +128,26 @@ def test_user_with_a_temporary_password_is_treated_as_anonymous() -> None:
     client.post("/account/sign-in", {"username": "ines", "password": temporary})
     assert client.session["_auth_user_id"] == str(user.pk)
     assert get_session_user(client.session.session_key) is None
+
+
+def test_epoch_is_a_number_that_grows_by_one() -> None:
+    for _ in range(2):
+        before = get_rights_epoch()
+        increment_epoch()
+        assert get_rights_epoch() == before + 1
+
+
+def test_permissions_are_loaded_once_per_request(rf, django_assert_num_queries) -> None:
+    request = rf.get("/")
+    request.user = make_user("mara", Role.VIEWER)
+    rights = get_request_rights(request)
+    with django_assert_num_queries(0):
+        assert get_request_rights(request) == rights
+
+
+def test_user_has_no_permissions_after_the_access_period(clock) -> None:
+    user = make_user("mara", Role.ADMINISTRATOR)
+    user.access_expires_at = now() + timedelta(hours=1)
+    assert load_rights(user).is_global_admin
+    clock.advance(3600)
+    assert load_rights(user) == NOBODY

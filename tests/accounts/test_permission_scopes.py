@@ -15,7 +15,7 @@ from dashboard.accounts import guards
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import AuditEntry
-from dashboard.accounts.operation_permissions import list_allowed_operations
+from dashboard.accounts.operation_permissions import can_run_operation, list_allowed_operations
 from dashboard.accounts.rights import Power, Rights, Role, Scope
 from dashboard.actions.alerts import SilenceDocument, create_silence
 from dashboard.actions.operations import audit_operation, require_permission
@@ -60,6 +60,7 @@ def test_grant_on_every_vhost_does_not_cover_the_whole_broker():
     shop = make_broker()
     actor = build_actor(Scope(Role.ADMINISTRATOR, shop.pk, "*"))
     assert list_allowed_operations(actor.rights, shop.pk, "", NAMES) == ()
+    assert not can_run_operation(actor.rights, OPERATIONS["connection.close"], shop.pk)
     with pytest.raises(RefusedError):
         require_permission(actor, shop, "connection.close", OPERATIONS["connection.close"], {"name": "worker"})
     with pytest.raises(RefusedError):
@@ -122,3 +123,24 @@ def test_silence_cannot_reveal_a_rule_of_another_broker_or_vhost():
     for rule in (make_rule(broker="other"), make_rule(broker="shop", vhost="b")):
         with pytest.raises(SilenceError, match="no such rule"):
             silence(rule)
+
+
+def test_global_operator_can_silence_a_rule_on_all_brokers():
+    rule = make_rule()
+    document = SilenceDocument(reason="Deploy", ends_ms=now_ms() + DAY_MS, rule_id=rule.pk)
+    assert create_silence(build_actor(Scope(Role.OPERATOR)), document).rule == rule
+
+
+def test_vhost_filter_follows_the_role_on_each_broker():
+    rights = build_actor(Scope(Role.VIEWER, 1), Scope(Role.VIEWER, 2, "a")).rights
+    visible = [list(filter(rights.build_vhost_predicate_for_role(broker_id), "ab")) for broker_id in (1, 2, 3)]
+    assert visible == [["a", "b"], ["a"], []]
+
+
+def test_refusal_names_the_scope_and_the_users_role_there():
+    shop = make_broker("shop")
+    rights = build_actor(Scope(Role.VIEWER, shop.pk, "a")).rights
+    with pytest.raises(RefusedError, match=r"on vhost a of shop .* Your role is viewer"):
+        guards.require_permission(rights, Power.PURGE, shop, "a")
+    with pytest.raises(RefusedError, match=r"on all brokers .* You don't have this role"):
+        guards.require_permission(rights, Power.PURGE, None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -166,4 +167,61 @@ def test_only_alerts_that_reached_nobody_are_requeued(outbox, sent_field):
     assert not requeued.exists()
     requeue_undelivered_alerts(outbox.channel.pk, NOW)
     assert requeued.get() == lost
+    assert not requeued.get().tell_again
     assert requeued.get().escalate_at_ms == (NOW if sent_field == "escalated_ms" else None)
+
+
+def test_outage_requeues_an_alert_only_after_a_day(outbox):
+    old, _recent = (outbox.fire(told_ms=at_ms) for at_ms in (DAY_AGO, NOW))
+    outbox.add(created_ms=DAY_AGO)
+    outbox.add(outcome="given_up")
+    outbox.deliver(DeliveryError("Down."))
+    assert Alert.objects.get(told_ms=None) == old
+
+
+def test_channel_warning_or_repeat_does_not_requeue_a_rejected_alert(outbox):
+    rejected = outbox.fire(told_ms=NOW - 1)
+    outbox.add(outcome="given_up", created_ms=NOW - 1, next_try_ms=None)
+    outbox.fire(told_ms=NOW)
+    outbox.add(outcome="sent")
+    outbox.add(kind="channel")
+    assert len(outbox.deliver()) == 2
+    assert not Alert.objects.filter(told_ms=None).exists()
+    outbox.add()
+    outbox.deliver()
+    assert Alert.objects.get(told_ms=None) == rejected
+
+
+def test_outage_of_another_channel_does_not_shorten_the_backoff(outbox):
+    Channel.objects.filter(pk=make_webhook("other").pk).update(failing_since_ms=DAY_AGO)
+    outbox.add()
+    later = outbox.add(next_try_ms=NOW + 1)
+    outbox.deliver()
+    assert get_schedule(later) == ("due", 0, NOW + 1)
+
+
+def test_failed_test_notification_is_recorded_and_not_retried(outbox, settings):
+    settings.PUBLIC_URL, outbox.send.side_effect = "https://warren.example", DeliveryError("Down.")
+    assert not delivery.send_test(outbox.channel).is_delivered
+    assert outbox.send.call_args.args[1].link == "https://warren.example"
+    assert get_schedule(Notification.objects.get(kind="test")) == ("given_up", 1, None)
+    assert Channel.objects.values_list("last_ms", "last_error").get() == (NOW, "Down.")
+
+
+def test_attempt_records_its_duration(outbox, clock):
+    notification = outbox.add()
+    outbox.send.side_effect = lambda *_: clock.advance(2) or "Accepted."
+    send_due_notifications(outbox.channel.pk)
+    assert notification.attempts.values_list("at_ms", "took_ms").get() == (NOW, 2000)
+
+
+def test_busy_channels_count_against_the_thread_limit(outbox, monkeypatch):
+    finish, threads = threading.Event(), delivery.DeliveryThreads()
+    monkeypatch.setattr(delivery, "send_due_notifications", lambda _: finish.wait())
+    for number in range(delivery.CHANNELS_AT_ONCE + 1):
+        outbox.add(channel=make_webhook(f"channel-{number}"))
+    try:
+        assert [threads.start_due_deliveries() for _ in range(2)] == [delivery.CHANNELS_AT_ONCE, 0]
+    finally:
+        finish.set()
+        threads.join()

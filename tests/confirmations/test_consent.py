@@ -55,7 +55,7 @@ def test_expected_count_is_a_limit_even_for_a_client_that_needs_no_confirmation(
     for expected in (10, 12):
         consent = replace(UNCHECKED, expected_messages=expected)
         assert require_confirmation(ACTOR, PURGE, consent).get_confirmed_message_count(ORDERS) == expected
-        assert_refused(build_preview(messages=expected + 1), consent, f"{expected + 1} messages", has_grown=True)
+        assert_refused(build_preview(messages=expected + 1), consent, f"at most {expected} were", has_grown=True)
         assert_refused(build_preview(messages=None), consent, "unknown number", has_grown=True)
 
 

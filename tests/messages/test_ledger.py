@@ -56,6 +56,7 @@ def test_decision_changes_only_the_selected_messages(job):
     log_batch(job, 0, DOUBT, DOUBT)
     log_batch(job, 1, DOUBT, DOUBT)
     log_batch(job, 2, INTENT)
+    log_batch(Job.objects.create(kind="replay", created_ms=0).pk, 0, SENT, SENT)
     ledger.update_message_outcomes(job, {(0, 1): SENT, (1, 0): HELD})
     assert list_outcomes(job) == [DOUBT, SENT, HELD, DOUBT, INTENT]
     assert ledger.mark_pending_messages_as_possibly_sent(job) == [2]
