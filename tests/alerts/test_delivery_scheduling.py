@@ -154,7 +154,7 @@ def test_failed_repeat_of_a_firing_alert_is_never_given_up(outbox):
 @pytest.mark.parametrize("sent_field", ["told_ms", "escalated_ms"])
 def test_only_alerts_that_reached_nobody_are_requeued(outbox, sent_field):
     other = make_webhook("other")
-    lost = outbox.fire(**{sent_field: NOW})
+    lost = outbox.fire(tell_again=sent_field == "told_ms", **{sent_field: NOW})
     for fields in (*list_unrelated_alert_fields(), {"end_told_ms": NOW}, {sent_field: NOW - 1}):
         outbox.fire(**{sent_field: NOW} | fields)
     outbox.add(outcome="given_up")
@@ -225,3 +225,14 @@ def test_busy_channels_count_against_the_thread_limit(outbox, monkeypatch):
     finally:
         finish.set()
         threads.join()
+
+
+def test_notification_that_another_worker_is_sending_is_not_due(outbox):
+    outbox.add(claimed_until_ms=NOW + 1)
+    assert not get_due_notifications()
+
+
+def test_expired_notification_counts_as_sent_if_it_reached_anyone(outbox):
+    notification = outbox.add(created_ms=DAY_AGO)
+    outbox.deliver(DeliveryError("Mailbox full.", missing=("ana",)))
+    assert get_schedule(notification) == ("sent", 1, None)
