@@ -154,7 +154,8 @@ def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> t
         "acknowledging it. "
         "The messages leave the queue, but none is lost: you can replay them from the archive."
     )
-    certain = plan.why_taken is not ArchiveReason.OVER_LIMIT or facts.highest_count is not None
+    is_count_known = facts.highest_count is not None and not facts.may_be_stale(facts.highest_count)
+    certain = plan.why_taken is not ArchiveReason.OVER_LIMIT or is_count_known
     title = f"Requeuing these messages {'would' if certain else 'could'} destroy them. Archive them to read them."
     why = _WHY[plan.why_taken] if plan.why_taken else ""
     return title, [limited, why, taking], "Peek would destroy" if certain else "Peek could destroy"

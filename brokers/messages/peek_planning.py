@@ -4,8 +4,7 @@ AMQP can't list messages, so a peek consumes and requeues them. In a quorum queu
 delivery limit, and the broker then drops or dead-letters it. A peek uses a consumer instead of basic.get, because
 fetching more than 32 messages with basic.get reorders a quorum queue.
 
-The rules were tested on RabbitMQ 3.10.8, 4.0.5 and 4.3.6. For a version between two of these, the more cautious rules
-apply.
+`requeue_rules` has the differences between RabbitMQ versions.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from brokers.messages.requeue_rules import DeadLetteredCount, get_requeue_rules
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.policy import get_effective_value
 
@@ -24,7 +24,6 @@ HELD_AT_MOST_S: Final = 60
 ONE_BY_ONE_AT_MOST: Final = 500
 # The default delivery limit of quorum queues since RabbitMQ 4.0.
 DEFAULT_LIMIT: Final = 20
-_MEASURED: Final = frozenset({(3, 10), (4, 0), (4, 3)})
 STOPPED_STATES: Final = frozenset({"down", "crashed", "stopped", "terminated", "minority", "recovering"})
 
 
@@ -41,14 +40,15 @@ class RequeueMethod(StrEnum):
     """How messages are requeued after a peek. The method is chosen to preserve their order."""
 
     NACK = "nack"  # one basic.nack with `multiple` per channel, then close it
-    CLOSE = "close"  # close the channel, because this version reorders after a nack
+    CLOSE = "close"  # close the channel, which keeps the order on every version
 
 
 class CrashProtection(StrEnum):
     """How a peek prevents message loss if Warren crashes while the messages are unacknowledged."""
 
     NONE = "none"
-    # Read the first message alone and replan with its delivery count. No later message has a higher count.
+    # Read the first message alone and replan with its delivery count. No later message has a higher count, unless
+    # another client has requeued only some of them.
     HEAD_FIRST = "head_first"
     # Read each message on its own channel, and check its delivery count before requesting the next.
     ONE_AT_A_TIME = "one_at_a_time"
@@ -105,8 +105,8 @@ class QueueProperties:
       it.
     - `may_raise_limit` is true if Warren is allowed to raise the limit temporarily.
     - `sources` lists the queues that dead-letter into this one, or is None if they are unknown.
-    - `highest_count` is the highest x-delivery-count of any message, or None if unknown. Up to RabbitMQ 4.0, the first
-      message always has the highest count.
+    - `highest_count` is the highest x-delivery-count of any message, or None if unknown. Before RabbitMQ 4.3, the first
+      message stands for all.
     - `expires_ms` is the queue's message TTL.
     - `dead_letter_argument` is true if the queue was declared with x-dead-letter-exchange, which a policy can't
       override.
@@ -138,6 +138,15 @@ class QueueProperties:
         Most quorum queues don't requeue a canceled consumer's messages if the node it is connected to dies.
         """
         return self.queue_type == "quorum" and not self.single_active_consumer
+
+    def may_be_stale(self, delivery_count: int | None) -> bool:
+        """Return whether a delivery count above the limit may be left over from the message's source queue.
+
+        Such a message survives a requeue. It looks the same as one whose queue's limit was lowered, which doesn't, so
+        requeue it only with a safety queue.
+        """
+        is_over = self.delivery_limit is not None and 0 < self.delivery_limit < (delivery_count or 0)
+        return is_over and get_requeue_rules(self.version).dead_lettered_count is DeadLetteredCount.STALE
 
     @property
     def is_stopped(self) -> bool:
@@ -216,7 +225,7 @@ def can_requeue_safely(
     """
     if limit is None or not _tracks_delivery_count(version, queue_type, limit):
         return True
-    free = by is RequeueMethod.NACK and parse_major_minor_version(version) == (4, 3)
+    free = by is RequeueMethod.NACK and get_requeue_rules(version).is_nack_free
     return (delivery_count or 0) + (0 if free else 1) <= limit
 
 
@@ -253,15 +262,14 @@ def _collect_warnings(facts: QueueProperties) -> tuple[Note, ...]:
 
 
 def _plan_quorum_peek(facts: QueueProperties, messages: int, notes: tuple[Note, ...]) -> PeekPlan:
-    release = parse_major_minor_version(facts.version)
+    rules = get_requeue_rules(facts.version)
     limit = facts.delivery_limit
-    if release not in _MEASURED:
+    if not rules.is_measured:
         notes = (Note.UNTESTED_VERSION, *notes)
-    nack_counts = release != (4, 3)
-    # Before 4.3, a nack moves messages to the tail of a queue that has no limit, and 3.x reorders large batches. On
-    # 4.0, both methods count as a requeue, and closing needs no basic.cancel (see
-    # `QueueProperties.is_unsafe_to_cancel_consumer`).
-    close = release <= (4, 0) or (release < (4, 3) and limit is None)
+    nack_counts = not rules.is_nack_free
+    # A nack that counts has no advantage: it can reorder messages, and needs a basic.cancel first (see
+    # `QueueProperties.is_unsafe_to_cancel_consumer`). On newer, unmeasured versions, it is probably still free.
+    close = parse_major_minor_version(facts.version) < (4, 3)
     give_back = RequeueMethod.CLOSE if close else RequeueMethod.NACK
     changes = PeekSideEffects(redelivered=True, delivery_count=1 if nack_counts else 0)
     if facts.delayed_retry in ("all", "returned") and not close:
@@ -272,6 +280,8 @@ def _plan_quorum_peek(facts: QueueProperties, messages: int, notes: tuple[Note, 
     returns_left = max(0, limit - (facts.highest_count or 0)) if nack_counts else None
     why = _find_reason_to_archive(facts, limit)
     guard = _choose_crash_protection(facts, limit, taking=why is not None)
+    if guard is CrashProtection.SAFETY_QUEUE and facts.may_be_stale(facts.highest_count):
+        return PeekPlan(PeekMethod.RETURN, messages, give_back, guard, changes, limit, returns_known=False, notes=notes)
     if why is not None and guard is not CrashProtection.RAISED_LIMIT:
         taken = PeekSideEffects(leave_queue=True)
         return PeekPlan(
@@ -286,7 +296,6 @@ def _plan_quorum_peek(facts: QueueProperties, messages: int, notes: tuple[Note, 
 
 
 def _find_reason_to_archive(facts: QueueProperties, limit: int) -> ArchiveReason | None:
-    release = parse_major_minor_version(facts.version)
     if limit < 0:
         return ArchiveReason.FIRST_RETURN
     if facts.highest_count is not None:
@@ -295,7 +304,7 @@ def _find_reason_to_archive(facts: QueueProperties, limit: int) -> ArchiveReason
         return ArchiveReason.OVER_LIMIT if facts.highest_count > limit else ArchiveReason.NO_RETURNS_LEFT
     return (
         ArchiveReason.OVER_LIMIT
-        if _does_dlx_preserve_delivery_count(release) and _can_arrivals_exceed_delivery_limit(facts.sources, limit)
+        if get_requeue_rules(facts.version).carries_count and _can_arrivals_exceed_delivery_limit(facts.sources, limit)
         else None
     )
 
@@ -310,22 +319,14 @@ def _can_arrivals_exceed_delivery_limit(sources: tuple[DeadLetterSourceQueue, ..
     )
 
 
-def _does_dlx_preserve_delivery_count(release: tuple[int, ...]) -> bool:
-    """Return whether this RabbitMQ version may preserve a message's delivery count when dead-lettering it.
-
-    Version 4.3 is known to do so. Unknown versions and all versions after 4.0 are assumed to.
-    """
-    return not release or release > (4, 0)
-
-
 def _choose_crash_protection(facts: QueueProperties, limit: int, *, taking: bool) -> CrashProtection:
-    release = parse_major_minor_version(facts.version)
+    rules = get_requeue_rules(facts.version)
     count = facts.highest_count
     if count is not None and can_requeue_safely(facts.version, facts.queue_type, limit, count, RequeueMethod.CLOSE):
         return CrashProtection.NONE
-    if not _does_dlx_preserve_delivery_count(release) and not taking:
+    if not rules.carries_count and not taking:
         return CrashProtection.HEAD_FIRST
-    if facts.may_write_policies and facts.may_raise_limit and not facts.limit_fixed and release == (4, 3):
+    if facts.may_write_policies and facts.may_raise_limit and not facts.limit_fixed and rules.is_nack_free:
         return CrashProtection.RAISED_LIMIT
     if facts.may_write_policies and not facts.dead_letter_argument:
         return CrashProtection.SAFETY_QUEUE

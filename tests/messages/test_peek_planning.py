@@ -50,7 +50,7 @@ def test_a_stream_is_read_by_offset() -> None:
         ("3.10.8", 5, RequeueMethod.CLOSE),
         ("4.0.5", None, RequeueMethod.CLOSE),
         ("4.0.5", 20, RequeueMethod.CLOSE),
-        ("4.1.0", 20, RequeueMethod.NACK),
+        ("4.1.0", 20, RequeueMethod.CLOSE),
         ("4.3.6", None, RequeueMethod.NACK),
     ],
 )
@@ -107,10 +107,18 @@ def test_temporary_policy_is_not_used_if_it_would_be_overridden() -> None:
     assert build_peek_plan(replace(facts, may_raise_limit=True, limit_fixed=True)).guard is CrashProtection.SAFETY_QUEUE
 
 
+def test_count_that_may_be_stale_is_requeued_only_with_a_safety_queue() -> None:
+    facts = quorum("4.2.5", highest_count=21, may_write_policies=True)
+    plan = build_peek_plan(facts)
+    assert (plan.method, plan.guard) == (PeekMethod.RETURN, CrashProtection.SAFETY_QUEUE)
+    for change in ({"may_write_policies": False}, {"dead_letter_argument": True}, {"highest_count": 20}):
+        assert build_peek_plan(replace(facts, **change)).method is PeekMethod.TAKE
+
+
 def test_untested_rabbitmq_version_is_treated_cautiously() -> None:
-    found = build_peek_plan(quorum("4.1.4", sources=()))
+    found = build_peek_plan(quorum("4.4.0", sources=()))
     assert found.changes.delivery_count == 1  # as on 4.0
-    assert build_peek_plan(quorum("4.1.4")).why_taken is ArchiveReason.OVER_LIMIT  # as on 4.3
+    assert build_peek_plan(quorum("4.4.0")).why_taken is ArchiveReason.OVER_LIMIT  # as on 4.3
     assert Note.UNTESTED_VERSION in found.notes
     assert build_peek_plan(quorum("5.0.0", sources=())).changes.delivery_count == 1
     assert build_peek_plan(quorum("", sources=())).give_back is RequeueMethod.CLOSE
@@ -211,6 +219,7 @@ def test_peek_never_requeues_a_message_at_its_delivery_limit(one: QueuePropertie
         found.method is PeekMethod.RETURN
         and found.guard is not CrashProtection.RAISED_LIMIT
         and one.highest_count is not None
+        and not (found.guard is CrashProtection.SAFETY_QUEUE and one.may_be_stale(one.highest_count))
     ):
         assert can_requeue_safely(one.version, one.queue_type, one.delivery_limit, one.highest_count, found.give_back)
     said = describe_peek(found, one, "dlq")
