@@ -31,12 +31,12 @@ from brokers.messages.peek_planning import (
 )
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.reader import WINDOW, BasicGetReader, ConsumerChannel, Reader
+from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.messages.streams import Start, read_stream
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 from brokers.registry.models import Broker
 
@@ -198,6 +198,9 @@ def _peek_locked_queue(
         ).run()
         if ready is not None and not consumers:
             wait_for_requeue(connection, queue, ready - report.taken)
+    rescued = hold.rescued
+    hold.remove_temporary_policy()
+    report.taken += hold.rescued - rescued
     return report
 
 
@@ -234,7 +237,7 @@ def prepare_peek(
     before = queue_lock.load_queue_hold(broker, vhost, queue)
     settled = clock.now_ms() - (before.looked_ms or 0) > _COUNTED_AFTER_MS
     gone = settled and (info.facts.ready or 0) < (before.there or 0)
-    if () < parse_major_minor_version(info.facts.version) <= (4, 0) and not gone:
+    if not get_requeue_rules(info.facts.version).carries_count and not gone:
         # Reuse the last peek's delivery count, unless messages have left the queue since.
         info = replace(info, facts=replace(info.facts, highest_count=before.head_count))
     return _choose_peek_plan(broker, info, before.returned, raise_limit=raise_limit)
@@ -282,6 +285,7 @@ class _PeekRun:
         self.held_count = 0
         self.head_count: int | None = None
         self.guard = report.plan.guard
+        self.has_tried_safety_queue = False
         self.bytes = 0
 
     def run(self) -> None:
@@ -345,11 +349,12 @@ class _PeekRun:
         if is_shown:
             report.count += 1
             self.bytes += message.size
+        is_protected = self.info.facts.may_be_stale(times) and self._use_safety_queue(reader, times)
         if self.guard is CrashProtection.HEAD_FIRST:
             self.head_count = times or 0
             self._stop_if_requeuing_is_unsafe(reader, times)
         inbox_id = None
-        if self._can_requeue(times):
+        if is_protected or self._can_requeue(times):
             reader.keep_unacked(consumer, (message.tag,))
             self.held_count += 1
         else:
@@ -362,6 +367,17 @@ class _PeekRun:
             report.taken += 1
         if is_shown:
             self.add(_build_peeked_message(report.count, message, times, inbox_id))
+
+    def _use_safety_queue(self, reader: Reader, times: int | None) -> bool:
+        """Set up a safety queue for messages whose delivery count may be stale, and return whether there is one."""
+        if not self.has_tried_safety_queue:
+            self.has_tried_safety_queue = True
+            info = replace(self.info, facts=replace(self.info.facts, highest_count=times))
+            _, plan = apply_temporary_policy(self.hold, *_choose_peek_plan(self.broker, info, 0, raise_limit=False))
+            if plan.guard is CrashProtection.SAFETY_QUEUE:
+                self.report.plan, self.guard, self.head_count = plan, plan.guard, self.head_count or 0
+                reader.set_prefetch(compute_prefetch(plan, self.info))
+        return self.guard is CrashProtection.SAFETY_QUEUE
 
     def _stop_if_requeuing_is_unsafe(self, reader: Reader, times: int | None) -> None:
         """Plan the peek again now that the first message's delivery count (`times`) is known.

@@ -24,10 +24,10 @@ from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.page import NOT_CHOSEN, NOT_SENT, Page, ReplayMessage, SourceMessage
+from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.wire import wait_for_io
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.registry.models import Broker
 
@@ -209,6 +209,9 @@ class QueueSource:
             return
         kept, gone = (self.read_count - self.gone, self.gone) if ready is None else (self.kept, self.gone)
         count = self._highest_count + self.plan.changes.delivery_count if kept and ready is not None else None
+        if not kept and ready and self.hold.requeued_count > gone:
+            # The unread messages were requeued together with the first one, so they have its count.
+            count = self.info.facts.highest_count
         self.hold.record_requeued_messages(max(kept, self.hold.requeued_count - gone), count, ready)
 
     def _replan_reading_from_first_message(self, message: Delivery) -> None:
@@ -296,8 +299,8 @@ def lock_source_queue(
                 f"{queue} is not running. RabbitMQ reports its state as {info.facts.state}.",
                 "Start the nodes that host the queue.",
             )
-        if () < parse_major_minor_version(info.facts.version) <= (4, 0):
-            # Up to RabbitMQ 4.0, the first message has the highest delivery count.
+        if not get_requeue_rules(info.facts.version).carries_count:
+            # Before RabbitMQ 4.3, the first message has the highest delivery count.
             info = replace(info, facts=replace(info.facts, highest_count=highest_count))
         info, plan = _plan_how_to_read_queue(broker, info)
         refusal = describe_replay_refusal(plan, info.facts, queue)
