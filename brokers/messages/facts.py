@@ -57,14 +57,8 @@ def fetch_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> 
 
     Raises NotFoundError if the queue doesn't exist, and BrokerError for other failures.
     """
-    acting = get_management_user_client(broker)
-    management = Management(acting.endpoint, client=get_http_clients(broker).patient)
-    overview = management.fetch_overview()
-    try:
-        reported = _fetch_queue(management, vhost, queue)
-    except (ForbiddenError, NoVhostPermissionsError, UnauthorizedError):
-        management = Management(acting.endpoint, client=acting)
-        reported = _fetch_queue(management, vhost, queue)
+    overview = _get_api_as_monitoring_user(broker).fetch_overview()
+    management, reported = _fetch_queue_as_either_user(broker, vhost, queue)
     policies = VhostPolicies.fetch(management, vhost, _get_version(overview))
     record = policies.apply_to_queue(reported)
     version = _get_cluster_version(broker, _get_version(overview))
@@ -97,6 +91,11 @@ def fetch_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> 
         else None
     )
     return QueueInfo(facts, record.leader or record.node, policies.find_policy(reported), size, overview, record)
+
+
+def fetch_queue_record(broker: Broker, vhost: str, queue: str) -> Queue:
+    """Return a queue as the management API reports it, without fetching policies. Raises BrokerError."""
+    return _fetch_queue_as_either_user(broker, vhost, queue)[1]
 
 
 def get_queue_amqp_address(broker: Broker, vhost: str, info: QueueInfo) -> Address:
@@ -136,6 +135,20 @@ def fetch_stopped_queues(management: Management, vhost: str) -> dict[str, Queue]
     RabbitMQ 3.10 responds with a 404, and 4.0 reports the queue as `running`.
     """
     return {queue.name: queue for queue in management.list_queue_definitions(vhost) if queue.state in STOPPED_STATES}
+
+
+def _get_api_as_monitoring_user(broker: Broker) -> Management:
+    return Management(get_management_user_client(broker).endpoint, client=get_http_clients(broker).patient)
+
+
+def _fetch_queue_as_either_user(broker: Broker, vhost: str, name: str) -> tuple[Management, Queue]:
+    """Return the API client that may read a queue, and the queue. The monitoring user is tried first."""
+    management = _get_api_as_monitoring_user(broker)
+    try:
+        return management, _fetch_queue(management, vhost, name)
+    except (ForbiddenError, NoVhostPermissionsError, UnauthorizedError):
+        management = get_api_as_management_user(broker)
+        return management, _fetch_queue(management, vhost, name)
 
 
 def _fetch_queue(management: Management, vhost: str, name: str) -> Queue:

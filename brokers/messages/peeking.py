@@ -137,18 +137,20 @@ def peek_queue(
     by_whom: str = "",
     raise_limit: bool = False,
     each: Callable[[PeekedMessage], None] | None = None,
+    job_id: int | None = None,
 ) -> PeekReport:
     """Read up to `max_count` messages from the head of a queue, and then requeue them.
 
     For a stream, `offset` says where to start: a numeric offset, a time, "first" (the default) or "last".
 
     If the callback `each` is given, messages are passed to it instead of being collected in the report. The callback
-    must be fast, because the messages stay unacknowledged until the peek ends.
+    must be fast, because the messages stay unacknowledged until the peek ends. A running replay passes its `job_id`
+    to peek at its own queue.
 
     Raises PeekRefusedError, QueueBusyError or BrokerError.
     """
     # Lock the queue before planning, because other peeks and their guard policies change the facts.
-    with queue_lock.lock_queue(broker, vhost, queue) as hold:
+    with queue_lock.lock_queue(broker, vhost, queue, job_id=job_id) as hold:
         info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
         if plan.method is not PeekMethod.OFFSET:
             return _peek_locked_queue(broker, vhost, queue, info, plan, hold, by_whom, each, raise_limit=raise_limit)
