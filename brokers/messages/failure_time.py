@@ -8,8 +8,8 @@ from functools import lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from brokers.libraries.symfony import read_envelope
 from brokers.messages.death_history import DEATH, DEATHS
-from brokers.messages.groups.symfony import read_envelope
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, get_raw_headers
 from brokers.rabbitmq.deaths import parse_deaths

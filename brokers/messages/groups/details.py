@@ -6,8 +6,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from brokers.libraries.symfony import read_envelope
 from brokers.messages.groups import v1_causes as causes
-from brokers.messages.groups.symfony import read_envelope
 from brokers.messages.groups.v2 import encode_error_fields
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_raw_headers

@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
+from brokers.libraries.symfony import read_envelope
 from brokers.messages.groups import v1, v1_causes
-from brokers.messages.groups.symfony import read_envelope
 from brokers.messages.groups.v1 import Group
 from brokers.messages.groups.v1_causes import Cause
 

@@ -1,0 +1,1 @@
+"""What Warren knows about client libraries."""
