@@ -1,1 +1,20 @@
-"""What Warren knows about client libraries."""
+"""What Warren knows about client libraries, as pure functions.
+
+Each library has one module, which defines a `base.Library` and is listed in `catalog.LIBRARIES`.
+"""
+
+from __future__ import annotations
+
+from brokers.libraries.base import Failure, UnreplayableError
+from brokers.libraries.catalog import find_retry_queues, read_message
+from brokers.libraries.failures import find_origin, read_failure, restore_message
+
+__all__ = [
+    "Failure",
+    "UnreplayableError",
+    "find_origin",
+    "find_retry_queues",
+    "read_failure",
+    "read_message",
+    "restore_message",
+]

@@ -1,21 +1,47 @@
-"""Reads failure details from Symfony Messenger's PHP-serialized envelopes.
+"""Symfony Messenger (PHP) records a failure in stamps: in the PHP-serialized body by default, or else in headers.
 
 The body is never deserialized. PHP prefixes each string with its length, so the few strings that describe the failure
 can be found by their property names.
+
+A replay removes the stamps that the failure added. If a message with a `SentToFailureTransportStamp` fails, Symfony 5.4
+discards it. `HandledStamp` stays, so that handlers that succeeded don't run again, as with `messenger:failed:retry`.
 """
 
 from __future__ import annotations
 
 import base64
 import binascii
+import datetime as dt
 import re
 from dataclasses import dataclass
 from typing import Final
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from brokers.libraries import php
+from brokers.libraries.base import (
+    Failure,
+    Library,
+    Message,
+    Payload,
+    get_text,
+    parse_json,
+)
+from brokers.libraries.times import parse_iso_time
+from brokers.rabbitmq.amqp.properties import edit_properties
+from brokers.rabbitmq.deaths import FIRST_KEY, Origin
 
 _LARGEST_BODY: Final = 4 << 20
 _ENVELOPE: Final = rb"O:36:\"Symfony\\Component\\Messenger\\Envelope\""
 # Symfony encodes the body if it isn't valid UTF-8.
 _BASE64_ENVELOPE: Final = base64.b64encode(_ENVELOPE)[:40]
+_STAMPS: Final = tuple(
+    rb"Symfony\Component\Messenger\Stamp\%bStamp" % name
+    for name in (b"ErrorDetails", b"Redelivery", b"SentToFailureTransport", b"Delay")
+)
+_HEADERS: Final = tuple(b"X-Message-Stamp-" + stamp for stamp in _STAMPS)
+_ERROR_HEADER, _REDELIVERY_HEADER, _FAILED_HEADER = _HEADERS[:3]
+# Any change would invalidate a signed message.
+_SIGNATURE: Final = b"Body-Sign"
 _STRING_LENGTH: Final = re.compile(rb'([0-9]{1,9}):"')
 _REDELIVERED_AT: Final = re.compile(
     rb'redeliveredAt";O:[0-9]+:"DateTime(?:Immutable)?":3:\{s:4:"date";s:[0-9]+:"([^"]{19,26})";'
@@ -51,7 +77,7 @@ def read_envelope(body: bytes) -> Envelope | None:
             return None
     if not body.startswith(_ENVELOPE):
         return None
-    data = _strip_slashes(body)
+    data = php.strip_slashes(body)
     redeliveries = _REDELIVERED_AT.findall(data)
     failed_at, time_zone = (part.decode(errors="replace") for part in (redeliveries or [(b"", b"")])[-1])
     # The stamps are in chronological order, and the first trace after the last stamp's message is its own.
@@ -67,13 +93,81 @@ def read_envelope(body: bytes) -> Envelope | None:
     )
 
 
-def _strip_slashes(text: bytes) -> bytes:
-    """Undo PHP's `addslashes`."""
-    parts = text.split(b"\\\\")
-    return b"\\".join([part.replace(b"\\0", b"\0").replace(b"\\", b"") for part in parts])
-
-
 def _read_string_after_marker(data: bytes, marker: bytes) -> str:
     start = data.find(marker)
     length = _STRING_LENGTH.match(data, start + len(marker)) if start >= 0 else None
     return data[length.end() : length.end() + int(length[1])].decode(errors="replace") if length else ""
+
+
+def _read_last_stamp(message: Message, header: bytes) -> object:
+    stamps = parse_json(message.get_bytes(header))
+    return stamps[-1] if isinstance(stamps, list) and stamps else stamps
+
+
+def _read_failure(message: Message) -> Failure | None:
+    if stamp := _read_last_stamp(message, _ERROR_HEADER):
+        trace = get_text(stamp, "flattenException", "trace_as_string")
+        return Failure(
+            get_text(stamp, "exceptionClass"), get_text(stamp, "exceptionMessage"), trace, (_ERROR_HEADER.decode(),)
+        )
+    found = read_envelope(message.body)
+    if found is None or not found.exception:
+        return None
+    return Failure(
+        found.exception, found.message, found.trace, ("body: ErrorDetailsStamp",), found.message_type, found.transport
+    )
+
+
+def _read_failure_time(message: Message) -> int | None:
+    envelope = read_envelope(message.body)
+    if envelope is None or not envelope.failed_at:
+        return None
+    if envelope.time_zone[0] in "+-":
+        return parse_iso_time(envelope.failed_at + envelope.time_zone, dt.UTC)
+    try:
+        return parse_iso_time(envelope.failed_at, ZoneInfo(envelope.time_zone))
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        return None
+
+
+def _read_origin(message: Message) -> Origin | None:
+    """Return the probable source queue as a routing key, which the topology has to confirm.
+
+    Symfony publishes to the failure transport with the queue's name as the routing key.
+    """
+    envelope = read_envelope(message.body)
+    transport = (
+        envelope.transport if envelope else get_text(_read_last_stamp(message, _FAILED_HEADER), "originalReceiverName")
+    )
+    key_before_move = b"" if message.exchange else message.get_bytes(FIRST_KEY)
+    key = key_before_move or message.routing_key or transport.encode()
+    return Origin(b"", (key,), "", "", certain=False) if transport and len(key) < 256 else None
+
+
+def _remove_failure_stamps(message: Message) -> Payload | None:
+    if _SIGNATURE in message.headers:
+        return None
+    if not message.body.startswith((_ENVELOPE, _BASE64_ENVELOPE)):
+        return Payload(edit_properties(message.properties, drop_headers=_HEADERS), message.body)
+    is_encoded = message.body.startswith(_BASE64_ENVELOPE)
+    data = php.strip_slashes(base64.b64decode(message.body) if is_encoded else message.body)
+    if not any(stamp in data for stamp in _STAMPS[:3]):
+        return None
+    body = php.add_slashes(php.remove_entries(data, _STAMPS))
+    return Payload(message.properties, base64.b64encode(body) if is_encoded else body)
+
+
+LIBRARY: Final = Library(
+    "Symfony Messenger",
+    marker_headers=(_ERROR_HEADER, _REDELIVERY_HEADER, _FAILED_HEADER),
+    body_prefixes=(_ENVELOPE, _BASE64_ENVELOPE),
+    type_headers=(b"type",),
+    failure_time_headers=(_REDELIVERY_HEADER,),
+    other_headers=(_SIGNATURE,),
+    read_failure=_read_failure,
+    read_failure_time=_read_failure_time,
+    read_origin=_read_origin,
+    restore=_remove_failure_stamps,
+    retry_queues=r"delay_.*_{queue}_\d+_retry",
+    delay_queues=r"delay_.*_\d+_delay",
+)

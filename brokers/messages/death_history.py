@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from brokers.rabbitmq.amqp.fields import Table
+from brokers.rabbitmq.deaths import DEATH, DEATHS
 
-DEATH: Final = b"x-death"
-# The x-death entries from before each republish, newest first.
-DEATHS: Final = b"x-warren-deaths"
+__all__ = ["DEATH", "DEATHS", "restore_death_header"]
 
 
 def restore_death_header(headers: Table | None) -> Table:

@@ -34,8 +34,8 @@ __all__ = [
     "SourceQueues",
     "find_dead_letter_routes",
     "get_dead_letter_settings",
-    "is_dramatiq_delay_queue",
     "is_named_like_dead_letter_queue",
+    "is_named_like_delay_queue",
 ]
 
 # The maximum number of source queues listed by name. A fan-out can have thousands.
@@ -117,14 +117,6 @@ def find_dead_letter_routes(
     return _DeadLetterSearch(DeadLetterRouter(queues, router, budget), router, budget, version).run()
 
 
-def is_dramatiq_delay_queue(name: str, arguments: Mapping[str, Any]) -> bool:
-    """Return whether a queue is one that Dramatiq uses for delayed tasks.
-
-    Dramatiq's workers leave the messages from such a queue unacked until the tasks are due.
-    """
-    return name.endswith(".DQ") and arguments.get("x-dead-letter-routing-key") == f"{name.removesuffix('.DQ')}.XQ"
-
-
 def is_named_like_dead_letter_queue(name: str) -> bool:
     """Return whether a queue name follows a common naming convention for dead-letter queues."""
     return _NAMED_LIKE.search(name) is not None
@@ -180,7 +172,7 @@ def _find_chained_delay_queues(ways: DeadLetterRouter) -> set[str]:
     return steps
 
 
-def _is_named_like_delay_queue(name: str) -> bool:
+def is_named_like_delay_queue(name: str) -> bool:
     """Return whether a queue's name suggests a delay queue, as `orders.retry` does.
 
     If the name also suggests a dead-letter queue, the later word decides. For example, `orders.retry.dlq` is not a
@@ -260,7 +252,7 @@ class _DeadLetterSearch:
         queues = self.ways.queues.values()
         able = {queue.name for queue in queues if _has_short_ttl(queue) and self._has_dead_letter_target(queue)}
         named = {
-            queue.name for queue in queues if queue.expires and _is_named_like_delay_queue(queue.name)
+            queue.name for queue in queues if queue.expires and is_named_like_delay_queue(queue.name)
         } | _find_chained_delay_queues(self.ways)
         self.ways.named = {name for name in named if self.ways.has_dead_letter_exchange(self.ways.queues[name])}
         self.certain, self.ways.delays = set(self.ways.named), set(self.ways.named)

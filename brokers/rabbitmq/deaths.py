@@ -29,6 +29,9 @@ DEATH_HEADERS: Final = frozenset(
         b"x-acquired-count",
     }
 )
+DEATH: Final = b"x-death"
+# The x-death entries from before each republish, newest first.
+DEATHS: Final = b"x-warren-deaths"
 # The original exchange and routing key of a message that Warren moved before it was ever dead-lettered.
 FIRST_EXCHANGE: Final = b"x-warren-exchange"
 FIRST_KEY: Final = b"x-warren-routing-key"

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from brokers.libraries import celery
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.policy import find_matching_policy, get_effective_value, merge_policy_definitions
 from brokers.rabbitmq.structs import Node, Policy, Queue
@@ -163,7 +164,7 @@ def _check_queue(queue: Queue, definition: Mapping[str, Any]) -> Iterator[tuple[
 def _check_classic_queue(queue: Queue, definition: Mapping[str, Any]) -> Iterator[tuple[Change, str]]:
     arguments = queue.declared_arguments
     if queue.durable is False and not queue.exclusive and not queue.name.startswith(_PLUGIN_QUEUES):
-        is_celery = queue.name.startswith("celeryev.") or queue.name.endswith(".pidbox")
+        is_celery = celery.is_control_or_event_queue(queue.name)
         yield changes.CELERY_QUEUE if is_celery else changes.TRANSIENT_QUEUE, "durable: false"
     single_replica = (definition.get("ha-mode"), definition.get("ha-params")) == ("exactly", 1)
     if "ha-mode" in definition and not single_replica and not queue.exclusive:

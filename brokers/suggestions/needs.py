@@ -4,17 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Final
 
+from brokers.libraries import celery
 from brokers.rabbitmq.permissions.decision import CONFIGURE, READ, WRITE
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.suggestions.evidence import ObservedOperation
 from brokers.suggestions.patterns import GeneratedNamePattern
 from brokers.suggestions.vhost_objects import VhostObjects
-
-# A Celery worker publishes to these exchanges only on request, for example to reply to `celery inspect`.
-_CELERY_CONTROL: Final = "celery.pidbox"
-_CELERY_EXCHANGES: Final = (_CELERY_CONTROL, "reply.celery.pidbox", "celeryev")
 
 
 @dataclass(slots=True)
@@ -56,9 +52,9 @@ def find_required_names_per_permission(
         if use.kind == "queue":
             _add_permissions_needed_for_bindings(needs, use, objects)
         _add_dlx_and_alternate_exchange_permissions(needs, use, objects)
-        if use.kind == "exchange" and use.name == _CELERY_CONTROL:
+        if use.kind == "exchange" and use.name == celery.CONTROL_EXCHANGE:
             for names in needs.values():
-                names.exact.update(_CELERY_EXCHANGES)
+                names.exact.update(celery.ON_REQUEST_EXCHANGES)
     return needs
 
 

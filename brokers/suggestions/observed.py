@@ -6,6 +6,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
+from brokers.libraries import celery
 from brokers.suggestions.evidence import ObservedActivity, ObservedOperation
 from brokers.suggestions.patterns import GeneratedNamePattern, escape_literal_name
 from brokers.suggestions.vhost_objects import VhostObjects
@@ -13,7 +14,6 @@ from brokers.usage import evidence as stored
 from brokers.usage.operations import AMQP_091, UsageSource
 
 _UNSAMPLED: Final = frozenset({"no_channel_metrics", "short_channels", "unknown_exchanges", "unknown_queues"})
-_CELERY_NODE: Final = re.compile(r"([^@]*@).+(\.celery\.pidbox|\.dq2)")
 _NANO_ID: Final = "[A-Za-z0-9_-]{21}"
 # A part of a name that differs between instances.
 _INSTANCE: Final = re.compile(
@@ -58,7 +58,7 @@ def summarize_user_activity(usage: stored.Usage, objects: VhostObjects) -> Obser
 
 def find_generated_name_pattern(use: stored.RecordedOperation, objects: VhostObjects) -> GeneratedNamePattern | None:
     """Return a pattern for an auto-generated object name, or None if the name is fixed."""
-    if node := _CELERY_NODE.fullmatch(use.name):
+    if node := celery.WORKER_QUEUE.fullmatch(use.name):
         return GeneratedNamePattern(node[1], f"{escape_literal_name(node[1])}.+{escape_literal_name(node[2])}")
     if use.pattern:
         start = _LITERAL_START.match(use.pattern)

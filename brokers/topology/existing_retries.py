@@ -6,13 +6,12 @@ import re
 from collections.abc import Iterator, Set
 from dataclasses import dataclass
 
+from brokers.libraries.catalog import LIBRARIES
 from brokers.topology.reading import Topology
 
 _EXCHANGES = ("", ".steps", ".first", ".back")
-# Both libraries have 28 delay levels, each with an exchange and a queue, plus a delivery exchange.
 _LIBRARIES = {
-    "Celery delays": re.compile(r"celery_delayed_(\d+|delivery)"),
-    "NServiceBus delays": re.compile(r"nsb\.(v2\.)?delay-(level-\d+|delivery)"),
+    f"{library.name} delays": re.compile(library.shared_delays) for library in LIBRARIES if library.shared_delays
 }
 
 

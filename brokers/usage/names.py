@@ -9,10 +9,14 @@ import re
 from functools import lru_cache
 from typing import Final
 
+from brokers.libraries import spring
+
 _UUID: Final = "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
+_PREFIXES: Final = (r"^amq\.gen-", "^stomp-subscription-", *spring.GENERATED_NAME_PREFIXES)
+_AFTER_PREFIX: Final = "|".join(f"(?<={prefix})" for prefix in _PREFIXES)
 # Each group's name is a key of _REPLACEMENTS.
 _GENERATED: Final = re.compile(
-    r"(?P<rest>(?:(?<=^amq\.gen-)|(?<=^spring\.gen-)|(?<=^stomp-subscription-)|(?<=\.anonymous\.))[A-Za-z0-9_-]{16,}\Z)"
+    rf"(?P<rest>(?:{_AFTER_PREFIX})[A-Za-z0-9_-]{{16,}}\Z)"
     rf"|(?P<uuid>{_UUID})"
     r"|(?P<hex>(?<![0-9a-zA-Z])[0-9a-fA-F]{16,}(?![0-9a-zA-Z]))"
     r"|(?P<number>[0-9]{10,})"

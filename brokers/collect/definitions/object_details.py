@@ -13,6 +13,7 @@ from brokers.collect.definitions.clients import list_stuck_consumer_names
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.collect.responses.channels import sum_prefetch_by_queue
 from brokers.collect.responses.protocols import detect_amqp091_only_queues
+from brokers.libraries import dramatiq
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letters import DeadLetterSettings, SourceQueues
@@ -251,7 +252,7 @@ def _build_queue_detail(
         members=tuple(queue.members or ()),
         online=tuple(sorted(queue.online or ())),
         named_like_dlq=dead_letters.is_named_like_dead_letter_queue(queue.name),
-        delays_in_worker=dead_letters.is_dramatiq_delay_queue(queue.name, queue.declared_arguments),
+        delays_in_worker=dramatiq.is_delay_queue(queue.name, queue.declared_arguments),
     )
 
 

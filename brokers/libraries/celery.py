@@ -1,0 +1,42 @@
+"""Celery (Python) rejects a failed task without recording the exception."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from brokers.libraries.base import (
+    Library,
+    Message,
+    Payload,
+)
+from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.properties import (
+    edit_properties,
+)
+
+CONTROL_EXCHANGE: Final = "celery.pidbox"
+# A worker publishes to these exchanges only on request, for example to reply to `celery inspect`.
+ON_REQUEST_EXCHANGES: Final = (CONTROL_EXCHANGE, "reply.celery.pidbox", "celeryev")
+# A worker's own queue. The groups are the text before and after the host name.
+WORKER_QUEUE: Final = re.compile(r"([^@]*@).+(\.celery\.pidbox|\.dq2)")
+
+
+def is_control_or_event_queue(name: str) -> bool:
+    return name.startswith("celeryev.") or name.endswith(".pidbox")
+
+
+def _reset_retries(message: Message) -> Payload | None:
+    if b"task" not in message.headers or message.get_text(b"retries") == "0":
+        return None
+    return Payload(edit_properties(message.properties, set_headers={b"retries": Field("I", 0)}), message.body)
+
+
+LIBRARY: Final = Library(
+    "Celery",
+    marker_headers=(b"retries",),
+    type_headers=(b"task",),
+    restore=_reset_retries,
+    retry_queues=r"celery_delayed_\d+",
+    shared_delays=r"celery_delayed_(\d+|delivery)",
+)

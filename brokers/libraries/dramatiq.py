@@ -1,0 +1,56 @@
+"""Dramatiq (Python) retries a task through `QUEUE.DQ`, and finally rejects it into `QUEUE.XQ`.
+
+Each retry adds the traceback and a counter to the body's options, and drops all headers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from brokers.libraries.base import (
+    Failure,
+    Library,
+    Message,
+    Payload,
+    get_object,
+    get_text,
+)
+
+_RETRY_OPTIONS: Final = frozenset({"retries", "traceback", "requeue_timestamp"})
+# Values stay encoded, so that the task's arguments keep every byte.
+_split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+
+
+def is_delay_queue(name: str, arguments: Mapping[str, Any]) -> bool:
+    """Return whether a queue is one that Dramatiq uses for delayed tasks.
+
+    Dramatiq's workers leave the messages from such a queue unacked until the tasks are due.
+    """
+    return name.endswith(".DQ") and arguments.get("x-dead-letter-routing-key") == f"{name.removesuffix('.DQ')}.XQ"
+
+
+def _read_failure(message: Message) -> Failure | None:
+    trace = get_text(message.document, "options", "traceback")
+    evidence = ("body: options.traceback",) if trace else ()
+    return Failure(trace=trace, evidence=evidence, message_type=get_text(message.document, "actor_name"))
+
+
+def _reset_retries(message: Message) -> Payload | None:
+    if "actor_name" not in message.document or _RETRY_OPTIONS.isdisjoint(get_object(message.document, "options")):
+        return None
+    task = _split_object(message.body)
+    options = {name: value for name, value in _split_object(task["options"]).items() if name not in _RETRY_OPTIONS}
+    return Payload(message.properties, msgspec.json.encode({**task, "options": options}))
+
+
+LIBRARY: Final = Library(
+    "Dramatiq",
+    first_fields=("queue_name", "actor_name"),
+    read_failure=_read_failure,
+    restore=_reset_retries,
+    error_queue_suffixes=(".XQ",),
+    retry_queues=r"{queue}\.DQ",
+)

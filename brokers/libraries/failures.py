@@ -1,0 +1,130 @@
+"""Reads why and where a message failed, and undoes what its library changed."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from functools import lru_cache
+from typing import Final
+
+from brokers.libraries import catalog, generic
+from brokers.libraries.base import (
+    Failure,
+    Library,
+    Message,
+    Payload,
+    UnreplayableError,
+)
+from brokers.libraries.traces import complete_failure
+from brokers.rabbitmq.amqp.fields import CodecError, decode_value
+from brokers.rabbitmq.amqp.properties import (
+    decode_headers,
+    edit_properties,
+    get_text_property,
+)
+from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue, is_named_like_delay_queue
+from brokers.rabbitmq.deaths import DEATH, DEATHS, ORIGIN_HEADERS, Origin, find_message_origin, parse_deaths
+
+_NO_FAILURE: Final = Failure()
+_ERROR_HEADERS: Final = (catalog.EXCEPTION_HEADERS, catalog.MESSAGE_HEADERS, catalog.TRACE_HEADERS)
+_ANY_ERROR_HEADER: Final = frozenset(name for names in _ERROR_HEADERS for name in names)
+
+
+def read_failure(message: Message) -> Failure:
+    """Return the exception and the message type that a failed message records."""
+    own = _NO_FAILURE
+    for library in message.libraries:
+        if library.read_failure and (found := library.read_failure(message)):
+            own = found
+            break
+    failure = _read_error_headers(message) or (own if own.evidence else generic.read_body_failure(message)) or own
+    # The `type` property of a wrapped message describes the wrapper.
+    kind = (
+        message.find_text(catalog.TYPE_HEADERS)[1]
+        or own.message_type
+        or (get_text_property(message.properties, "type") or b"").decode(errors="replace")
+    )
+    return complete_failure(Failure(*failure[:4], kind, own.source))
+
+
+def _read_error_headers(message: Message) -> Failure | None:
+    if _ANY_ERROR_HEADER.isdisjoint(message.headers):
+        return None
+    (kind_header, kind), (text_header, text), (trace_header, trace) = map(message.find_text, _ERROR_HEADERS)
+    evidence = tuple(filter(None, (kind_header, text_header, "" if kind else trace_header)))
+    return Failure(kind, text, trace, evidence) if evidence else None
+
+
+def find_origin(message: Message, *, with_history: bool = True) -> Origin | None:
+    """Return where a message was published and the queue in which it failed, as far as the message records them.
+
+    A consumer's rejection counts first, then the library's record, then any other dead-lettering. `with_history`
+    includes the dead-letterings from before Warren last published the message.
+    """
+    headers = {name: value for name, value in message.headers.items() if name in ORIGIN_HEADERS}
+    is_history = with_history and DEATH not in headers and DEATHS in message.headers
+    if is_history:
+        headers[DEATH] = message.headers[DEATHS]
+    by_broker = _find_dead_letter_origin(tuple(headers.items())) if headers else None
+    records = [
+        found for library in message.libraries if library.read_origin and (found := library.read_origin(message))
+    ]
+    if not records:
+        return by_broker
+    own = replace(records[0], queue=next((record.queue for record in records if record.queue), ""))
+    if by_broker is None or not by_broker.queue:
+        return own
+    if by_broker.queue == own.queue:
+        return by_broker
+    is_outdated = is_history and (own.queue or not own.exchange)
+    return by_broker if _is_rejection(by_broker.queue, by_broker.reason) and not is_outdated else own
+
+
+@lru_cache(maxsize=1024)
+def _find_dead_letter_origin(raw: tuple[tuple[bytes, bytes], ...]) -> Origin | None:
+    """Return the origin in RabbitMQ's and Warren's headers. Waiting in a delay queue is not a failure."""
+    try:
+        headers = tuple((name, decode_value(value)) for name, value in raw)
+    except CodecError:
+        return None
+    origin = find_message_origin(headers)
+    if origin is None or origin.reason != "expired":
+        return origin
+    deaths = [death for death in parse_deaths(headers) if death.routing_keys]
+    if catalog.is_delay_queue(origin.queue):
+        failed = next((one for one in deaths if one.reason != "expired" or not catalog.is_delay_queue(one.queue)), None)
+        return Origin(failed.exchange, failed.routing_keys, failed.queue, failed.reason) if failed else None
+    for death in deaths:
+        # Reading a dead-letter queue can also exceed a delivery limit.
+        if _is_rejection(death.queue, death.reason) and (
+            death.reason == "rejected" or is_named_like_delay_queue(origin.queue)
+        ):
+            return replace(origin, queue=death.queue, reason=death.reason)
+    return origin
+
+
+def _is_rejection(queue: str, reason: str) -> bool:
+    return reason in {"rejected", "delivery_limit"} and not is_named_like_dead_letter_queue(queue)
+
+
+def restore_message(message: Message) -> Payload:
+    """Return a failed message as its consumer first received it. Raises UnreplayableError."""
+    for library in message.libraries:
+        try:
+            if library.restore and (restored := library.restore(message)):
+                message = replace(message, properties=restored.properties, body=restored.body, decoded=None)
+            if library.reset_headers:
+                properties = edit_properties(message.properties, drop_headers=_find_reset_headers(library, message))
+                message = replace(message, properties=properties)
+        except (ValueError, OverflowError, RecursionError) as error:
+            # The cause isn't shown, because it can quote the message.
+            raise UnreplayableError(
+                f"Warren can't restore the original message from what {library.name} saved. "
+                "Edit the message, or retry it with the library's own tool."
+            ) from error
+    return Payload(message.properties, message.body)
+
+
+def _find_reset_headers(library: Library, message: Message) -> set[bytes]:
+    matches = re.compile(library.reset_headers).fullmatch
+    return {name for name, _ in decode_headers(message.properties) or () if matches(name)}

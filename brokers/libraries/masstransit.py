@@ -1,0 +1,35 @@
+"""MassTransit (.NET) moves a message to `QUEUE_error` or `QUEUE_skipped`, with headers about the fault and the host."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import unquote
+
+from brokers.libraries.base import (
+    Library,
+    Message,
+    build_queue_origin,
+)
+from brokers.rabbitmq.deaths import Origin
+
+_ADDRESS: Final = b"MT-Fault-InputAddress"
+
+
+def _read_origin(message: Message) -> Origin | None:
+    # rabbitmq://host/vhost/queue?durable=true
+    return build_queue_origin(unquote(message.get_text(_ADDRESS).partition("?")[0].rpartition("/")[2]))
+
+
+LIBRARY: Final = Library(
+    "MassTransit",
+    marker_headers=(_ADDRESS, b"MT-Reason"),
+    exception_headers=(b"MT-Fault-ExceptionType",),
+    message_headers=(b"MT-Fault-Message",),
+    trace_headers=(b"MT-Fault-StackTrace",),
+    type_headers=(b"MT-Fault-MessageType",),
+    failure_time_headers=(b"MT-Fault-Timestamp",),
+    read_origin=_read_origin,
+    # MT-Fault-Address and MT-Host-Info come from the sender.
+    reset_headers=rb"MT-(Reason|Redelivery-Count|Fault-(?!Address$).+|Host-(?!Info$).+)",
+    error_queue_suffixes=("_error", "_skipped"),
+)

@@ -1,0 +1,39 @@
+"""Spring AMQP and Spring Cloud Stream (Java).
+
+`RepublishMessageRecoverer` and the binder's `republishToDlq` record the exchange and routing key, but not the queue.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from brokers.libraries.base import (
+    Library,
+    Message,
+)
+from brokers.rabbitmq.deaths import Origin
+
+_EXCHANGE, _KEY = b"x-original-exchange", b"x-original-routingKey"
+# The text before the random part of an anonymous queue's name, as regular expressions.
+GENERATED_NAME_PREFIXES: Final = (r"^spring\.gen-", r"\.anonymous\.")
+
+
+def _read_origin(message: Message) -> Origin | None:
+    exchange, key = message.get_bytes(_EXCHANGE), message.get_bytes(_KEY)
+    if _EXCHANGE not in message.headers or max(len(exchange), len(key)) > 255:
+        return None
+    return Origin(exchange, (key,), "", "")
+
+
+LIBRARY: Final = Library(
+    "Spring AMQP",
+    marker_headers=(_KEY,),
+    message_headers=(b"x-exception-message",),
+    trace_headers=(b"x-exception-stacktrace",),
+    type_headers=(b"__TypeId__",),
+    send_time_headers=(b"timestamp", b"amqp_timestamp"),
+    other_headers=(_EXCHANGE,),
+    read_origin=_read_origin,
+    reset_headers=rb"x-exception-(message|stacktrace)|x-original-(exchange|routingKey)",
+    error_queue_suffixes=(".dlq", ".parkingLot"),
+)

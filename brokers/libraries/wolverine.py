@@ -1,0 +1,34 @@
+"""Wolverine (.NET) either rejects a failed message, or republishes it with diagnostic headers."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import unquote
+
+from brokers.libraries.base import (
+    Library,
+    Message,
+    build_queue_origin,
+)
+from brokers.rabbitmq.deaths import Origin
+
+_DESTINATION: Final = b"original-destination"
+
+
+def _read_origin(message: Message) -> Origin | None:
+    # rabbitmq://queue/orders
+    return build_queue_origin(unquote(message.get_text(_DESTINATION).partition("://queue/")[2]))
+
+
+LIBRARY: Final = Library(
+    "Wolverine",
+    marker_headers=(b"exception-stack",),
+    exception_headers=(b"exception-type",),
+    message_headers=(b"exception-message",),
+    trace_headers=(b"exception-stack",),
+    type_headers=(b"message-type",),
+    failure_time_headers=(b"failed-at",),
+    other_headers=(_DESTINATION,),
+    read_origin=_read_origin,
+    reset_headers=rb"exception-(type|message|stack)|failed-at|original-destination|attempts",
+)
