@@ -163,4 +163,15 @@ RELEASE = (
         for version in VERSIONS
         if version not in {OLDEST, NEWEST}
     ),
+    *(
+        Stage(
+            f"requeue-{version}",
+            "What a requeue costs, and scans of default quorum queues",
+            _pytest("messages/test_requeue_contract.py", "scans/test_default_quorum_queues.py", workers=2),
+            (version,),
+        )
+        for version in VERSIONS
+        # The `messages` stages run these tests on the other versions.
+        if version not in {OLDEST, "4.0", NEWEST}
+    ),
 )
