@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from brokers.libraries.base import Failure, UnreplayableError
 from brokers.libraries.catalog import find_retry_queues, read_message
-from brokers.libraries.failures import find_origin, read_failure, restore_message
+from brokers.libraries.failures import find_origin, may_drop_headers, read_failure, records_origin, restore_message
 
 __all__ = [
     "Failure",
     "UnreplayableError",
     "find_origin",
     "find_retry_queues",
+    "may_drop_headers",
     "read_failure",
     "read_message",
+    "records_origin",
     "restore_message",
 ]

@@ -115,6 +115,8 @@ class Library:
     reset_headers: bytes = b""
     # Undoes the library's other changes to a failed message. Returns None if there are none.
     restore: Callable[[Message], Payload | None] | None = None
+    # The library republishes a failed message without its headers.
+    drops_headers: bool = False
     # The library rejects a message that has a header of any type other than string.
     requires_text_headers: bool = False
 

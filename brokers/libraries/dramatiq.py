@@ -53,4 +53,5 @@ LIBRARY: Final = Library(
     restore=_reset_retries,
     error_queue_suffixes=(".XQ",),
     retry_queues=r"{queue}\.DQ",
+    drops_headers=True,
 )

@@ -93,4 +93,5 @@ LIBRARY: Final = Library(
     read_failure_time=_read_failure_time,
     read_origin=_read_origin,
     restore=_unwrap,
+    drops_headers=True,
 )

@@ -107,6 +107,19 @@ def _is_rejection(queue: str, reason: str) -> bool:
     return reason in {"rejected", "delivery_limit"} and not is_named_like_dead_letter_queue(queue)
 
 
+def records_origin(properties: bytes) -> bool:
+    """Return whether the headers alone keep a message's origin known if the message is moved to another queue."""
+    origin = find_origin(catalog.read_message(properties))
+    return origin is not None and (origin.certain or bool(origin.queue))
+
+
+def may_drop_headers(properties: bytes, body: bytes) -> bool:
+    """Return whether a failed message may have lost the headers that it was published with."""
+    message = catalog.read_message(properties, body)
+    known = [library for library in message.libraries if library is not generic.LIBRARY]
+    return any(library.drops_headers for library in known) or not (known or DEATH in message.headers)
+
+
 def restore_message(message: Message) -> Payload:
     """Return a failed message as its consumer first received it. Raises UnreplayableError."""
     for library in message.libraries:

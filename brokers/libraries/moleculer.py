@@ -29,4 +29,5 @@ LIBRARY: Final = Library(
     other_headers=(_GROUP,),
     read_origin=_read_origin,
     reset_headers=rb"x-error-.+|x-original-(channel|group)|x-redelivered-count",
+    drops_headers=True,
 )

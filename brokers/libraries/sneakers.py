@@ -92,4 +92,5 @@ LIBRARY: Final = Library(
     restore=_unwrap,
     error_queue_suffixes=("-error",),
     retry_queues="{queue}-retry",
+    drops_headers=True,
 )

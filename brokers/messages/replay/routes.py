@@ -70,7 +70,7 @@ class Routes:
     """Works out which of a vhost's queues each message is routed to, and caches the results."""
 
     def __init__(self, topology: Topology) -> None:
-        self._topology = topology
+        self.topology = topology
         policies = tuple(policy for policy in topology.policies.values() if not is_temporary_policy(policy.name))
         self._policies = VhostPolicies(policies, topology.operator_policies, topology.version)
         self._reads_headers = any(topology.router.get_exchange_type(name) == "headers" for name in topology.exchanges)
@@ -99,14 +99,14 @@ class Routes:
 
     def _compute_route(self, outgoing: Outgoing, headers: Table) -> Route:
         exchange, key = outgoing.exchange.decode(errors="replace"), outgoing.routing_key.decode(errors="replace")
-        router = self._topology.router
+        router = self.topology.router
         return self.get_route_to_queues(
             router.find_destination_queues(exchange, key, headers) if exchange in router else ()
         )
 
     def _get_target_queue(self, name: str) -> TargetQueue:
         if name not in self._queues:
-            queue = self._policies.apply_to_queue(self._topology.queues[name])
+            queue = self._policies.apply_to_queue(self.topology.queues[name])
             self._queues[name] = TargetQueue(
                 name,
                 is_stopped=queue.state in STOPPED_STATES,
