@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import product
 from unittest.mock import Mock
 
 import msgspec
@@ -23,6 +24,7 @@ from brokers.messages.replay.spec import Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.queries.replays.doubts import recommend_whether_to_resend
 from tests.message_pages.test_queue_page import client_of
 from tests.replays.dialogs import Dialog
 from tests.replays.test_deletions import create_ended_job
@@ -90,12 +92,12 @@ def test_unconfirmed_messages_can_be_selected_by_pasting_their_ids(
     consumer.basic_consume("work", lambda *_: None)
     run_job_inline(job)
     consumer.close()
-    assert "Recommendation Mark as delivered." in Dialog(admin, f"/replays/{job.pk}").text
+    assert "Recommendation Send again." in Dialog(admin, f"/replays/{job.pk}").text
     token = tokens.create_token(make_user("api", Role.VIEWER), "test")[0]
     [advice] = (
         Client().get(f"/api/v1/replays/{job.pk}/doubts", headers={"Authorization": f"Bearer {token}"}).json()["groups"]
     )
-    assert (advice["cause"], advice["again"], len(advice["lines"])) == ("warren_stopped", False, COUNT)
+    assert (advice["cause"], advice["again"], len(advice["lines"])) == ("warren_stopped", True, COUNT)
 
     def selected(match: str) -> list[str]:
         processed = ", ".join(f"m-{number}" for number in range(25))
@@ -126,11 +128,17 @@ def get_advice(job: Job) -> list[tuple[str, bool]]:
     return [(group["cause"], group["again"]) for group in response.json()["groups"]]
 
 
+def test_deleting_is_recommended_only_if_the_job_was_a_deletion() -> None:
+    for cause, search, kind in product(Cause, TargetSearchResult, ("origin", "own_queue", "queue", "inbox", "nowhere")):
+        decision, _ = recommend_whether_to_resend(cause, search, Target(kind))
+        assert (decision == "arrived") == (kind == "nowhere")
+
+
 @pytest.mark.django_db
-def test_resending_is_recommended_unless_delivery_is_likely() -> None:
+def test_resending_is_recommended_after_warren_stopped() -> None:
     broker = make_broker()
     for search, broker_ran, expected in (
-        (TargetSearchResult.HAS_CONSUMERS, True, ("warren_stopped", False)),
+        (TargetSearchResult.HAS_CONSUMERS, True, ("warren_stopped", True)),
         (TargetSearchResult.HAS_CONSUMERS, False, ("unknown", True)),
         (TargetSearchResult.NO_QUEUE, True, ("warren_stopped", True)),
         (TargetSearchResult.FAILED, True, ("warren_stopped", True)),
@@ -165,7 +173,7 @@ def test_broker_alarm_marks_the_replay_as_blocked() -> None:
 @pytest.mark.django_db
 def test_resending_is_recommended_for_indistinguishable_messages() -> None:
     broker = make_broker()
-    for sent, expected in ((1, ("redelivered", False)), (2, ("identical", True))):
+    for sent, expected in ((1, ("redelivered", True)), (2, ("identical", True))):
         job = create_ended_job(broker, Target())
         ledger.update_message_outcomes(job.pk, {(0, 0): MessageOutcome.SENT})
         entries = [Entry(b"2", b"", b"work", 1, True, None, note=note) for note in [""] * sent + [CAME_AGAIN]]

@@ -47,27 +47,11 @@ _COMPARISONS: Final = {
     Cause.REDELIVERED: "Warren found a match in its records, but can’t tell a redelivery from an identical message.",
     Cause.IDENTICAL: "The queue held identical messages, so a match may be a separate message.",
 }
-# With any other result, Warren doesn't know that the route leads to a queue.
-_HAS_TARGET: Final = frozenset(
-    {
-        TargetSearchResult.HAS_CONSUMERS,
-        TargetSearchResult.UNSAFE,
-        TargetSearchResult.TOO_LONG,
-        TargetSearchResult.SEVERAL_QUEUES,
-    }
-)
 _DUPLICATE_IS_SAFER: Final = "The outcome is unknown. Sending again may create duplicates, but loses nothing."
-_ADVICE: Final[dict[Cause, tuple[Decision, str]]] = {
-    Cause.BROKER_RESTART: ("again", "A restart loses most unconfirmed messages, so duplicates are unlikely."),
-    Cause.WARREN_STOPPED: (
-        "arrived",
-        "When only Warren stops, nearly all messages arrive. Send again instead if you can’t risk losing any.",
-    ),
-    Cause.NACKED: ("again", "Wait until the target accepts messages. Other queues on the route may get duplicates."),
-    Cause.REDELIVERED: (
-        "arrived",
-        "A match is a duplicate, unless your publishers send identical messages on purpose.",
-    ),
+_REASONS_TO_RESEND: Final = {
+    Cause.WARREN_STOPPED: "Some of these messages may never have been sent. The others will arrive twice.",
+    Cause.NACKED: "Wait until the target accepts messages. Other queues on the route may get duplicates.",
+    Cause.REDELIVERED: "Expect duplicates. Without a message ID, Warren can’t prove that a message already arrived.",
 }
 
 
@@ -136,7 +120,7 @@ def _find_duplicate_content_hashes(job_id: int, doubts: list[LoggedMessage]) -> 
 def recommend_whether_to_resend(cause: Cause, search: TargetSearchResult, target: Target) -> tuple[Decision, str]:
     """Recommend whether to resend messages whose delivery is uncertain, and give the reason.
 
-    Resending is usually recommended, because the alternative is to delete the originals, which could lose messages.
+    A message that is known to have arrived is not in doubt, so deleting is recommended only if the job was a deletion.
     """
     if target.kind == "nowhere":
         return "arrived", "These messages match your selection for deletion."
@@ -144,8 +128,6 @@ def recommend_whether_to_resend(cause: Cause, search: TargetSearchResult, target
         return "again", "The archive may get duplicates, but nothing is lost."
     if search is TargetSearchResult.NO_QUEUE:
         return "again", "RabbitMQ drops messages that reach no queue. Check the bindings first."
-    if cause is Cause.WARREN_STOPPED and search not in _HAS_TARGET and search is not TargetSearchResult.NOT_FOUND:
-        return "again", _DUPLICATE_IS_SAFER
     if search is TargetSearchResult.NOT_FOUND:
         return "again", "A message that is not in the target queue never arrived, unless it was consumed earlier."
-    return _ADVICE.get(cause, ("again", _DUPLICATE_IS_SAFER))
+    return "again", _REASONS_TO_RESEND.get(cause, _DUPLICATE_IS_SAFER)
