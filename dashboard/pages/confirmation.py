@@ -19,6 +19,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from dashboard.accounts.audit import get_request_actor
+from dashboard.confirmations.arrivals import is_receiving_messages
 from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
 from dashboard.confirmations.preview import Preview
 
@@ -47,12 +48,12 @@ def parse_posted_confirmation(request: HttpRequest) -> Consent:
 
 def create_confirmation_prompt(request: HttpRequest, asked: Preview | ConfirmationRequiredError) -> ConfirmationPrompt:
     """Return the contents of a confirmation dialog, with a new token for the previewed action."""
-    if isinstance(asked, Preview):
-        return ConfirmationPrompt(asked, issue_confirmation_token(get_request_actor(request), asked))
-    offers_new = asked.has_grown or "include_new" in request.POST
-    return ConfirmationPrompt(
-        asked.preview, issue_confirmation_token(get_request_actor(request), asked.preview), asked.reason, offers_new
+    preview, reason, has_grown = (
+        (asked, "", False) if isinstance(asked, Preview) else (asked.preview, asked.reason, asked.has_grown)
     )
+    offers_new = has_grown or "include_new" in request.POST or is_receiving_messages(preview)
+    token = issue_confirmation_token(get_request_actor(request), preview)
+    return ConfirmationPrompt(preview, token, reason, offers_new)
 
 
 def render_confirmation_page(
