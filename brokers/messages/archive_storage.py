@@ -8,19 +8,23 @@ from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers import clock
+from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs.models import Job
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
-from brokers.messages.identity import hash_message
+from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
 from brokers.messages.models import InboxLetter, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import get_delivery_count
 from brokers.registry.models import Broker
 
 # The maximum total size of the messages loaded from the archive at once.
 _BATCH_BYTES = 32 << 20
+# A message that was dead-lettered into a safety queue has that queue's name as its routing key.
+_SAFETY_QUEUE = b"warren.safety."
 # These notes are stored and later matched by their text. See `replay.archive_source.extract_duplicate_warning`.
 IN_DOUBT = "This message may already be back in its queue: Warren stopped before the broker confirmed it."
 MAY_BE_DOUBLE = (
@@ -57,6 +61,9 @@ def store_messages(
             size=len(message.body),
             group_key=reader.read(message).group_key,
             digest=hash_message(message),
+            rescue_digest=compute_rescue_digest(message, queue)
+            if message.routing_key.startswith(_SAFETY_QUEUE)
+            else None,
             redelivered=message.redelivered,
             delivery_count=read_delivery_count(message),
             note=notes[place] if notes else "",
@@ -65,6 +72,12 @@ def store_messages(
     ]
     with durable_commits(), transaction.atomic():
         return InboxLetter.objects.bulk_create(rows, batch_size=200)
+
+
+def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
+    """Return a digest that is the same for a message in a scan of `queue` and in that queue's safety queue."""
+    # A scan stores only the start of a large body.
+    return compute_digest_ignoring_dead_lettering(message.properties, message.body[:MAX_BYTES], queue)
 
 
 def load_message_batch(messages: QuerySet[InboxLetter], max_count: int) -> list[InboxLetter]:

@@ -65,6 +65,8 @@ class InboxLetter(models.Model):
     size = models.PositiveIntegerField()
     # Identifies the message. See `brokers.messages.identity`.
     digest = models.BinaryField()
+    # Set for a message from a safety queue, whose digest changed on the way. See `archive_storage`.
+    rescue_digest = models.BinaryField(null=True)
     # The values at the time of archiving.
     redelivered = models.BooleanField(default=False)
     delivery_count = models.BigIntegerField(null=True)

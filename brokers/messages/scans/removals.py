@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
 
@@ -18,12 +19,13 @@ from numpy.typing import NDArray
 
 from brokers import clock
 from brokers.jobs.models import Job, JobState
+from brokers.messages.archive_storage import compute_rescue_digest
 from brokers.messages.models import GroupEvent, InboxLetter, LedgerPage, Scan, ScanGroup
 from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.scans.index import ScanIndex, get_mask_of_remaining_messages, load_index
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.scans.store import ScanUnavailableError, iter_message_chunks
 
 _TREND_POINTS: Final = 48
 _MAX_FAILURE_POINTS: Final = 240
@@ -142,14 +144,30 @@ def _iter_message_removals(scan: Scan) -> Iterator[_Removal]:
             yield _Removal(_KINDS.get(target, GroupEvent.Kind.REPLAYED), lines[0].written_ms, by_whom, job_id, digests)
     batches: defaultdict[str, list[tuple[int, bytes]]] = defaultdict(list)
     archived = _get_archived_messages(scan).filter(taken_ms__gt=scan.scanned_ms).order_by("pk")
-    for taken_ms, by_whom, stored_digest in archived.values_list("taken_ms", "taken_by", "digest"):
+    rows = archived.values_list("taken_ms", "taken_by", "digest", "rescue_digest")
+    for taken_ms, by_whom, stored_digest, rescue_digest in rows:
         digest = bytes(stored_digest)
+        if rescue_digest:
+            digest = _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue_digest), digest)
         if archived_by_jobs[digest] > 0:
             archived_by_jobs[digest] -= 1
         else:
             batches[by_whom].append((taken_ms, digest))
     for by_whom, batch in batches.items():
         yield _Removal(GroupEvent.Kind.ARCHIVED, batch[-1][0], by_whom, None, Counter(digest for _, digest in batch))
+
+
+@lru_cache(maxsize=2)
+def _map_rescue_digests(scan: Scan, _scanned_ms: int | None) -> dict[bytes, bytes]:
+    """Return each scanned message's digest, keyed by the digest that identifies it in a safety queue.
+
+    The time is part of the cache key, because a restored database can reuse a scan's ID.
+    """
+    return {
+        compute_rescue_digest(message.letter, scan.queue): bytes.fromhex(message.digest)
+        for chunk in iter_message_chunks(scan)
+        for message in chunk
+    }
 
 
 def _build_removal_events(
