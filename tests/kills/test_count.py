@@ -45,6 +45,14 @@ def test_message_found_nowhere_is_reported_as_lost() -> None:
     assert count(MESSAGE, killed=True, sent=1).lost == ["a"], "the broker confirmed that it had arrived"
 
 
+def test_marking_an_undelivered_message_as_delivered_is_a_loss() -> None:
+    assert count(MESSAGE, killed=True, missing=1, in_doubt=1, deleted=1).lost == ["a"]
+
+
+def test_each_listing_excuses_only_one_duplicate() -> None:
+    assert count(MESSAGE, target=3, in_doubt=1, sent=1).doubled == ["a"]
+
+
 def test_unreported_message_loss_fails_the_check() -> None:
     silent, honest = count(MESSAGE, killed=True), count(MESSAGE, killed=True, missing=1)
     assert (silent.forgotten, silent.unsaid, silent.right) == (["a"], 1, False)

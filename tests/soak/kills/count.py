@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-# Ledger outcomes that mean a message was delivered.
-_ARRIVED = {"sent", "arrived", "sent_again"}
+# Ledger outcomes that claim a delivery. A round deletes a message only to mark it as delivered.
+_ARRIVED = {"sent", "arrived", "sent_again", "deleted"}
 
 
 @dataclass(frozen=True)
@@ -53,6 +53,7 @@ class Verdict:
     inbox: int = 0
     expired: int = 0
     in_doubt: int = 0
+    recommendations: int = 0
     lost: list[str] = field(default_factory=list)
     doubled: list[str] = field(default_factory=list)
     listed: list[str] = field(default_factory=list)
@@ -97,7 +98,7 @@ def reconcile_messages(
         verdict.expired += places.expired[one.name]
         verdict.in_doubt += min(one.copies, told["in_doubt"])
         absent = one.copies - target - kept - places.expired[one.name]
-        double = min(one.copies, target + kept - one.copies) if target else 0
+        double = target + kept - one.copies if target else 0
         if absent > 0:
             # The broker confirmed every message reported as delivered, so a kill doesn't excuse its loss.
             arrived = sum(told[outcome] for outcome in _ARRIVED)

@@ -79,7 +79,7 @@ def drain_queue(broker: TestBroker, vhost: str, queue: str) -> Counter[str]:
     channel.basic_qos(prefetch_count=500)
     while True:
         # Ack each message separately, because a slow broker may deliver more while the consumer is being canceled.
-        for method, properties, body in channel.consume(queue, inactivity_timeout=0.5):
+        for method, properties, body in channel.consume(queue, inactivity_timeout=0.2):
             if method is None:
                 break
             found[parse_message_name(body, (properties.headers or {}).get("x-letter"))] += 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True)
@@ -21,6 +21,8 @@ class Replay:
     to_queue: bool
     # Messages expire from the dead-letter queue after this time, into a separate queue.
     ttl_s: int | None
+    # Warren can't search a target that has a consumer.
+    has_consumer: bool = False
 
     @property
     def expected(self) -> int:
@@ -30,6 +32,7 @@ class Replay:
     def __str__(self) -> str:
         shape = [f"{name} {value}" for name, value in self.options.items()] or ["all"]
         way = " to a queue" if self.to_queue else ""
+        way += " with a consumer" if self.has_consumer else ""
         ttl = f", expire in {self.ttl_s} s" if self.ttl_s else ""
         return f"{self.letters} {self.death} {self.queue_type}→{self.target_type}, {' '.join(shape)}{way}{ttl}"
 
@@ -75,7 +78,7 @@ def make_plan(seed: int) -> Plan:
     looks = chance.random() < 0.5
     return Plan(
         seed=seed,
-        replays=replays,
+        replays=tuple(replace(replay, has_consumer=seed % 2 == 1) for replay in replays),
         waited_s=chance.choice([0.0, round(chance.uniform(2.5, 5), 1)]),
         kills=kills,
         looks=looks,
@@ -92,7 +95,7 @@ def _generate_replay(chance: random.Random) -> Replay:
     match chance.choice(["all", "all", "rate", "rate", "first", "canary"]):
         case "rate":
             messages = min(messages, 2000)
-            options["rate"] = max(100, messages // chance.randint(4, 12))
+            options["rate"] = max(100, 3 * messages // chance.randint(4, 12))
         case "first":
             options["first"] = messages // 2
         case "canary":

@@ -49,6 +49,7 @@ def format_round(result: Result) -> str:
         "inbox": count.inbox,
         "expired": count.expired,
         "in doubt": count.in_doubt,
+        "recommendations followed": count.recommendations,
         "doubled and listed": len(count.listed),
         "forgotten by the broker": len(count.forgotten),
         "said to be missing": count.missing,
@@ -66,14 +67,14 @@ def format_totals(results: list[Result]) -> str:
     rows: dict[tuple[str, str], list[Result]] = defaultdict(list)
     for result in results:
         rows[result.version, " and ".join(sorted({kill.what for kill in result.plan.kills}))].append(result)
-    names = ["RabbitMQ", "killed", "rounds", "messages", "in doubt", "duplicated, listed", "lost by the broker"]
-    names += ["lost", "duplicated, not listed", "not ended"]
+    names = ["RabbitMQ", "killed", "rounds", "messages", "in doubt", "recommendations", "duplicated, listed"]
+    names += ["lost by the broker", "lost", "duplicated, not listed", "not ended"]
     lines = [f"| {' | '.join(names)} |", "|" + "---|" * len(names)]
     for (version, killed), group in [*sorted(rows.items()), (("all", ""), results)]:
         count = sum((result.verdict for result in group if result.verdict), Verdict())
         lost = len(count.lost) + count.unsaid
         not_ended = sum(result.stuck + (result.verdict is None) for result in group)
-        figures = [len(group), count.made, count.in_doubt, len(count.listed)]
+        figures = [len(group), count.made, count.in_doubt, count.recommendations, len(count.listed)]
         figures += [len(count.forgotten) - count.unsaid, lost, len(count.doubled), not_ended]
         lines.append(f"| {version} | {killed} | {' | '.join(f'{figure:,}' for figure in figures)} |")
     return "\n".join(lines)

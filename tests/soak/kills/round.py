@@ -1,4 +1,4 @@
-"""Runs one round: dead-letters messages, replays them, kills a process, and counts the messages."""
+"""Runs one round: dead-letters messages, replays them, kills a process, follows Warren's advice, and counts."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
+from tests.soak.kills.consumer import TargetConsumer
 from tests.soak.kills.count import (
     FoundCounts,
     PublishedMessage,
@@ -42,9 +43,12 @@ class Case:
     replay: Replay
     queues: Queues
     letters: list[PublishedMessage]
+    consumer: TargetConsumer | None = None
+    recommendations: int = 0
     ids: list[int] = field(default_factory=list)
     # The last state of each replay.
     items: dict[int, dict[str, Any]] = field(default_factory=dict)
+    # Each ledger as it was before any of its messages in doubt were resolved.
     ledgers: dict[int, list[dict[str, str]]] = field(default_factory=dict)
     places: FoundCounts | None = None
     verdict: Verdict = field(default_factory=Verdict)
@@ -72,7 +76,8 @@ class Round:
         for number, replay in enumerate(plan.replays):
             queues = Queues(number)
             messages = create_dead_letters(self.broker, self.vhost, queues, replay, plan.seed + number)
-            self.cases.append(Case(replay, queues, messages))
+            consumer = TargetConsumer(self.broker, self.vhost, queues.target) if replay.has_consumer else None
+            self.cases.append(Case(replay, queues, messages, consumer))
         time.sleep(plan.waited_s)
         over = threading.Event()
         somebody = threading.Thread(target=self._peek_and_archive, args=(over,), daemon=True)
@@ -97,18 +102,37 @@ class Round:
         self._wait_for_end()
         total = Verdict()
         for case in self.cases:
+            self._follow_recommendations(case)
             self._count_messages(case)
             total += case.verdict
         return total
 
     def clean(self) -> None:
-        """Remove the vhost."""
+        """Stop the consumers and remove the vhost."""
+        for case in self.cases:
+            if case.consumer:
+                case.consumer.stop()
         self.broker.delete_vhost(self.vhost)
 
     def _start_replay(self, case: Case, options: dict[str, int]) -> None:
         place = {"broker_id": self._warren.broker_id, "vhost": self.vhost, "queue": case.queues.dead}
         target = {"to_queue": case.queues.target} if case.replay.to_queue else {}
-        item = self._warren.call_api("POST", "replays", json=place | target | options)
+        self._start_job(case, "replays", place | target | options)
+
+    def _follow_recommendations(self, case: Case) -> None:
+        """Resolve every message in doubt as Warren recommends, including those of the jobs that this starts."""
+        while unread := [number for number in case.ids if number not in case.ledgers]:
+            case.ledgers |= {number: self._warren.fetch_ledger(number) for number in unread}
+            for number in unread:
+                path = f"replays/{number}"
+                for group in self._warren.call_api("GET", f"{path}/doubts")["groups"]:
+                    self._start_job(case, f"{path}/settle", {"again": group["again"], "lines": group["lines"]})
+                    case.recommendations += 1
+                    self._wait_for_end()
+                assert not self._warren.call_api("GET", f"{path}/doubts")["groups"], f"{path} is still in doubt."
+
+    def _start_job(self, case: Case, path: str, body: dict[str, Any]) -> None:
+        item = self._warren.call_api("POST", path, json=body)
         case.ids.append(item["id"])
         case.items[item["id"]] = item
 
@@ -120,7 +144,11 @@ class Round:
         connection = self.broker.connect(self.vhost)
         channel = connection.channel()
         checked = 0.0
-        while (there := count_ready(channel, case.queues.target)) < wanted and time.monotonic() < end:
+
+        def count_arrived() -> int:
+            return count_ready(channel, case.queues.target) + (case.consumer.count if case.consumer else 0)
+
+        while (there := count_arrived()) < wanted and time.monotonic() < end:
             if time.monotonic() > checked + 0.5:
                 if self._advance_replays():
                     break
@@ -173,9 +201,10 @@ class Round:
                 self.answers[f"look {status}"] += 1
 
     def _count_messages(self, case: Case) -> None:
-        case.ledgers = {number: self._warren.fetch_ledger(number) for number in case.ids}
+        consumed = case.consumer.stop() if case.consumer else Counter()
         names = case.queues.dead, case.queues.target, case.queues.expired
         source, target, expired = (drain_queue(self.broker, self.vhost, name) for name in names)
+        target += consumed
         inbox = Counter(
             parse_message_name(message["body"], message["headers"]["x-letter"]["value"])
             for message in self._warren.iter_archived_messages(self.vhost, case.queues.dead)
@@ -196,3 +225,4 @@ class Round:
         )
         killed = any(kill.what == "broker" for kill in self.plan.kills)
         case.verdict = reconcile_messages(case.letters, case.places, said, broker_killed=killed)
+        case.verdict.recommendations = case.recommendations
