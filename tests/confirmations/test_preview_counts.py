@@ -9,10 +9,12 @@ import pika
 import pytest
 from django.utils import timezone
 
+from brokers.clock import now_ms
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from brokers.series.metrics import Kind
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.actions import operations
@@ -21,7 +23,7 @@ from dashboard.confirmations.models import Confirmation
 from dashboard.queries.operations.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
 from dashboard.queries.operations.queue_counter import QueueCounter
 from tests.api.conftest import make_api_client
-from tests.support.builders import make_user
+from tests.support.builders import append_snapshot, make_user, snapshot_queue
 from tests.support.dashboard_server import free_port
 from tests.support.letters import register_test_broker
 from tests.support.pages import Page, signed_in
@@ -141,6 +143,23 @@ def test_purging_additional_messages_requires_a_new_confirmation(any_broker, vho
     assert "Also delete messages that arrive in the meantime" in page.text
     channel.basic_publish("", "orders", b"newer")
     assert "This deleted 4 messages." in page.press("Purge orders", typed="orders", include_new="1").text
+
+
+@pytest.mark.parametrize("verb", ["Purge", "Delete"])
+def test_growing_queue_needs_only_one_confirmation(any_broker, vhost, amqp, verb):
+    shop, channel = register_test_broker(any_broker), fill(amqp, "orders", 2)
+    fill(amqp, "idle", 2)
+    for poll in range(8):
+        depths = {"idle": 2, "orders": 100 * poll}
+        queues = [snapshot_queue(vhost, name, ready=depth, unacked=0) for name, depth in depths.items()]
+        append_snapshot(shop, {Kind.QUEUE: queues}, at_ms=now_ms() - 5000 * (7 - poll))
+    root, url = signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{shop.pk}/operations/queue.{verb.lower()}"
+    assert "in the meantime" not in Page.open(root, url, vhost=vhost, name="idle").text
+    page = Page.open(root, url, vhost=vhost, name="orders")
+    assert "Also delete messages that arrive in the meantime" in page.text
+    channel.basic_publish("", "orders", b"new")
+    page.press(f"{verb} orders", typed="orders", include_new="1")
+    assert channel.queue_declare("orders", durable=True).method.message_count == 0
 
 
 def test_confirmation_token_is_rejected_if_mismatched_or_expired(any_broker, vhost, amqp):
