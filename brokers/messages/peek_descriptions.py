@@ -122,6 +122,23 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
     return PeekDescription(title, " ".join(details), label)
 
 
+def describe_redelivery_cost(plan: PeekPlan, facts: QueueProperties) -> str:
+    """Describe how an action affects the messages that it reads but doesn't remove. Return "" if it costs nothing."""
+    if plan.returns_left is None:
+        return ""
+    if plan.method is PeekMethod.TAKE:
+        have = "may have" if facts.highest_count is None or facts.may_be_stale(facts.highest_count) else "have"
+        return (
+            f"The other messages in this queue {have} no redeliveries left. If Warren reads such a message during "
+            "this action, the message moves to the archive."
+        )
+    left = f"{'' if plan.returns_known else 'at most '}{plan.returns_left:,} of {facts.delivery_limit:,} left"
+    return (
+        f"This action uses up one redelivery of each message that Warren reads and leaves in the queue ({left}). "
+        "A message with none left moves to the archive."
+    )
+
+
 def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tuple[str, list[str], str]:
     title = "Peeking sets the “redelivered” flag and leaves the messages in the queue."
     label = SAFE

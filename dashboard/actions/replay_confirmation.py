@@ -21,6 +21,7 @@ from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.actions.replay_request import ReplayRequest
 from dashboard.confirmations.contract import Consent, require_confirmation
 from dashboard.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.queries.replays.redeliveries import fetch_redelivery_warning
 
 _NO_UNDO = "You cannot undo this."
 
@@ -48,7 +49,11 @@ def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Pr
     ]
     if report.full:
         losses.append(_build_preview_item_for_full_queues(broker, request))
-    return replace(_build_base_preview(broker, request), losses=tuple(losses))
+    warning = ""
+    if not request.inbox and (report.stay or not request.select.selects_all):
+        removed_count = report.chosen - sum(stay.count for stay in report.stay)
+        warning = fetch_redelivery_warning(broker, request.vhost, request.queue, removed_count)
+    return replace(_build_base_preview(broker, request), losses=tuple(losses), warning=warning)
 
 
 def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent: Consent) -> ConfirmedReplay:
@@ -125,6 +130,7 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
         if spec.target.kind != "nowhere"
         else (),
         undo=_NO_UNDO,
+        warning="" if spec.inbox else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),
     )
 
 

@@ -83,7 +83,9 @@ def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confir
             ]
             lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
             preview = preview_replay(row, request, trial)
-            lines.append(f"At most {format_message_count(preview.losses[0].messages)} will be sent.")
+            lines.append(
+                f"At most {format_message_count(preview.losses[0].messages)} will be sent. {preview.warning}".strip()
+            )
             lines.append(
                 "Ask your user. "
                 f"To send them, repeat the call with confirm={issue_confirmation_token(asker.actor, preview)}."

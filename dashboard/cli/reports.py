@@ -55,6 +55,8 @@ def describe_dry_run(report: Mapping[str, Any]) -> Iterator[str]:
     if report["lost_if_rejected"]:
         yield f"Messages that are rejected again will be lost: {report['lost_if_rejected']}"
     yield from report["full"]
+    if warning := report.get("redelivery_warning"):
+        yield warning
 
 
 def has_dry_run_failed(report: Mapping[str, Any]) -> bool:

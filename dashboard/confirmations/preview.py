@@ -64,6 +64,7 @@ class Preview:
     - `undo`: an explanation of what can be undone.
     - `always`: whether to ask for confirmation even if nothing would be destroyed.
     - `vhost`: the vhost's name, if the action affects only one.
+    - `warning`: how the action affects messages that the user did not select.
     """
 
     kind: DestructiveAction
@@ -76,6 +77,7 @@ class Preview:
     undo: str = ""
     always: bool = False
     vhost: str = ""
+    warning: str = ""
 
     @property
     def lost_message_count(self) -> int | None:

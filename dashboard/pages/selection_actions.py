@@ -36,7 +36,8 @@ from dashboard.actions.scan_selections import limit_to_selection
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.selection_replay import SelectionReplayForm
 from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
-from dashboard.queries.messages.selected import ScanSelection, find_selected_messages
+from dashboard.queries.messages.peek_callout import parse_message_count
+from dashboard.queries.messages.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.queries.replays.checks import (
     PreReplayCheck,
@@ -45,6 +46,7 @@ from dashboard.queries.replays.checks import (
     run_replay_checks,
 )
 from dashboard.queries.replays.dry_run import DryRunSummary, format_message_count, summarize_dry_run
+from dashboard.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.queries.replays.replay_targets import list_target_queue_names
 
 _VERBS: Final = {"": "Replay", "inbox": "Archive", "nowhere": "Delete"}
@@ -149,6 +151,18 @@ def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpRespon
     return render(request, "replays/checks.html", {"checks": _run_pre_replay_checks(request, broker, found, targets)})
 
 
+@never_cache
+@require_safe
+def render_redelivery_warning(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Render the warning that an action uses up redeliveries in a queue, or nothing if it doesn't."""
+    rights = get_request_rights(request)
+    broker, vhost = get_broker_or_404(rights, broker_id), read_param(request.GET, "vhost")
+    require_permission(rights, Power.REPLAY, broker, vhost)
+    queue, removed_count = read_param(request.GET, "name"), parse_message_count(request.GET.get("removed", ""))
+    warning = fetch_redelivery_warning(broker, vhost, queue, removed_count) if vhost and queue else ""
+    return render(request, "confirmations/warning.html", {"warning": warning})
+
+
 def _count_messages_by_target_queue(summary: DryRunSummary) -> Counter[str]:
     targets: Counter[str] = Counter()
     for way in summary.ways:
@@ -221,4 +235,5 @@ urlpatterns: list[URLPattern] = [
     path(f"{_BASE}/archive", replay_archive_or_delete_dialog, {"away": "inbox"}, name="archive_selection"),
     path(f"{_BASE}/delete", replay_archive_or_delete_dialog, {"away": "nowhere"}, name="delete_selection"),
     path(f"{_BASE}/checks", render_pre_replay_checks, name="replay_checks"),
+    path(f"{_BASE}/redeliveries", render_redelivery_warning, name="redelivery_warning"),
 ]

@@ -48,10 +48,14 @@ _COMPARISONS: Final = {
     Cause.IDENTICAL: "The queue held identical messages, so a match may be a separate message.",
 }
 _DUPLICATE_IS_SAFER: Final = "The outcome is unknown. Sending again may create duplicates, but loses nothing."
+_NO_MESSAGE_ID: Final = (
+    "Without a message ID, Warren can’t prove that these messages arrived. Expect duplicates, with new replay keys."
+)
 _REASONS_TO_RESEND: Final = {
     Cause.WARREN_STOPPED: "Some of these messages may never have been sent. The others will arrive twice.",
     Cause.NACKED: "Wait until the target accepts messages. Other queues on the route may get duplicates.",
-    Cause.REDELIVERED: "Expect duplicates. Without a message ID, Warren can’t prove that a message already arrived.",
+    Cause.REDELIVERED: _NO_MESSAGE_ID,
+    Cause.IDENTICAL: _NO_MESSAGE_ID,
 }
 
 

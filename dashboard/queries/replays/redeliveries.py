@@ -1,0 +1,24 @@
+"""Warns that acting on some of a quorum queue's messages uses up redeliveries of the others."""
+
+from __future__ import annotations
+
+from brokers.messages import peeking
+from brokers.messages.peek_descriptions import describe_redelivery_cost
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+
+_UNKNOWN = "Warren could not check whether this action uses up redeliveries of the queue’s other messages."
+
+
+def fetch_redelivery_warning(broker: Broker, vhost: str, queue: str, removed_count: int = 0) -> str:
+    """Return the warning for an action that removes `removed_count` messages, or "" if no others are affected."""
+    try:
+        info, plan = peeking.prepare_peek(broker, vhost, queue, 1, raise_limit=True)
+    except BrokerError:
+        # The error can name the broker's host, which not every user may see.
+        return _UNKNOWN
+    warning = describe_redelivery_cost(plan, info.facts)
+    if not warning:
+        return ""
+    ready = peeking.fetch_live_counts(broker, vhost, queue, info).facts.ready
+    return warning if ready is None or ready > removed_count else ""
