@@ -24,6 +24,7 @@ from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
+from brokers.messages.memory_budget import REPLAY_SHARE
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan, QueueProperties
 from brokers.messages.peek_planning import build_peek_plan as plan_of
@@ -258,7 +259,11 @@ class _Archiver:
         ready = taken.facts.ready
         count = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
         window = peeking.compute_prefetch(taken.plan, self._info)
-        reader = Reader(connection, self._queue.encode(), count, window, parks=taken.facts.is_unsafe_to_cancel_consumer)
+        budget, parks = (
+            self._hold.open_memory_budget(self._info, REPLAY_SHARE),
+            taken.facts.is_unsafe_to_cancel_consumer,
+        )
+        reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget)
         while not reader.exhausted:
             came = reader.read()
             if came is None:

@@ -30,6 +30,7 @@ class ExportReport:
     read: int
     taken: int = 0
     fewer: str = ""
+    is_memory_limited: bool = False
 
 
 def export_messages(
@@ -55,7 +56,7 @@ def export_messages(
             raise
         return _archive_and_export_messages(broker, vhost, queue, max_count, spool, by_whom)
     if not take or not report.must_take:
-        return ExportReport(report.count, report.taken, report.fewer)
+        return ExportReport(report.count, report.taken, report.fewer, report.memory_limit is not None)
     rest = _archive_and_export_messages(broker, vhost, queue, max_count - report.count, spool, by_whom)
     return ExportReport(report.count + rest.read, report.taken + rest.taken, rest.fewer)
 

@@ -10,7 +10,7 @@ from hashlib import blake2b
 
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
+from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import DEATH_HEADERS, parse_deaths
 
@@ -30,6 +30,14 @@ def compute_digest(exchange: bytes, routing_key: bytes, properties: bytes, body:
 def hash_message(message: Delivery | RawMessage) -> bytes:
     """Return a digest of the message that stays the same across redeliveries."""
     return compute_digest(message.exchange, message.routing_key, message.properties, message.body)
+
+
+def has_message_id(message: Delivery) -> bool:
+    """Return whether a message can be told apart from another one with the same content."""
+    try:
+        return bool(get_text_property(message.properties, "message_id"))
+    except CodecError:
+        return False
 
 
 def compute_digest_ignoring_dead_lettering(properties: bytes, body: bytes, queue: str) -> bytes:

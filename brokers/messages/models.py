@@ -265,3 +265,15 @@ class QueueHold(models.Model):
         """The names of the temporary policy and temporary queue that Warren created, formatted for an error message."""
         named = {"policy": self.policy, "queue": self.safety_queue}
         return " and ".join(f"the {kind} {name}" for kind, name in named.items() if name)
+
+
+class MemoryReservation(models.Model):
+    """The broker memory that one read may use on each of `nodes`. See `brokers.messages.memory_budget`."""
+
+    # The cluster's name rather than a broker, because a cluster can be added to Warren more than once.
+    cluster = models.TextField()
+    nodes = models.JSONField(default=list)
+    # The vhost and the queue's name, as a JSON list.
+    queue = models.TextField()
+    size = models.BigIntegerField(default=0)
+    claimed_until_ms = models.BigIntegerField(default=0)

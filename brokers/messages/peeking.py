@@ -16,6 +16,7 @@ from brokers import clock
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.errors import MessagesError
 from brokers.messages.identity import COUNT_HEADERS, hash_message
+from brokers.messages.memory_budget import PEEK_SHARE, MemoryLimit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
     HELD_AT_MOST_S,
@@ -93,7 +94,7 @@ class PeekReport:
     """The result of a peek, including the messages and any side effects.
 
     If fewer messages were read than requested, `fewer` holds an explanation for the user. `must_take` is true if the
-    remaining messages can only be read by archiving them.
+    remaining messages can only be read by archiving them. `memory_limit` is set if the broker's memory ended the peek.
     """
 
     facts: QueueProperties
@@ -105,6 +106,7 @@ class PeekReport:
     fewer: str = ""
     must_take: bool = False
     order_kept: bool = True
+    memory_limit: MemoryLimit | None = None
 
     @property
     def side_effects(self) -> PeekSideEffects:
@@ -320,14 +322,16 @@ class _PeekRun:
     def _create_reader(self, max_count: int) -> Reader:
         plan, queue = self.report.plan, self.queue.encode()
         one_by_one = plan.guard is CrashProtection.ONE_AT_A_TIME and plan.give_back is RequeueMethod.NACK
+        budget = self.hold.open_memory_budget(self.info, PEEK_SHARE)
         if one_by_one and not self.info.facts.single_active_consumer:
-            return BasicGetReader(self.connection, queue, max_count)
+            return BasicGetReader(self.connection, queue, max_count, budget)
         return Reader(
             self.connection,
             queue,
             max_count,
             compute_prefetch(plan, self.info),
             parks=self.info.facts.is_unsafe_to_cancel_consumer,
+            budget=budget,
         )
 
     def _read_messages(self, reader: Reader, began: float) -> None:
@@ -343,6 +347,10 @@ class _PeekRun:
                 self._stop_reading(reader, f"The peek reached its time limit of {HELD_AT_MOST_S} s.")
             elif self.max_bytes is not None and self.bytes > self.max_bytes:
                 self._stop_reading(reader, f"The peek reached its size limit at {self.bytes >> 20} MiB.")
+        report = self.report
+        if reader.memory_limit and report.count < self.to_show:
+            report.memory_limit = reader.memory_limit
+            report.fewer = reader.memory_limit.describe("The peek", report.count, report.facts.ready)
 
     def _handle_delivery(self, reader: Reader, consumer: ConsumerChannel, message: Delivery) -> None:
         times = archive_storage.read_delivery_count(message)

@@ -20,7 +20,9 @@ from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
 from brokers.messages.errors import MessagesError
+from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
+from brokers.messages.memory_budget import SharedMemoryBudget
 from brokers.messages.models import InboxLetter, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.replay import rescued_messages
@@ -62,6 +64,7 @@ class QueueLock:
         self.rescued = 0
         self._row = row
         self._lease = lease
+        self._budget: SharedMemoryBudget | None = None
         self._renewed_at = clock.monotonic()
 
     @property
@@ -77,6 +80,11 @@ class QueueLock:
         """
         self._row.returned, self._row.head_count, self._row.there = count, head_count, ready
         self._row.looked_ms = clock.now_ms()
+
+    def open_memory_budget(self, info: QueueInfo, share: float) -> SharedMemoryBudget:
+        """Return the memory budget for reading the queue. It is released with the lock."""
+        self._budget = self._budget or SharedMemoryBudget(self.broker, info, share)
+        return self._budget
 
     def build_archive_note(self, message: Delivery, why: str) -> str:
         """Return a note that explains why a message was archived, with a warning if it may be a duplicate."""
@@ -178,6 +186,8 @@ class QueueLock:
             self._lease.release(**self._get_requeue_state())
         else:
             self._lease.row.filter(claim=self._lease.token).delete()
+        if self._budget is not None:
+            self._budget.release()
 
     def _get_requeue_state(self) -> dict[str, object]:
         row = self._row

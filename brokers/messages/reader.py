@@ -4,19 +4,24 @@ Each ack makes RabbitMQ send another message. To avoid receiving too many, the l
 messages have arrived.
 
 Messages that will be requeued stay unacked and count against the prefetch limit. Once they take up half of it, reading
-continues on a new channel.
+continues on a new channel. Each channel's prefetch is first reserved in the memory budget, and reading stops when the
+budget is used up.
 
 A consumer that has finished reading can be paused: it stays subscribed, but is at its prefetch limit and receives
 nothing. This is safer than canceling it, because a quorum queue doesn't requeue a canceled consumer's messages if the
-consumer's node dies.
+consumer's node dies (before RabbitMQ 4.3). AMQP has no way to acknowledge without inviting another delivery, so a
+paused consumer is canceled for one round trip to send acks. They are collected to make this rare.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from brokers import clock
+from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit
+from brokers.messages.prefetch import PrefetchPlanner
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
@@ -27,6 +32,8 @@ WINDOW = 1000
 _SILENCE_S = 0.5
 _COMES_WITHIN_S = 3.0
 _DROPPED_WITHIN_S = 1.0
+# A paused consumer's urgent acks wait at most this long, or until this many are due.
+_ACK_WITHIN_S, _ACK_BATCH = 5.0, 200
 
 # A quorum queue preserves the order of at most 32 requeued basic.get messages per channel (measured on 4.0 and 4.3).
 _ON_A_CHANNEL = 30
@@ -40,6 +47,8 @@ class ConsumerChannel:
     - `parked` holds the consumer tag instead while the consumer is paused.
     - `due` lists the delivery tags whose acks have not been sent yet.
     - `highest` is the highest delivery tag acknowledged so far.
+    - `sizes` maps the tags of the unacked messages that have been read to their sizes, and `size` is their sum.
+    - `ack_by` is the time at which a paused consumer must send its acks.
     """
 
     channel: Channel
@@ -52,11 +61,19 @@ class ConsumerChannel:
     due: list[int] = field(default_factory=list)
     held: set[int] = field(default_factory=set)
     parked: bytes | None = None
+    sizes: dict[int, int] = field(default_factory=dict)
+    size: int = 0
+    ack_by: float = math.inf
 
     @property
     def unacknowledged(self) -> int:
         """How many messages the broker has delivered and still counts against the prefetch."""
         return self.came + len(self.channel.deliveries) - self.acknowledged
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the caller has acknowledged or kept every delivered message."""
+        return len(self.due) + len(self.held) >= self.unacknowledged
 
 
 class Reader:
@@ -65,7 +82,8 @@ class Reader:
     Call `read`, then `acknowledge` or `hold` each message, and finally call `requeue_held_messages`.
 
     - `exhausted` becomes true when no more messages will arrive.
-    - `window` is the prefetch count of each channel.
+    - `window` is the highest prefetch count of a channel.
+    - `budget` limits the broker memory for unacked messages. If it ends the read early, `memory_limit` is the reason.
     - `may_go_on` is called before opening each channel except the first.
     - If `parks` is true, consumers that have finished reading are paused instead of canceled.
     """
@@ -79,6 +97,7 @@ class Reader:
         may_go_on: Callable[[], None] | None = None,
         *,
         parks: bool = False,
+        budget: MemoryBudget | None = None,
     ) -> None:
         self.connection = connection
         self.queue = queue
@@ -88,6 +107,11 @@ class Reader:
         self._consumers: list[ConsumerChannel] = []
         self._may_go_on = may_go_on
         self._parks = parks
+        self.memory_limit: MemoryLimit | None = None
+        self._budget = budget or MemoryBudget()
+        self._planner = PrefetchPlanner(self._budget)
+        self._held_cost = 0
+        self._is_waiting_for_acks = False
         self._asking: Channel | None = None
         self._heard_at = clock.monotonic()
         if max_count > 0:
@@ -107,6 +131,7 @@ class Reader:
         """
         if self.exhausted:
             return None
+        self.maintain()
         consumer = self._consumers[-1]
         channel = consumer.channel
         if channel.error is not None:
@@ -117,23 +142,49 @@ class Reader:
         self._heard_at = clock.monotonic()
         came = list(channel.deliveries)
         channel.deliveries.clear()
-        consumer.came += len(came)
-        self.left -= len(came)
-        if channel.cancelled or consumer.came >= consumer.wanted:
+        self._record_deliveries(consumer, came)
+        is_done = channel.cancelled or consumer.came >= consumer.wanted
+        if is_done or self._planner.should_replace(consumer.window, min(self.window, self.left)):
             self._stop_consumer(consumer)
         return consumer, came
 
-    def acknowledge(self, consumer: ConsumerChannel, tags: list[int]) -> None:
-        """Acknowledge messages by delivery tag. The acks may be deferred to avoid extra deliveries."""
+    def acknowledge(self, consumer: ConsumerChannel, tags: list[int], *, is_urgent: bool = True) -> None:
+        """Acknowledge messages by delivery tag. The acks may be deferred to avoid extra deliveries.
+
+        Pass `is_urgent=False` if the messages would be recognized after a crash. A paused consumer then sends the acks
+        only when all its messages are settled.
+        """
         consumer.due.extend(tags)
+        if is_urgent:
+            consumer.ack_by = min(consumer.ack_by, clock.monotonic() + _ACK_WITHIN_S)
         if consumer.parked is None:
             self._send_deferred_acks(consumer)
         else:
-            self._send_acks_and_resubscribe(consumer)
+            self._send_acks_if_needed(consumer)
 
     def keep_unacked(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
         """Keep messages unacknowledged so that they can be requeued later."""
-        consumer.held.update(tags)
+        for tag in tags:
+            consumer.held.add(tag)
+            self._held_cost += self._budget.estimate_cost(1, consumer.sizes.get(tag, 0))
+
+    def maintain(self, *, has_alarm: bool = False) -> MemoryLimit | None:
+        """Keep the memory reservation and send overdue acks. Call this often while not calling `read`.
+
+        If the broker is short of memory, stop reading and return the reason. The caller must then requeue the held
+        messages. Pass `has_alarm` if the broker has reported a memory alarm in another way. Raises BrokerError.
+        """
+        self._budget.renew()
+        for consumer in self._consumers:
+            if consumer.due and consumer.parked is not None:
+                self._send_acks_if_needed(consumer)
+        if self._held_cost <= MINIMUM:
+            return None
+        pressure = MemoryLimit.ALARM if has_alarm else self._budget.find_pressure()
+        if pressure and self.left > 0:
+            self.memory_limit = pressure
+            self.stop()
+        return pressure
 
     @property
     def held_count(self) -> int:
@@ -143,7 +194,7 @@ class Reader:
     @property
     def has_deferred_acks(self) -> bool:
         """Whether any acks are being delayed until all wanted messages have been read."""
-        return any(consumer.due for consumer in self._consumers)
+        return any(consumer.due and consumer.tag is not None for consumer in self._consumers)
 
     @property
     def has_paused_consumer(self) -> bool:
@@ -190,6 +241,8 @@ class Reader:
         """
         for consumer in self._consumers:
             self._stop_consumer(consumer)
+            if consumer.due and by_closing:
+                self._send_acks_and_resubscribe(consumer)
         for consumer in self._consumers:
             if not by_closing:
                 self._cancel_consumer_and_send_acks(consumer)
@@ -211,13 +264,45 @@ class Reader:
         while before and self._fetch_counts()[1] >= before and clock.monotonic() < end:
             self.connection.process_events(0.005)
 
+    def is_contributing_to_alarm(self) -> bool:
+        """Return whether the broker has a memory alarm while more than a few messages are unacked."""
+        return self._unacked_cost > MINIMUM and self._budget.find_pressure() is MemoryLimit.ALARM
+
+    @property
+    def _unacked_cost(self) -> int:
+        sizes = [message.size for consumer in self._consumers for message in consumer.channel.deliveries]
+        unread = self._budget.estimate_cost(len(sizes), sum(sizes))
+        return unread + sum(self._budget.estimate_cost(len(each.sizes), each.size) for each in self._consumers)
+
+    def _record_deliveries(self, consumer: ConsumerChannel, came: list[Delivery]) -> None:
+        sizes = {message.tag: message.size for message in came}
+        size = sum(sizes.values())
+        consumer.sizes |= sizes
+        consumer.size += size
+        consumer.came += len(came)
+        self.left -= len(came)
+        self._planner.record_deliveries(len(came), size)
+
+    def _reserve_prefetch(self, wanted: int) -> int:
+        """Return how many of `wanted` more messages fit in the budget. Stop reading if none ever will."""
+        window = self._planner.reserve_prefetch(wanted, self._unacked_cost)
+        if not window and all(consumer.is_settled for consumer in self._consumers):
+            self.memory_limit, self.left = self._budget.fetch_allowance()[1], 0
+        return window
+
     def _open_channel(self) -> None:
+        if self._is_waiting_for_acks and not all(consumer.is_settled for consumer in self._consumers):
+            return
+        window = self._reserve_prefetch(min(self.window, self.left))
+        self._is_waiting_for_acks = not window
+        if not window:
+            return
         if self._consumers and self._may_go_on is not None:
             self._may_go_on()
         channel = self.connection.channel()
-        window = max(1, min(self.window, self.left))
         channel.set_prefetch(window)
-        self._consumers.append(ConsumerChannel(channel, window, self.left, channel.consume(self.queue)))
+        wanted = window if self._planner.is_sampling else self.left
+        self._consumers.append(ConsumerChannel(channel, window, wanted, channel.consume(self.queue)))
         self._heard_at = clock.monotonic()
 
     def _handle_idle_channel(self, consumer: ConsumerChannel) -> None:
@@ -284,7 +369,15 @@ class Reader:
         consumer.parked, consumer.tag = consumer.tag, None
         if not self._parks:
             self._cancel_consumer_and_send_acks(consumer)
-        elif consumer.due or consumer.unacknowledged < consumer.window:
+        elif consumer.unacknowledged < consumer.window:
+            self._send_acks_and_resubscribe(consumer)
+        elif consumer.due:
+            self._send_acks_if_needed(consumer)
+
+    def _send_acks_if_needed(self, consumer: ConsumerChannel) -> None:
+        """Send a paused consumer's acks once no more will follow, or urgent ones can't wait any longer."""
+        is_batch_full = consumer.ack_by < math.inf and len(consumer.due) >= _ACK_BATCH
+        if consumer.is_settled or is_batch_full or clock.monotonic() >= consumer.ack_by:
             self._send_acks_and_resubscribe(consumer)
 
     def _cancel_consumer_and_send_acks(self, consumer: ConsumerChannel) -> None:
@@ -322,7 +415,10 @@ class Reader:
             consumer.channel.ack_messages_in_transaction(due)
         consumer.highest = max(consumer.highest, last)
         consumer.acknowledged += len(due)
+        consumer.size -= sum([consumer.sizes.pop(tag, 0) for tag in due])
         del consumer.due[: len(due)]
+        if not consumer.due:
+            consumer.ack_by = math.inf
 
 
 class BasicGetReader(Reader):
@@ -332,14 +428,15 @@ class BasicGetReader(Reader):
     active consumer enabled.
     """
 
-    def __init__(self, connection: Connection, queue: bytes, max_count: int) -> None:
-        super().__init__(connection, queue, 0)
+    def __init__(self, connection: Connection, queue: bytes, max_count: int, budget: MemoryBudget) -> None:
+        super().__init__(connection, queue, 0, budget=budget)
         self.left = max_count
         self.exhausted = max_count <= 0
 
     def read(self) -> tuple[ConsumerChannel, list[Delivery]] | None:
         """Return the next message, or None if there are no more. Raises BrokerError."""
-        if self.left <= 0:
+        self.maintain()
+        if self.left <= 0 or not self._reserve_prefetch(1):
             self.exhausted = True
         if self.exhausted:
             return None
@@ -350,6 +447,5 @@ class BasicGetReader(Reader):
         if message is None:
             self.exhausted = True
             return None
-        consumer.came += 1
-        self.left -= 1
+        self._record_deliveries(consumer, [message])
         return consumer, [message]

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from brokers.messages.memory_budget import MemoryBudget
 from brokers.messages.peeking import wait_for_requeue
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.rabbitmq.amqp.connection import connect
@@ -52,12 +53,14 @@ def test_acknowledged_messages_are_not_requeued(broker, vhost, queue_type):
             assert connection.channel().fetch_queue_counts(queue)[0] == kept
 
 
-def test_paused_consumer_receives_no_more_messages(broker, vhost):
+def test_paused_consumer_collects_its_acks_and_receives_no_more_messages(broker, vhost, clock):
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         declare_and_fill(
             connection, "dead", [b"%d" % number for number in range(300)], ((b"x-queue-type", string_field("quorum")),)
         )
-        reader, tags = Reader(connection, b"dead", 200, parks=True), []
+        budget = MemoryBudget()
+        budget.total_size = 900
+        reader, tags = Reader(connection, b"dead", 200, parks=True, budget=budget), []
         while not reader.exhausted:
             came = reader.read()
             if came is None:
@@ -66,9 +69,14 @@ def test_paused_consumer_receives_no_more_messages(broker, vhost):
                 consumer = came[0]
                 tags += [message.tag for message in came[1]]
         reader.keep_unacked(consumer, tags[:80])
-        for batch in (tags[80:140], tags[140:]):
-            reader.acknowledge(consumer, batch)
-            assert (consumer.parked is not None, consumer.due) == (True, [])
+        for batch, is_urgent, due_later in [(tags[80:100], False, 20), (tags[100:140], True, 0)]:
+            reader.acknowledge(consumer, batch, is_urgent=is_urgent)
+            assert consumer.due[-1] == batch[-1]
+            clock.advance(6)
+            reader.maintain()
+            assert len(consumer.due) == due_later
+        reader.acknowledge(consumer, tags[140:], is_urgent=False)
+        assert (consumer.parked is not None, consumer.due) == (True, [])
         assert connection.channel().fetch_queue_counts(b"dead") == (100, 1)
         assert reader.held_count == 80
         reader.requeue_held_messages()

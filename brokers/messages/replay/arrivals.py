@@ -10,6 +10,7 @@ import logging
 from collections import defaultdict
 
 from brokers.messages import peeking
+from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError
 from brokers.messages.queue_lock import QueueBusyError
@@ -44,8 +45,9 @@ def search_target_queues(
         for queues, lines in _group_by_target_queues(doubts, target, vhost).items():
             result = _find_reason_to_skip_search(target, vhost, queues)
             if result is None:
-                arrived.update(_search_queue(queues[0], lines, token, target, vhost))
-            results |= dict.fromkeys(_get_positions_in_replay_log(lines), result or TargetSearchResult.NOT_FOUND)
+                found, result = _search_queue(queues[0], lines, token, target, vhost)
+                arrived.update(found)
+            results |= dict.fromkeys(_get_positions_in_replay_log(lines), result)
     except UnreachableError:
         raise
     except (BrokerError, PeekRefusedError, QueueBusyError) as error:
@@ -75,8 +77,8 @@ def _group_by_target_queues(
 
 def _search_queue(
     queue: str, lines: list[LoggedMessage], token: str, target: Broker, vhost: str
-) -> list[tuple[int, int]]:
-    """Search a queue for replayed messages, and return (batch number, index in batch) for each match."""
+) -> tuple[list[tuple[int, int]], TargetSearchResult]:
+    """Return (batch number, index in batch) for each replayed message in a queue, and the result for the others."""
     places: defaultdict[bytes, list[tuple[int, int]]] = defaultdict(list)
     for line in lines:
         places[line.entry.key].append((line.page, line.place))
@@ -87,8 +89,8 @@ def _search_queue(
         if read_replay_id(properties) == token and places.get(read_deduplication_key(properties)):
             arrived.append(places[read_deduplication_key(properties)].pop())
 
-    peeking.peek_queue(target, vhost, queue, _READ_AT_MOST, each=record_message_if_expected)
-    return arrived
+    report = peeking.peek_queue(target, vhost, queue, _READ_AT_MOST, each=record_message_if_expected)
+    return arrived, TargetSearchResult.TOO_LONG if report.fewer else TargetSearchResult.NOT_FOUND
 
 
 def _find_reason_to_skip_search(target: Broker, vhost: str, queues: tuple[str, ...]) -> TargetSearchResult | None:
@@ -104,4 +106,6 @@ def _find_reason_to_skip_search(target: Broker, vhost: str, queues: tuple[str, .
         return TargetSearchResult.HAS_CONSUMERS
     if not (returned and free):
         return TargetSearchResult.UNSAFE
-    return TargetSearchResult.TOO_LONG if (facts.ready or 0) >= _READ_AT_MOST else None
+    ready = facts.ready or 0
+    fits = ready < _READ_AT_MOST and count_messages_that_fit(target, info, ready) == ready
+    return None if fits else TargetSearchResult.TOO_LONG

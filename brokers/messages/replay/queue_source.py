@@ -9,7 +9,8 @@ from dataclasses import replace
 from brokers import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.errors import ReplayError
-from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
+from brokers.messages.identity import compute_digest_ignoring_dead_lettering, has_message_id, hash_message
+from brokers.messages.memory_budget import REPLAY_SHARE, MemoryLimit
 from brokers.messages.models import InboxLetter
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
@@ -32,7 +33,10 @@ from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.registry.models import Broker
 
 # The time limit for reading extra messages just to preserve their order.
-_REORDERING_S = 5.0
+_REORDERING_S = 45.0
+# During a memory alarm, a replay requeues its prefetched messages after making no progress for this long. A blocked
+# replay waits longer, because its unconfirmed messages would be in doubt.
+_IDLE_S, _BLOCKED_S = 3.0, 60.0
 
 
 class QueueSource:
@@ -58,19 +62,32 @@ class QueueSource:
         self.read_count = self.kept = self.gone = self.stored = 0
         self._broker, self._vhost, self._by_whom = broker, vhost, by_whom
         self._highest_count = 0
+        self._progressed_at = clock.monotonic()
+        self._cut_short_by: MemoryLimit | None = None
         self._reader: Reader | None = None
+        self._publishing: Connection | None = None
         # Whether removed messages are archived, and their archive rows keyed by `id()`.
         self._archives = archives
         self._archived: dict[int, InboxLetter] = {}
 
-    def open(self, connection: Connection, max_count: int, may_go_on: Callable[[], None]) -> None:
+    def open(
+        self,
+        connection: Connection,
+        max_count: int,
+        may_go_on: Callable[[], None],
+        publishing: Connection | None = None,
+    ) -> None:
         """Start reading up to `max_count` messages from the queue. Raises BrokerError.
 
         A long read may need more channels, and `may_go_on` is called before each new one is opened. It should raise an
-        exception to abort the read if the queue may have restarted.
+        exception to abort the read if the queue may have restarted. `publishing` is the replay's other connection, if
+        it leads to the same broker. RabbitMQ reports an alarm there first.
         """
         parks = self.info.facts.is_unsafe_to_cancel_consumer
-        self._reader = Reader(connection, self.queue.encode(), max_count, self.prefetch_count, may_go_on, parks=parks)
+        budget, self._publishing = self.hold.open_memory_budget(self.info, REPLAY_SHARE), publishing
+        self._reader = Reader(
+            connection, self.queue.encode(), max_count, self.prefetch_count, may_go_on, parks=parks, budget=budget
+        )
 
     @property
     def reader(self) -> Reader:
@@ -118,8 +135,30 @@ class QueueSource:
         return self.plan.give_back is RequeueMethod.CLOSE
 
     def renew_lock(self) -> None:
-        """Renew the queue lock. Raises QueueBusyError if another process has taken it."""
+        """Renew the queue lock and the memory reservation.
+
+        Raises ReplayError if the held messages must be requeued because the broker is short of memory, QueueBusyError
+        if another process has taken the lock, and BrokerError.
+        """
         self.hold.renew_if_due()
+        has_alarm = self._publishing is not None and "memory" in self._publishing.blocked
+        if pressure := self.reader.maintain(has_alarm=has_alarm):
+            raise self._build_memory_error(pressure)
+        is_waiting = clock.monotonic() - self._progressed_at > (_BLOCKED_S if has_alarm else _IDLE_S)
+        if is_waiting and self.reader.is_contributing_to_alarm():
+            # The replay retries after this error.
+            raise UnreachableError(
+                ErrorKind.REFUSED_REQUEST, f"{self._broker.name} has a memory alarm.", "Free up memory on the node."
+            )
+
+    def require_complete_read(self) -> None:
+        """Raise ReplayError if the memory budget ended the read early. Call this after `finish`."""
+        if self._cut_short_by:
+            raise self._build_memory_error(self._cut_short_by)
+
+    def _build_memory_error(self, limit: MemoryLimit) -> ReplayError:
+        ready = self.info.facts.ready or 0
+        return ReplayError(limit.describe("Warren", self.read_count, ready if ready >= self.read_count else None))
 
     def read(self) -> Sequence[SourceMessage]:
         """Return the messages that have arrived since the last call. Raises BrokerError."""
@@ -160,12 +199,15 @@ class QueueSource:
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Acknowledge the messages."""
         self.gone += len(messages)
+        self._progressed_at = clock.monotonic()
         consumers: dict[int, tuple[ConsumerChannel, list[int]]] = {}
         for incoming in messages:
             if incoming.consumer is not None:
                 consumers.setdefault(id(incoming.consumer), (incoming.consumer, []))[1].append(incoming.letter.tag)
         for consumer, tags in consumers.values():
-            self.reader.acknowledge(consumer, tags)
+            # After a crash, a sent message is recognized by its ID. Without one, it would be in doubt.
+            can_wait = consumer.parked is not None and all(has_message_id(incoming.letter) for incoming in messages)
+            self.reader.acknowledge(consumer, tags, is_urgent=not can_wait)
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
         """Keep messages unacked so that they can be requeued later.
@@ -192,6 +234,7 @@ class QueueSource:
 
     def finish(self) -> None:
         """Requeue the remaining messages in order. Raises BrokerError."""
+        self._cut_short_by = self.reader.memory_limit
         # Each ack triggered another delivery, which may be at its delivery limit.
         for consumer, messages in self.reader.drain_deliveries():
             self._hold_or_archive_messages(consumer, messages, NOT_SENT)
@@ -264,6 +307,7 @@ class QueueSource:
             return
         reader.request_more_messages(max(0, self.hold.requeued_count - self.read_count - reader.left))
         while self.read_count < self.hold.requeued_count and not reader.exhausted and clock.monotonic() < end:
+            self.hold.renew_if_due()
             came = reader.read()
             if came is None:
                 wait_for_io((reader.connection,), 0.02)
