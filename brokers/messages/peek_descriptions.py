@@ -134,7 +134,7 @@ def describe_redelivery_cost(plan: PeekPlan, facts: QueueProperties) -> str:
         )
     left = f"{'' if plan.returns_known else 'at most '}{plan.returns_left:,} of {facts.delivery_limit:,} left"
     return (
-        f"This action uses up one redelivery of each message that Warren reads and leaves in the queue ({left}). "
+        f"Each action uses up one redelivery of every message that Warren reads and leaves in the queue ({left}). "
         "A message with none left moves to the archive."
     )
 

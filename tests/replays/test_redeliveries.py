@@ -8,10 +8,12 @@ from html import unescape
 
 import pika
 import pytest
+from django.test import Client
 
 from brokers.messages.models import InboxLetter
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.store import read_messages
+from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
 from tests.message_pages.conftest import register_queue
 from tests.message_pages.test_queue_page import client_of
@@ -29,7 +31,8 @@ GROUPS = ("Timeout", "Declined", "Deadlock", "Currency", "Parse")
 @pytest.fixture
 def shop(broker: TestBroker, vhost: str) -> Iterator[Shop]:
     """A queue with a delivery limit of 3, and four messages of each group, interleaved."""
-    shop = Shop(broker, vhost, "quorum", **{"x-delivery-limit": 3})
+    broker.api("PUT", f"policies/{vhost}/limit", {"pattern": "^dead$", "definition": {"delivery-limit": 3}})
+    shop = Shop(broker, vhost, "quorum")
     dead_letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 0}
     shop.channel.queue_declare("expiring", durable=True, arguments=dead_letters)
     for number, group in enumerate(GROUPS * 4):
@@ -66,3 +69,19 @@ def test_edit_dialog_loads_the_warning(broker: TestBroker, vhost: str, shop: Sho
     warning_url = unescape(re.search(r'hx-get="([^"]*redeliveries[^"]*)"', dialog.html)[1])
     assert ("(2 of 3 left)" in admin.get(warning_url).text) == (broker.release < (4, 3))
     assert client_of(make_user("viewer", Role.VIEWER)).get(warning_url).status_code == 403
+
+
+def test_dry_run_in_the_api_returns_the_warning(broker: TestBroker, vhost: str, shop: Shop) -> None:
+    registered = register_test_broker(broker)
+    token = tokens.create_token(make_user("api", Role.ADMINISTRATOR), "test")[0]
+    digest = read_messages(scan_queue(registered, vhost), [1])[0].digest
+    body = {
+        "broker_id": registered.pk,
+        "vhost": vhost,
+        "queue": "dead",
+        "filters": {"digests": [digest]},
+        "dry_run": True,
+    }
+    response = Client().post("/api/v1/replays", body, "application/json", headers={"Authorization": f"Bearer {token}"})
+    assert response.status_code == 200, response.text
+    assert ("(1 of 3 left)" in response.json()["redelivery_warning"]) == (broker.release < (4, 3))
