@@ -4,9 +4,8 @@ Messages are persistent, 512 bytes long, and carry the headers of the queue that
 and SQLite syncs each commit. Both the replay and the shovel are timed from start to finish, `--rest` seconds after the
 last message was dead-lettered.
 
-A replay includes two deliberate waits, which are printed separately. It waits until a classic queue reports that it is
-idle and has written its messages, and it waits for messages that fail again (only if the target has consumers or a
-dead-letter exchange). With `--scan`, the benchmark measures how long grouping the messages takes instead.
+Runs alternate, and the median of each is reported. With `--latency`, the benchmark instead measures how soon 35 old
+messages start to arrive while their queue is growing. With `--scan`, it measures how long grouping the messages takes.
 """
 
 from __future__ import annotations
@@ -16,9 +15,11 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from statistics import median
 from typing import Any
 from urllib.parse import quote
 
@@ -44,6 +45,12 @@ class Setup:
     count: int
     rest_s: float
     target_dead_letters: bool
+    runs: int
+    latency: bool
+
+    @property
+    def to_move(self) -> int:
+        return 35 if self.latency else self.count
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -51,13 +58,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kind", choices=["classic", "quorum"], default="classic")
     parser.add_argument("--rest", type=float, default=1.0, help="use 8 for a queue that is already idle")
     parser.add_argument("--target-dead-letters", action="store_true", help="give the target a dead-letter exchange")
+    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--latency", action="store_true", help="time the first message of a small replay")
     add_against_argument(parser)
     parser.add_argument("--scan", action="store_true", help="peek at the messages and group them")
     parser.add_argument("--profile", action="store_true", help="print the functions that take most of the time")
 
 
 def run(options: argparse.Namespace) -> None:
-    setup = Setup(options.kind, options.messages, options.rest, options.target_dead_letters)
+    setup = Setup(
+        options.kind, options.messages, options.rest, options.target_dead_letters, options.runs, options.latency
+    )
     with working_folder("warren-pace-") as folder, ExitStack() as stack:
         checkouts = list_checkouts(options.against, folder)
         set_up_django(folder, "CRITICAL")
@@ -73,58 +84,48 @@ def run(options: argparse.Namespace) -> None:
 
 
 def _compare_with_shovel(broker: TestBroker, setup: Setup, checkouts: dict[str, Path], *, profile: bool) -> None:
-    print("Warren       replay /s  shovel /s  ratio  waits, s  ratio without waits  CPU, us/message")
-    shovel_s = _time_shovel(broker, setup)
-    for label, root in checkouts.items():
-        seconds, waits_s, cpu_s = call_in_checkout(root, _replay_in_child, asdict(broker), asdict(setup), profile)
-        print(
-            f"{label:<12}{setup.count / seconds:>10,.0f}{setup.count / shovel_s:>11,.0f}"
-            f"{shovel_s / seconds:>7.2f}{waits_s:>10.1f}{shovel_s / (seconds - waits_s):>21.2f}"
-            f"{cpu_s / setup.count * 1e6:>17.0f}",
-            flush=True,
-        )
+    shovel_runs = []
+    runs: dict[str, list[tuple[float, float]]] = {label: [] for label in checkouts}
+    for _ in range(setup.runs):
+        shovel_runs.append(_time_shovel(broker, setup))
+        for label, root in checkouts.items():
+            runs[label].append(call_in_checkout(root, _replay_in_child, asdict(broker), asdict(setup), profile))
+    shovel_s = median(shovel_runs)
+    print("Warren         replay, s  shovel, s  ratio  CPU, us/message  ratio of each run")
+    for label, results in runs.items():
+        seconds, cpu_s = map(median, zip(*results, strict=True))
+        ratios = " ".join(f"{theirs / ours:.2f}" for theirs, (ours, _) in zip(shovel_runs, results, strict=True))
+        cpu = "" if setup.latency else f"{cpu_s / setup.count * 1e6:.0f}"
+        print(f"{label:<14}{seconds:>10.2f}{shovel_s:>11.2f}{shovel_s / seconds:>7.2f}{cpu:>17}  {ratios}", flush=True)
 
 
-def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], profile: bool) -> tuple[float, float, float]:
+def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], profile: bool) -> tuple[float, float]:
     with working_folder("warren-pace-") as folder:
         set_up_django(folder, "CRITICAL")
         call_command("migrate", verbosity=0)
         return _time_replay(TestBroker(**broker), Setup(**setup), profile=profile)
 
 
-def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[float, float, float]:
-    """Return a replay's duration, the deliberate waits within it, and its CPU time, all in seconds."""
+def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[float, float]:
+    """Return a replay's duration and its CPU time, in seconds."""
     from brokers.jobs import worker
-    from brokers.messages.replay import dead_lettered_again
-    from brokers.messages.replay.queue_pass import QueueReplayAttempt
+    from brokers.messages.replay import run as _  # noqa: F401 - a worker has imported it before its second job
     from brokers.messages.replay.replay_job import start_replay
     from brokers.messages.replay.spec import Spec, Target
 
-    row, waits = _get_or_add_broker(broker), []
-
-    def time_calls(owner: object, name: str) -> None:
-        function = getattr(owner, name)
-
-        def timed_call(*arguments: object) -> object:
-            began = time.perf_counter()
-            result = function(*arguments)
-            waits.append(time.perf_counter() - began)
-            return result
-
-        setattr(owner, name, timed_call)
+    row = _get_or_add_broker(broker)
 
     def run_replay(vhost: str) -> None:
-        job = start_replay(row, Spec(vhost=vhost, queue="dead", target=Target("queue", queue="back")), "")
+        job = start_replay(
+            row, Spec(vhost=vhost, queue="dead", target=Target("queue", queue="back"), first=setup.to_move), ""
+        )
         lease = worker._acquire_job_lease(job.pk)  # noqa: SLF001 - a worker of its own would be another process to measure
         assert lease is not None
         _run_profiled(lambda: worker.run_job(job.pk, lease, threading.Event()), on=profile)
         job.refresh_from_db()
-        assert job.counts["sent"] == setup.count, (job.counts, job.sentence)
+        assert job.counts["sent"] == setup.to_move, (job.counts, job.sentence)
 
-    time_calls(QueueReplayAttempt, "_count_messages_after_disk_write")
-    time_calls(dead_lettered_again, "count_messages_that_failed_again")
-    seconds, cpu_s = _time_on_filled_queue(broker, setup, run_replay)
-    return seconds, sum(waits), cpu_s
+    return _time_on_filled_queue(broker, setup, run_replay)
 
 
 def _time_scan(broker: TestBroker, setup: Setup) -> tuple[float, float]:
@@ -144,7 +145,8 @@ def _time_shovel(broker: TestBroker, setup: Setup) -> float:
         address = f"{broker.amqp.rsplit('/', 1)[0]}/{quote(vhost, safe='')}"
         value = {
             "src-protocol": "amqp091", "src-uri": address, "src-queue": "dead", "src-prefetch-count": 1000,
-            "src-delete-after": "queue-length", "dest-protocol": "amqp091", "dest-uri": address, "dest-queue": "back",
+            "src-delete-after": setup.to_move if setup.latency else "queue-length",
+            "dest-protocol": "amqp091", "dest-uri": address, "dest-queue": "back",
             "ack-mode": "on-confirm",
         }  # fmt: skip
         broker.api("PUT", f"parameters/shovel/{quote(vhost, safe='')}/move", {"value": value})
@@ -152,7 +154,7 @@ def _time_shovel(broker: TestBroker, setup: Setup) -> float:
 
         with connect_with_retry(broker, vhost) as connection:
             channel = connection.channel()
-            while channel.fetch_queue_counts(b"back")[0] < setup.count:
+            while channel.fetch_queue_counts(b"back")[0] < setup.to_move:
                 time.sleep(0.02)
 
     return _time_on_filled_queue(broker, setup, run_shovel)[0]
@@ -172,12 +174,36 @@ def _time_on_filled_queue(broker: TestBroker, setup: Setup, run: Callable[[str],
                 arguments.append((b"x-dead-letter-exchange", Field("S", b"amq.fanout")))
             connection.channel().declare_queue(b"back", tuple(arguments))
         made.expire_into_dead_letter_queue(broker, vhost, made.generate_bodies(setup.count, _SIZE, copies=0))
+        if setup.latency:
+            return _time_first_message(broker, vhost, setup, run), 0.0
         time.sleep(setup.rest_s)
         began, cpu = time.perf_counter(), time.process_time()
         run(vhost)
         return time.perf_counter() - began, time.process_time() - cpu
     finally:
         broker.delete_vhost(vhost)
+
+
+def _time_first_message(broker: TestBroker, vhost: str, setup: Setup, run: Callable[[str], None]) -> float:
+    """Call `run` while the queue grows by about 50 messages a second, and return when the target got a message."""
+    from benchmarks import dead_letters as made
+
+    def grow_until_first_message() -> float:
+        end = time.perf_counter() + setup.rest_s + 60
+        with made.connect_with_retry(broker, vhost) as connection:
+            channel = connection.channel()
+            while not channel.fetch_queue_counts(b"back")[0]:
+                assert time.perf_counter() < end, "No message arrived."
+                channel.publish(b"", made.DEAD, made.PERSISTENT, bytes(_SIZE))
+                time.sleep(0.02)
+            return time.perf_counter()
+
+    with ThreadPoolExecutor(1) as pool:
+        arrived = pool.submit(grow_until_first_message)
+        time.sleep(setup.rest_s)
+        began = time.perf_counter()
+        run(vhost)
+        return arrived.result() - began
 
 
 def _get_or_add_broker(broker: TestBroker) -> Any:
