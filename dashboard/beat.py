@@ -21,7 +21,7 @@ from django.db import DatabaseError, close_old_connections  # noqa: E402 - setti
 
 from brokers.alerts.due_check import has_due_notifications, has_unresponsive_brokers  # noqa: E402 - as above
 from brokers.collect.due_check import is_anything_due  # noqa: E402 - as above
-from brokers.jobs.due_check import has_waiting_jobs  # noqa: E402 - as above
+from brokers.jobs.due_check import has_due_follow_ups, has_waiting_jobs  # noqa: E402 - as above
 from brokers.probe.due_check import has_due_probes  # noqa: E402 - as above
 from brokers.usage.due_check import has_listeners_to_start  # noqa: E402 - as above
 from dashboard.audit_log.due_check import has_entries_ready_to_forward  # noqa: E402 - as above
@@ -33,6 +33,7 @@ logger = logging.getLogger(__name__)
 _HAS_WORK: dict[str, Callable[[int], bool]] = {
     "brokers.collect.tasks.dispatch": is_anything_due,
     "brokers.jobs.tasks.look": has_waiting_jobs,
+    "brokers.messages.tasks.watch_replays": has_due_follow_ups,
     "brokers.alerts.delivery.deliver": has_due_notifications,
     "dashboard.notifying.tasks.notify": has_pending_notifications,
     "brokers.alerts.tasks.look_at_silent": has_unresponsive_brokers,

@@ -54,6 +54,7 @@ def _build_transport_options() -> dict[str, Any]:
 _SCHEDULE = {
     "dispatch": ("brokers.collect.tasks.dispatch", 0.5, 2),
     "take up jobs": ("brokers.jobs.tasks.look", 0.5, 2),
+    "watch replays": ("brokers.messages.tasks.watch_replays", 0.5, 2),
     "notify": ("dashboard.notifying.tasks.notify", 1.0, 4),
     "deliver notifications": ("brokers.alerts.delivery.deliver", 1.0, 4),
     "look at silent brokers": ("brokers.alerts.tasks.look_at_silent", 10.0, 9),
@@ -95,7 +96,7 @@ app.conf.update(
         name: {"queue": QUEUE}
         for name in (
             *("brokers.jobs.tasks.*", "brokers.alerts.delivery.*", "brokers.probe.*", "brokers.topology.*"),
-            *("brokers.usage.*", "dashboard.notifying.*"),
+            *("brokers.usage.*", "dashboard.notifying.*", "brokers.messages.tasks.watch_replays"),
         )
     },
     # No task acknowledges late, so this only stops a deprecation warning at every reconnect.

@@ -23,6 +23,8 @@ class JobState(models.TextChoices):
 
 
 LIVE = (JobState.QUEUED, JobState.RUNNING, JobState.WAITING, JobState.PAUSED)
+# In these states, a worker owns the job's counts and progress.
+ACTIVE = (JobState.QUEUED, JobState.RUNNING)
 
 
 class JobRequest(models.TextChoices):
@@ -62,6 +64,8 @@ class Job(models.Model):
     interruptions = models.PositiveSmallIntegerField(default=0)
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
+    # When to check the results of a job that has stopped. Null if there is nothing more to learn.
+    follow_up_ms = models.BigIntegerField(null=True, db_index=True)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [

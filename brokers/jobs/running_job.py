@@ -7,7 +7,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from enum import StrEnum
-from typing import Any
+from typing import Any, NoReturn
 
 from django.db import DatabaseError, InterfaceError, connections, transaction
 
@@ -94,6 +94,20 @@ class RunningJob:
         self._unsaved = True
         if clock.monotonic() >= self._sync_at:
             self._sync_with_database()
+
+    def persist_progress(self, progress: Mapping[str, Any], *, follow_up: bool = False) -> None:
+        """Save progress at once, so that it survives a crash. `follow_up` requests a check after the job stops."""
+        self.save_progress(progress=progress)
+        with self.transaction():
+            due = {"follow_up_ms": clock.now_ms()} if follow_up else {}
+            Job.objects.filter(pk=self.job.pk).update(progress=self.progress, **due)
+
+    def pause(self, sentence: str) -> NoReturn:
+        """Pause the job until a user resumes it. `sentence` gives the reason."""
+        with self.transaction():
+            Job.objects.filter(pk=self.job.pk, asked=JobRequest.NOTHING).update(asked=JobRequest.PAUSE)
+        self.sentence = sentence
+        raise StopJob(Reason.PAUSED)
 
     def require_confirmation(self, sentence: str) -> None:
         """Suspend the job until a user confirms it. Do nothing if a user has already confirmed it.

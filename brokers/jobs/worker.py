@@ -11,7 +11,7 @@ from django.db.models.functions import Coalesce
 
 from brokers import clock, leases
 from brokers.jobs import kinds
-from brokers.jobs.models import Job, JobRequest, JobState, WorkerLook
+from brokers.jobs.models import ACTIVE, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.jobs.services import end_job
 from brokers.leases import Lease
@@ -23,7 +23,6 @@ LEASE_MS = 15_000
 JOBS_AT_ONCE = 4
 # A job with more consecutive interruptions and no progress may be what is crashing the workers.
 MOST_INTERRUPTIONS = 5
-_TAKEN_UP = (JobState.QUEUED, JobState.RUNNING)
 
 
 class Worker:
@@ -129,7 +128,7 @@ _STOPPED = {
 def _list_waiting_job_ids() -> list[int]:
     """Return the IDs of the unclaimed jobs that this process can run."""
     free = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)
-    rows = Job.objects.filter(free, state__in=_TAKEN_UP, kind__in=kinds.list_kind_names())
+    rows = Job.objects.filter(free, state__in=ACTIVE, kind__in=kinds.list_kind_names())
     return list(rows.order_by("id").values_list("id", flat=True))
 
 
@@ -139,7 +138,7 @@ def _acquire_job_lease(job_id: int) -> Lease | None:
     return leases.acquire_lease(
         Job.objects.filter(pk=job_id),
         LEASE_MS,
-        where=Q(state__in=_TAKEN_UP),
+        where=Q(state__in=ACTIVE),
         state=JobState.RUNNING,
         interruptions=F("interruptions") + died,
         started_ms=Coalesce(F("started_ms"), Value(clock.now_ms())),

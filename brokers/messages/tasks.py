@@ -1,4 +1,4 @@
-"""Periodic tasks that delete expired scans and clean up after crashed peeks."""
+"""Periodic tasks that watch replays, delete expired scans and clean up after crashed peeks."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from celery import shared_task
 from django.db import OperationalError
 
 from brokers.messages import queue_lock
+from brokers.messages.replay.watch import follow_up
 from brokers.messages.scans import job as scans
 
 logger = logging.getLogger(__name__)
@@ -33,3 +34,9 @@ def tidy_scans() -> None:
         scans.delete_old_scans()
     except OperationalError as error:
         logger.warning("Cleanup of scans is postponed: %s", error)
+
+
+@shared_task(name="brokers.messages.tasks.watch_replays", ignore_result=True)
+def watch_replays() -> None:
+    """Check what happened to the messages of recent replays."""
+    follow_up.start_due_checks()

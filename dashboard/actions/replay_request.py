@@ -67,6 +67,8 @@ class ReplayRequest:
     select: MessageSelection = field(default_factory=MessageSelection)
     inbox: bool = False
     often: bool = False
+    pause_on_failures: bool = False
+    max_backlog: int | None = None
     # The messages that `select.from_scan` stands for.
     scanned: ScanSelectionSummary | None = None
     # Published in place of the one selected message.
@@ -120,6 +122,8 @@ class ReplayRequest:
             return "The number of messages must be at least 1."
         if self.rate is not None and not 0 < self.rate <= MOST_A_SECOND:
             return RATE_SENTENCE
+        if self.max_backlog is not None and self.max_backlog < 1:
+            return "The backlog limit must be at least 1."
         if self.canary < 0 or (self.stop_after is not None and self.stop_after < 1):
             return "The test batch size must be 0 or more, and the failure limit must be at least 1."
         return ""
@@ -162,6 +166,8 @@ class ReplayRequest:
             hold_after=HOLD_NONE if self.often else HOLD_AFTER,
             inbox=self.inbox,
             is_edited=self.edit is not None,
+            pause_on_failures=self.pause_on_failures,
+            max_backlog=self.max_backlog,
         )
 
     def normalize_target(self, broker: Broker) -> ReplayRequest:

@@ -136,6 +136,8 @@ def start_audited_replay(
         "chosen": not request.select.selects_all,
         "groups": request.select.group_keys or None,
         "also_replayed_often": request.often or None,
+        "pause_on_failures": request.pause_on_failures or None,
+        "max_backlog": request.max_backlog,
     }
     if request.edit is not None:
         intent |= {"digest": request.select.digests[0], "edited": request.edited_parts, "original": "removed"}
@@ -227,13 +229,23 @@ def set_replay_rate(actor: Actor, job: Job, rate: float | None) -> None:
     """
     if rate is not None and not 0 < rate <= MOST_A_SECOND:
         raise ActionRefusedError(RATE_SENTENCE)
-    with _audit_job_action(actor, "letters.set_replay_rate", job, {"rate": rate}, sends=True), transaction.atomic():
+    _change_stopped_replay(actor, "letters.set_replay_rate", job, "rate", {"rate": rate})
+
+
+def disable_replay_protection(actor: Actor, job: Job) -> None:
+    """Let a paused replay send regardless of failures and backlog. Raises RefusedError and ActionRefusedError."""
+    params = {"pause_on_failures": False, "max_backlog": None}
+    _change_stopped_replay(actor, "letters.disable_replay_protection", job, "protection", params)
+
+
+def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, params: Mapping[str, object]) -> None:
+    with _audit_job_action(actor, action, job, params, sends=True), transaction.atomic():
         locked = Job.objects.select_for_update().get(pk=job.pk)
         if locked.state == JobState.RUNNING:
-            raise ActionRefusedError("The replay is running. Pause it to change its rate.")
+            raise ActionRefusedError(f"The replay is running. Pause it to change its {setting}.")
         if not locked.is_live:
             raise ActionRefusedError("The replay has ended.")
-        locked.params = {**locked.params, "rate": rate}
+        locked.params = {**locked.params, **params}
         locked.save(update_fields=["params"])
 
 

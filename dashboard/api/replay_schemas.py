@@ -9,12 +9,14 @@ from pydantic import Field
 
 from brokers.jobs.models import JobState
 from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
+from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.actions.replay_request import LONGEST_TEXT
 from dashboard.api.broker_names import BrokerId, SentBrokerId
 from dashboard.api.confirmation import Confirmable
 from dashboard.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
 from dashboard.api.timestamps import FORMATS
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
+from dashboard.queries.replays.outcome import Outcome
 from dashboard.queries.replays.visible_replays import Replay
 
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53)]
@@ -110,6 +112,12 @@ class NewReplay(Confirmable):
     often: bool = Field(
         False, strict=True, description="Include messages that have already been replayed 3 or more times."
     )
+    pause_on_failures: bool = Field(
+        False, strict=True, description=f"Pause if {FAILURE_PERCENT}% of the recent messages fail again."
+    )
+    max_backlog: Positive | None = Field(
+        None, description="Wait for the consumers while this many replayed messages are waiting in a target queue."
+    )
     filters: Filters | None = Field(None, description="Replay only matching messages. Null replays all messages.")
     scan_id: SentId | None = Field(
         None,
@@ -203,7 +211,7 @@ class Counts(Schema):
     left: int | None = Field(
         description="Messages left in the source after the last pass. Null until the first pass ends."
     )
-    came_back: int = Field(description="Sent and then dead-lettered again.")
+    came_back: int = Field(description="Sent and then dead-lettered again. This can rise after the replay ends.")
     deleted: int = Field(description="Deleted on request.")
     to_inbox: int = Field(description="Archived instead of sent, because requeuing would have destroyed them.")
     sent_before: int = Field(description="Already replayed or archived earlier, but redelivered by the broker.")
@@ -237,6 +245,12 @@ class ReplayItem(Schema):
         json_schema_extra={"enum": list(JobState.values)},
     )
     sentence: str = Field(description="A summary of the replay's status.")
+    outcome: str = Field(
+        description="What became of the messages. `succeeded` means that consumers processed them.",
+        json_schema_extra={"enum": [outcome.value for outcome in Outcome]},
+    )
+    outcome_summary: str = Field(description="The outcome in words, with its evidence or the next step.")
+    watching: bool = Field(description="True while Warren is checking the sent messages and updating `outcome`.")
     broker_id: int | None = Field(description="Null if the broker was removed from Warren.")
     vhost: str
     queue: str
@@ -246,6 +260,8 @@ class ReplayItem(Schema):
     rate: Number | None
     canary: int
     stop_after: int | None
+    pause_on_failures: bool
+    max_backlog: int | None
     counts: Counts
     started_by: str
     created_at: Moment
@@ -307,11 +323,14 @@ class LedgerQuery(PageQuery):
 
 def serialize_replay(replay: Replay) -> ReplayItem:
     job, spec, target = replay.job, replay.spec, replay.spec.target
-    hidden = replay.hides_target
+    hidden, result = replay.hides_target, replay.result
     return ReplayItem(
         id=job.pk,
         state=job.state,
         sentence=replay.status_message or replay.stall_reason,
+        outcome=result.outcome,
+        outcome_summary=result.summary,
+        watching=job.follow_up_ms is not None,
         broker_id=job.broker_id,
         vhost=spec.vhost,
         queue=spec.queue,
@@ -328,6 +347,8 @@ def serialize_replay(replay: Replay) -> ReplayItem:
         rate=spec.rate,
         canary=spec.canary,
         stop_after=spec.stop_after,
+        pause_on_failures=spec.pause_on_failures,
+        max_backlog=spec.max_backlog,
         counts=Counts(
             total=job.counts.get("total"),
             left=job.counts.get("left"),

@@ -280,6 +280,8 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
         inbox=body.inbox,
         often=body.often,
+        pause_on_failures=body.pause_on_failures,
+        max_backlog=body.max_backlog,
     )
 
 

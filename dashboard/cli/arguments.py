@@ -99,6 +99,16 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--often", action="store_true", help="include messages that were already replayed 3 or more times"
     )
+    parser.add_argument("--pause-on-failures", action="store_true", help="pause if too many messages fail again")
+    parser.add_argument(
+        "--max-backlog", type=int, metavar="N", help="keep at most N replayed messages waiting in a target queue"
+    )
+    parser.add_argument(
+        "--wait",
+        type=int,
+        metavar="SECONDS",
+        help="wait this long for consumers to process the messages, and exit with 1 unless they did",
+    )
     parser.add_argument("--dry-run", action="store_true", help="only print the planned destinations, as JSON")
     parser.add_argument(
         "--confirmation",

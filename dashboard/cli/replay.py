@@ -8,7 +8,14 @@ from typing import Final
 from brokers import clock
 from dashboard.cli.client import Client, Json
 from dashboard.cli.output import CliError, print_json, print_to_stderr
-from dashboard.cli.reports import REPLAY_COUNTS, describe_dry_run, describe_failed_replay, has_dry_run_failed
+from dashboard.cli.reports import (
+    REPLAY_COUNTS,
+    describe_dry_run,
+    describe_failed_replay,
+    has_dry_run_failed,
+    has_wait_failed,
+    is_outcome_pending,
+)
 
 _FIELDS: Final = (
     "vhost",
@@ -32,6 +39,9 @@ def run(client: Client, options: Namespace) -> int:
         raise CliError("--rate must be a number greater than 0.")
     if options.to_broker is not None:
         body["to_broker_id"] = client.find_broker_id(options.to_broker)
+    # Older servers reject these fields.
+    if options.pause_on_failures or options.max_backlog is not None:
+        body |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
     if options.dry_run:
         report = client.post("/replays", body | {"dry_run": True})
         print_json(report, indent=None)
@@ -44,26 +54,34 @@ def run(client: Client, options: Namespace) -> int:
     url = f"{client.url}/replays/{replay_id}"
     try:
         print_to_stderr(f"Started replay {replay_id} on {options.broker}: {url}")
-        replay = _wait_for_replay(client, replay_id)
+        replay = _wait_for_replay(client, replay_id, options.wait)
     except (KeyboardInterrupt, CliError):
         print_to_stderr(f"Replay {replay_id} continues in Warren. To check or cancel it, use {url}")
         raise
-    print_json({name: replay["counts"][name] for name in REPLAY_COUNTS}, indent=None)
+    outcome = replay.get("outcome", "unknown")
+    print_json({name: replay["counts"][name] for name in REPLAY_COUNTS} | {"outcome": outcome}, indent=None)
+    if "outcome_summary" in replay:
+        print_to_stderr(replay["outcome_summary"])
     lines = describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     for line in lines:
         print_to_stderr(line)
-    return int(bool(lines))
+    return int(bool(lines) or has_wait_failed(outcome, options.wait))
 
 
-def _wait_for_replay(client: Client, replay_id: int) -> Json:
+def _wait_for_replay(client: Client, replay_id: int, wait: int | None) -> Json:
     """Wait for a replay to finish and return it, printing progress at most every ten seconds."""
     last_note, noted_at = "", clock.monotonic()
     statuses = client.poll_job_status(f"/replays/{replay_id}")
     while (replay := next(statuses))["state"] not in _FINISHED:
+        if replay["state"] == "paused" and replay["sentence"]:
+            return replay  # it paused itself
         note = _describe_progress(replay)
         if note != last_note and clock.monotonic() - noted_at > _REPORT_EVERY_S:
             print_to_stderr(note)
             last_note, noted_at = note, clock.monotonic()
+    ended_at = clock.monotonic()
+    while is_outcome_pending(replay.get("outcome", ""), clock.monotonic() - ended_at, wait):
+        replay = next(statuses)
     return replay
 
 

@@ -21,6 +21,9 @@ REPLAY_COUNTS: Final = (
     "sent_before",
     "missing",
 )
+_ENDINGS: Final = {"failed": "failed", "cancelled": "was canceled", "paused": "is not finished"}
+# Without --wait, a command still reports the messages that a running consumer rejects at once.
+_IMMEDIATE_FAILURES_S: Final = 2.5
 _UNDELIVERED: Final = {
     "in_doubt": "in doubt: sent but not confirmed.",
     "unroutable": "not delivered: unroutable, or rejected by the broker.",
@@ -73,8 +76,19 @@ def describe_failed_replay(replay_id: int, state: str, reason: str, counts: Mapp
     if lines:
         lines.append(f"See {url}")
     if state != "done":
-        lines.insert(0, f"Replay {replay_id} {'failed' if state == 'failed' else 'was canceled'}. {reason}")
+        lines.insert(0, f"Replay {replay_id} {_ENDINGS[state]}. {reason}")
     return lines
+
+
+def is_outcome_pending(outcome: str, waited_s: float, wait: int | None) -> bool:
+    """Return whether a command should keep waiting after its replay has ended. `wait` is the value of --wait."""
+    if wait is None:
+        return outcome == "processing" and waited_s < _IMMEDIATE_FAILURES_S
+    return outcome in {"waiting", "processing"} and waited_s < wait
+
+
+def has_wait_failed(outcome: str, wait: int | None) -> bool:
+    return wait is not None and outcome not in {"succeeded", "empty"}
 
 
 def describe_changes_from_file(summary: Mapping[str, Any], *, prune: bool) -> Iterator[str]:

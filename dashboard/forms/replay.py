@@ -10,7 +10,7 @@ from typing import Any, Final
 from django import forms
 from django.http import QueryDict
 
-from brokers.messages.replay.spec import MessageSelection
+from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, MessageSelection
 from brokers.registry.models import Broker
 from dashboard.actions.replay_request import (
     LONGEST_NAME,
@@ -26,6 +26,8 @@ from dashboard.forms.fields import Checkbox, Name, Number, Text, WholeNumber
 _MOST_MESSAGES: Final = 10_000
 _TARGETS: Final = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})
 _FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "text")
+# The values of a form that the user hasn't submitted yet.
+PROTECTION: Final = {"pause_on_failures": "on", "limit_backlog": "on"}
 
 
 def _build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
@@ -71,6 +73,8 @@ class ReplayForm(Form):
         "Failure limit",
         "The replay stops when the number of failed deliveries reaches this limit. Leave blank for no limit.",
     )
+    pause_on_failures = Checkbox(f"Pause if {FAILURE_PERCENT}% of the messages fail again")
+    limit_backlog = Checkbox(f"Keep pace with the consumers: at most {DEFAULT_BACKLOG} replayed messages waiting")
     often = Checkbox(
         "Include messages already replayed 3 times",
         "By default, Warren skips messages that keep failing after a replay.",
@@ -140,12 +144,15 @@ class ReplayForm(Form):
             ),
             inbox=bool(values["inbox"]),
             often=values["often"],
+            pause_on_failures=values["pause_on_failures"] and not away,
+            max_backlog=DEFAULT_BACKLOG if values["limit_backlog"] and not away else None,
         )
 
 
 def parse_replay_params(query: QueryDict) -> dict[str, Any]:
     """Convert POST data or query parameters to values for the replay form."""
     return {name: query.get(name, "").replace("\x00", "") for name in ReplayForm.base_fields} | {
+        **({} if "do" in query or "gone" in query else PROTECTION),
         "to": query["to"] if query.get("to") in _TARGETS else "own_queue",
         "groups": tuple(query.getlist("group")[:_MOST_MESSAGES]),
         "digests": tuple(query.getlist("digest")[:_MOST_MESSAGES]),

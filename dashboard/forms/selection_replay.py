@@ -7,10 +7,11 @@ from typing import Final
 
 from django import forms
 
+from brokers.messages.replay.spec import DEFAULT_BACKLOG
 from dashboard.actions.replay_request import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest
 from dashboard.forms.base import Form
 from dashboard.forms.fields import Choice
-from dashboard.forms.replay import ReplayForm
+from dashboard.forms.replay import PROTECTION, ReplayForm
 
 _TARGETS: Final = (
     ("own_queue", "Source queue"),
@@ -36,11 +37,13 @@ class SelectionReplayForm(Form):
     key = _SHARED["key"]
     canary = _SHARED["canary"]
     rate = _SHARED["rate"]
+    pause_on_failures = _SHARED["pause_on_failures"]
+    limit_backlog = _SHARED["limit_backlog"]
 
     def __init__(self, data: dict[str, str], *, has_sources: bool, has_origins: bool) -> None:
         offered = {"own_queue": has_sources, "origin": has_origins}
         self.targets = [(value, label) for value, label in _TARGETS if offered.get(value, True)]
-        super().__init__({"to": self.targets[0][0], **data})
+        super().__init__({"to": self.targets[0][0], **(data or PROTECTION)})
         self.fields["to_exchange"].help_text = ""
 
     def clean(self) -> None:
@@ -64,4 +67,6 @@ class SelectionReplayForm(Form):
             key=(values["key"] or None) if to == "exchange" else None,
             canary=values["canary"] or 0,
             rate=values["rate"],
+            pause_on_failures=values["pause_on_failures"],
+            max_backlog=DEFAULT_BACKLOG if values["limit_backlog"] else None,
         )

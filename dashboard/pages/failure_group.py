@@ -35,6 +35,7 @@ from dashboard.queries.messages.group_page import (
     split_field_into_label_and_source,
 )
 from dashboard.queries.messages.peek_callout import parse_message_count
+from dashboard.queries.messages.recent_replays import list_unsuccessful_replays
 from dashboard.queries.messages.scan_messages import get_allowed_actions, load_sample_messages
 from dashboard.queries.messages.scan_status import get_scan_status
 from dashboard.queries.messages.selected import get_failure_group_url, get_scan_messages_url, read_param
@@ -121,6 +122,7 @@ def failure_group_list(request: HttpRequest, broker_id: int | None = None) -> Ht
         "broker": broker,
         "vhost": vhost,
         "found": found,
+        "replays": list_unsuccessful_replays(found.scans),
         "messages_count": sum(row.scanned.count for row in found.rows),
         "page": Paginator(sort_rows(subsets[show][1], str(sort)), PAGE_SIZE).get_page(params.get("page")),
         "chips": [(name, label, len(rows)) for name, (label, rows) in subsets.items()],
@@ -157,6 +159,7 @@ def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLe
             for one in details.field_summaries
             if one.name not in shown_names
         ),
+        "replays": list_unsuccessful_replays([scan], details.selection.groups[0]),
         "browse_url": get_scan_messages_url(scan, details.selection),
         "came_back_url": get_scan_messages_url(scan, replace(details.selection, came_back=True)),
     }

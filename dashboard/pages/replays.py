@@ -82,7 +82,7 @@ def replay_detail(request: HttpRequest, replay_id: int) -> HttpResponse:
 
 @require_POST
 def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpResponse:
-    """Pause, resume or cancel a replay. When resuming, the user can also change the replay's rate limit."""
+    """Pause, resume or cancel a replay. When resuming, the user can also change its rate limit and protection."""
     replay = get_visible_replay(get_request_rights(request), replay_id)
     verb = next((verb for verb in acting.VERBS if verb == request.POST.get("do")), None)
     if replay is None or verb is None:
@@ -93,6 +93,8 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
             rate = parse_replay_rate(request.POST["rate"])
             if rate != replay.spec.rate:
                 acting.set_replay_rate(actor, replay.job, rate)
+        if verb == "resume" and "unprotected" in request.POST:
+            acting.disable_replay_protection(actor, replay.job)
         job = acting.pause_resume_or_cancel_replay(actor, replay.job, verb)
     except (ActionRefusedError, JobError) as error:
         messages.warning(request, str(error))

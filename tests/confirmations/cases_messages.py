@@ -16,7 +16,6 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages import archive_storage, archiving
 from brokers.messages.groups import compute_group
 from brokers.messages.peeking import peek_queue
-from brokers.messages.replay import queue_pass
 from dashboard.accounts.rights import load_rights
 from dashboard.assistants.caller import CALLER, Caller, ToolCallError
 from dashboard.assistants.write_tools import purge_queue, replay_messages
@@ -46,7 +45,6 @@ def press(page: Page, button: str, typed: str) -> Callable[[], object]:
 
 
 def declare_work(scene: Scene) -> None:
-    scene.fixture("monkeypatch").setattr(queue_pass, "IDLE_WITHIN_S", 0)
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": QUEUE}
     scene.rabbit.api("PUT", f"queues/{scene.vhost}/work", {"durable": True, "arguments": arguments})
 

@@ -3,14 +3,14 @@
 import pytest
 
 from brokers.messages import peeking
-from brokers.messages.replay import queue_pass
+from brokers.messages.replay import disk_write
 
 
 @pytest.fixture(autouse=True)
 def quick_starts(request, monkeypatch):
     """Skip waiting for a classic queue to write its messages to disk, unless the test kills a broker."""
     if request.node.get_closest_marker("faults") is None:
-        monkeypatch.setattr(queue_pass, "IDLE_WITHIN_S", 0.0)
+        monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 0.0)
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from collections import Counter
 import pika
 import pytest
 
-from brokers.messages.replay import ledger, queue_pass
+from brokers.messages.replay import disk_write, ledger
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import Target, parse_replay_spec
 from dashboard.queries.replays.doubts import group_unconfirmed_messages
@@ -92,7 +92,7 @@ def test_messages_lost_in_a_broker_crash_are_reported(own_broker, monkeypatch, w
     broker = own_broker.start()
     vhost = broker.make_vhost()
     if not waits:
-        monkeypatch.setattr(queue_pass, "IDLE_WITHIN_S", 0.0)
+        monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 0.0)
     create_dead_letters(broker, vhost, 3000)
     job = enqueue_replay(register_test_broker(broker), vhost, rate=300, target=Target("queue", queue="work"))
     with running(job) as done:

@@ -17,7 +17,6 @@ from brokers.messages.models import InboxLetter, Place, QueueHold
 from brokers.messages.peek_planning import QueueProperties
 from brokers.messages.replay import (
     archive_pass,
-    dead_lettered_again,
     departures,
     ledger,
     mover,
@@ -194,7 +193,6 @@ def model(monkeypatch):
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)
     monkeypatch.setattr(peeking, "_BACK_WITHIN_S", 0.0)
     monkeypatch.setattr(queue_pass, "_COUNTING_S", 0.0)
-    monkeypatch.setattr(dead_lettered_again, "_WAIT_S", 0.0)
     return made
 
 

@@ -5,13 +5,13 @@ import pytest
 
 from brokers.messages import archive_storage
 from brokers.messages.models import InboxLetter
-from brokers.messages.replay import dead_lettered_again, doubt_decisions, ledger
+from brokers.messages.replay import doubt_decisions, ledger
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import peek_and_group_messages
 from brokers.rabbitmq.amqp.connection import connect
 from tests.messages.test_amqp_client import build_amqp_address
-from tests.support.letters import RejectingConsumer, Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -108,17 +108,6 @@ def test_message_without_an_origin_is_skipped(broker, vhost, shop):
     assert counts(replay(register_test_broker(broker), vhost)) == SENT | {"held": 1, "left": 1}
 
 
-@pytest.mark.slow
-def test_counts_messages_that_failed_again(broker, vhost, shop, monkeypatch):
-    monkeypatch.setattr(dead_lettered_again, "_WAIT_S", 4.0)
-    shop.dead_letter([b"good", b"bad"])
-    with RejectingConsumer(broker, vhost, "work", b"bad"):
-        job = replay(register_test_broker(broker), vhost)
-    # Before 4.3, rereading a quorum queue counts toward the delivery limit, so Warren doesn't count.
-    seen = shop.kind == "classic" or broker.release >= (4, 3)
-    assert (job.counts["sent"], job.counts.get("came_back"), job.counts["left"]) == (2, 1 if seen else None, 1)
-
-
 def test_resent_identical_messages_keep_their_own_replay_key_headers(broker, vhost, shop):
     source = register_test_broker(broker)
     shop.dead_letter([b"a", b"a", b"a"])
@@ -188,7 +177,7 @@ def test_peeking_counts_replayed_messages_that_failed_again(broker, vhost):
     # Messages in the target queue haven't failed again.
     peek_and_group_messages(source, vhost, "work", 10)
     job.refresh_from_db()
-    assert job.counts["came_back"] == 0
+    assert not job.counts.get("came_back")
     method, _, _ = shop._get("work")
     shop.channel.basic_reject(method.delivery_tag, requeue=False)
     shop.wait("dead", 1)

@@ -8,8 +8,10 @@ from django.core.management import CommandError, call_command
 
 import brokers.clock
 from brokers.jobs.models import Job
+from brokers.messages.replay.watch.follow_up import run_due_checks
 from dashboard.accounts.models import AuditEntry
 from tests.support.letters import enqueue_replay, register_test_broker
+from tests.support.outcomes import Application, expire_numbers
 
 pytestmark = pytest.mark.django_db(transaction=True)
 COUNTS = {
@@ -22,6 +24,7 @@ COUNTS = {
     "to_inbox": 0,
     "sent_before": 0,
     "missing": 0,
+    "outcome": "waiting",
 }
 
 
@@ -68,7 +71,7 @@ def test_sends_first_messages_to_another_broker(watched_broker, vhost, shop, wor
 def test_exits_with_error_if_messages_are_undelivered(watched_broker, vhost, shop, worker, run):
     shop.dead_letter([b"a"])
     status, counts, said = run("shop", vhost, "dead", "--to-exchange", "orders", "--key", "nobody")
-    assert (status, counts) == (1, COUNTS | {"unroutable": 1, "left": 1})
+    assert (status, counts) == (1, COUNTS | {"unroutable": 1, "left": 1, "outcome": "incomplete"})
     assert "1 message not delivered: unroutable" in said
 
 
@@ -179,3 +182,22 @@ def test_an_interrupted_command_leaves_the_replay_running(watched_broker, vhost,
     job = Job.objects.get()
     assert job.state == "queued"
     assert f"Replay {job.pk} is still running. To cancel it, use /replays/{job.pk}" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fails", "flags", "status", "outcome"),
+    [
+        (False, ["--wait", 60], 0, "succeeded"),
+        (True, ["--wait", 60], 1, "failed_again"),
+        (True, ["--pause-on-failures"], 1, "failed_again"),
+    ],
+)
+def test_reports_the_outcome(watched_broker, vhost, shop, worker, run, monkeypatch, fails, flags, status, outcome):
+    monkeypatch.setattr(
+        worker, "start_waiting_jobs", lambda start=worker.start_waiting_jobs: (start(), run_due_checks())
+    )
+    expire_numbers(shop, 700)
+    with Application(shop, lambda _: fails):
+        result = run("shop", vhost, "dead", *flags)
+    assert (result[0], result[1]["outcome"]) == (status, outcome)

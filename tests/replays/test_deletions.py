@@ -34,7 +34,6 @@ def test_deletion_job_does_not_offer_to_resend_messages() -> None:
         page = client.get(f"/replays/{create_ended_job(broker, target).pk}").content.decode()
         assert "1 message in doubt" in page
         assert ("Mark 1 as delivered…" in page) == offers
-        assert ("Test batch" in page) == offers
         assert ("Send 1 again" in page) == offers
     job = Job.objects.latest("pk")
     answer = client.post(f"/replays/{job.pk}/settle", {"do": "again", "all": "1"}, follow=True)

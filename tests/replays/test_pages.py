@@ -13,6 +13,7 @@ from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.live.topics import TOPICS
 from dashboard.time_zone import parse_time_zone
+from tests.replays.dialogs import Dialog
 from tests.support.builders import make_user
 from tests.support.letters import enqueue_replay, replay, run_job_inline
 from tests.support.waiting import wait_until
@@ -64,8 +65,8 @@ def test_replay_can_be_started_after_a_dry_run(watched_broker, vhost, shop, admi
     assert started.url == f"/replays/{job.pk}"
     run_job_inline(job)
     page = words(admin.get(started.url))
-    assert "dead → work Done" in page
-    assert "2 to send" in page
+    assert "2 sent, still waiting in the queue" in page
+    assert not re.search("Done|100%|Dry run|In doubt", page)
     assert "dead → work" in words(admin.get("/replays"))
 
 
@@ -153,7 +154,7 @@ def test_archived_messages_can_be_replayed(watched_broker, vhost, shop, admin, w
     page = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | build_start_fields(tried)).url
     wait_until(lambda: Job.objects.get().state == "done", 60, "it is done")
     assert shop.bodies("work") == [b"a"]
-    assert "removed from the archive after the broker confirms it" in words(admin.get(page))
+    assert "The messages came from the archive." in words(admin.get(page))
 
 
 def test_live_updates_show_replay_progress(watched_broker, vhost, shop, admin):
@@ -164,20 +165,7 @@ def test_live_updates_show_replay_progress(watched_broker, vhost, shop, admin):
     shown = TOPICS["replay"].view(rights, {"replay": job.pk}, zone, job.ended_ms)
     assert (shown.cells["page.confirmed"].text, shown.cells["page.share"].text) == ("1", "100%")
     listed = TOPICS["replays"].view(rights, {}, zone, job.ended_ms)
-    assert listed.cells[f"r.{job.pk}.state"].text == "Done"
-
-
-def test_count_of_repeated_failures_is_blank_until_measured(watched_broker, vhost, shop, admin):
-    shop.dead_letter([b"a", b"b"])
-    job = replay(watched_broker, vhost)
-    rights = load_rights(make_user("mara", Role.VIEWER))
-    came_back = []
-    # A stopped replay doesn't peek at its queue.
-    for counts in ({"came_back": 0}, {}):
-        Job.objects.filter(pk=job.pk).update(counts={"sent": 2} | counts)
-        shown = TOPICS["replay"].view(rights, {"replay": job.pk}, parse_time_zone(""), job.ended_ms)
-        came_back.append(shown.cells["page.came_back"].text)
-    assert came_back == ["0", "—"]
+    assert listed.cells[f"r.{job.pk}.state"].text == "1 sent, still waiting in the queue"
 
 
 def test_replay_offers_another_target_if_the_original_queue_is_gone(watched_broker, vhost, shop, admin):
@@ -197,15 +185,15 @@ def test_replay_offers_another_target_if_the_original_queue_is_gone(watched_brok
     assert "2 messages will be sent to queue work.v2" in words(admin.post(address, asked | {"do": "try"}))
 
 
-def test_page_explains_the_wait_until_messages_are_counted(watched_broker, vhost, shop, admin):
-    shop.dead_letter([b"a", b"b"])
-    job = enqueue_replay(watched_broker, vhost, first=1)
-    rows = Job.objects.filter(pk=job.pk)
-    rows.update(state="running")
-    text = words(admin.get(f"/replays/{job.pk}"))
-    assert "Counting messages." in text
-    assert "up to 1 message" in text
-    rows.update(state=job.state)
-    run_job_inline(job)
-    rows.update(state="running")
-    assert "Counting messages." not in words(admin.get(f"/replays/{job.pk}"))
+def test_protection_is_on_by_default_and_can_be_disabled_when_paused(watched_broker, vhost, shop, admin):
+    shop.dead_letter([b"a"])
+    form = Dialog(admin, f"/brokers/{watched_broker.pk}/replay?vhost={vhost}&queue=dead")
+    assert "limit_backlog" not in form.submit(do="try", limit_backlog=None).fields
+    form.submit(do="try").submit(do="start")
+    job = jobs.pause_job(Job.objects.get().pk)
+    assert (job.params["pause_on_failures"], job.params["max_backlog"]) == (True, 500)
+    assert "Disable protection" in words(admin.get(f"/replays/{job.pk}"))
+    admin.post(f"/replays/{job.pk}/steer", {"do": "resume", "unprotected": "on"})
+    job.refresh_from_db()
+    assert (job.state, job.params["pause_on_failures"], job.params["max_backlog"]) == ("queued", False, None)
+    assert AuditEntry.objects.filter(action="letters.disable_replay_protection").exists()

@@ -105,6 +105,9 @@ class ModelConnection:
         self.channels.append(made)
         return made
 
+    def count_deliveries(self):
+        raise AssertionError("Only a protected replay counts deliveries.")
+
     def process_events(self, _timeout=0.0):
         self.check()
 

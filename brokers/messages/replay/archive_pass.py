@@ -26,7 +26,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
         if "total" not in running.progress:
             summary = here.aggregate(count=Count("pk"), last=Max("pk"))
             # Messages archived after this point are not included.
-            self.persist_progress(
+            running.persist_progress(
                 {"total": min(summary["count"], spec.first or summary["count"]), "last": summary["last"] or 0}
             )
         total = running.progress["total"]
@@ -39,12 +39,15 @@ class ArchiveReplayAttempt(ReplayAttempt):
         departed, limits = RedeliveryTracker(), ReplayLimits(max(0, to_send), spec.stop_after)
         if spec.settles is None:
             departed.doubted = load_possibly_sent_messages(self.source, spec.vhost, spec.queue, running.job.pk)
+        self.monitor.begin_pass(self._routes.topology, None)
         with connect(get_amqp_address(self.target, self.target_vhost), f"{self._name}, publishing") as publishing:
             try:
                 mover = self._move_messages(source, (publishing, publishing), departed, total, limits)
             finally:
                 running.save_progress(counts={"left": here.count()})
         self._enforce_failure_limit(mover)
+        if self.monitor.must_stop or mover.has_reached_time_limit:
+            return False
         if canary and written + mover.taken >= spec.canary and spec.canary < total:
             running.require_confirmation(dead_lettered_again.describe_test_batch(running.counts))
         return True

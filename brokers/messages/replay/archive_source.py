@@ -37,7 +37,7 @@ class ArchiveSource:
     Rows with an ID greater than `newest` are left out.
     """
 
-    one_at_a_time = has_deferred_acks = prefers_batches = False
+    one_at_a_time = has_deferred_acks = False
 
     def __init__(self, running: RunningJob, vhost: str, queue: str, newest: int | None, *, settles: bool) -> None:
         self.exhausted = False

@@ -7,7 +7,6 @@ batches are unconfirmed at a time.
 
 from __future__ import annotations
 
-import math
 from collections import Counter, deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,11 +16,12 @@ from typing import Final
 
 from brokers import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
+from brokers.messages.errors import ReplayError
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import MessagePreparer
-from brokers.messages.replay.pace import ReplayRateLimiter
+from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.page import GONE, NOT_CHOSEN, NOT_SENT, MessageSource, Page, ReplayMessage, SourceMessage
 from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
@@ -38,8 +38,6 @@ FIRST_PAGE = 20
 PASS_AT_MOST_S = 600.0
 _CONFIRMED_WITHIN_S = 60.0
 _LINGER_S = 5.0
-# If its source prefers batches, a replay with a rate sends a page only this often, or once this many messages are due.
-_BATCH_S, _BATCH = 0.25, 50
 FAILED: Final = frozenset({MessageOutcome.UNROUTABLE, MessageOutcome.REFUSED})
 
 
@@ -77,7 +75,7 @@ class MessageMover:
         choice: tuple[ReplayFilter, PreviousReplayKeys],
         departures: RedeliveryTracker,
         limits: ReplayLimits,
-        pace: ReplayRateLimiter,
+        throttle: Throttle,
         exists: Callable[[bytes], bool],
         saved: Callable[[], None],
     ) -> None:
@@ -98,7 +96,7 @@ class MessageMover:
         self._filter, self._keys = choice
         self._departures = departures
         self._limits = limits
-        self._pace = pace
+        self._throttle, self._monitor = throttle, throttle.monitor
         self._exists = exists
         self._saved = saved
         self._job_id = running.job.pk
@@ -111,7 +109,6 @@ class MessageMover:
         # In-doubt messages that were found at their target. They are recorded as sent, then removed from the source.
         self._arrived: dict[tuple[int, int], SourceMessage] = {}
         self._began_at = clock.monotonic()
-        self._paged_at = -math.inf
 
     def run(self) -> None:
         """Move the messages.
@@ -134,6 +131,9 @@ class MessageMover:
         except StopJob as stop:
             if stop.reason is not Reason.LOST:
                 self._finish_pending_batches()
+            raise
+        except ReplayError:
+            self._finish_pending_batches()
             raise
         except BrokerError:
             with suppress(BrokerError):
@@ -165,11 +165,14 @@ class MessageMover:
 
     @property
     def _is_finished(self) -> bool:
-        if self._arrived or self._pages:
-            return False
+        return not self._arrived and not self._pages and self._is_done_sending
+
+    @property
+    def _is_done_sending(self) -> bool:
         return (
             self.has_reached_time_limit
             or self._has_too_many_failures
+            or self._monitor.must_stop
             or (not self._ready and (self.source.exhausted or self._has_reached_any_limit))
         )
 
@@ -206,19 +209,20 @@ class MessageMover:
         return messages
 
     def _compute_batch_size(self) -> int:
-        if self.has_reached_time_limit or self._has_too_many_failures:
+        if self._is_done_sending:
             return 0
         blocked = self.flight.connection.blocked
         if blocked:
             self.running.save_progress(progress={"waits_for": f"The target is blocking publishers: {blocked}."})
             return 0
-        allowed = self._pace.count_messages_allowed_now()
-        if allowed < _BATCH and clock.monotonic() - self._paged_at < _BATCH_S and self.source.prefers_batches:
-            return 0
+        in_flight, waited_for = sum(len(page.letters) for page in self._pages), self._throttle.waits_for
+        allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
+        if self._throttle.waits_for != waited_for:
+            self._saved()
         room = min(PAGE if self.flight.proved else FIRST_PAGE, allowed)
         if self._limits.may_fail is not None:
             # Never have more messages in flight than may still fail.
-            room = min(room, self._limits.may_fail - self.failed_count - sum(len(page.letters) for page in self._pages))
+            room = min(room, self._limits.may_fail - self.failed_count - in_flight)
         return max(0, room)
 
     def _process_incoming_message(self, incoming: SourceMessage) -> None:
@@ -335,6 +339,7 @@ class MessageMover:
         done, arrived = [page for page in self._pages if not self.flight.is_awaiting_confirms(page)], self._arrived
         if not done and not coming and not arrived:
             return
+        self._monitor.add_targets(coming)
         with self.running.transaction():
             coming = self.source.claim_messages(coming)
             following = Page(self._number, coming)
@@ -350,12 +355,11 @@ class MessageMover:
         if coming:
             self._pages.append(following)
             self._number += 1
-            self._paged_at = clock.monotonic()
         self.source.remove_messages(tuple(arrived.values()))
         for page in done:
             self._remove_or_keep_source_messages(page)
         if coming:
-            self._pace.record_sent(self.flight.publish(following))
+            self._throttle.limiter.record_sent(self.flight.publish(following))
             # Flush now, so that the page is confirmed while the next one is prepared.
             wait_for_io(self._connections, 0)
         self._saved()
@@ -366,6 +370,7 @@ class MessageMover:
         gone = [letter.source for letter in page.letters if letter.outcome in GONE]
         if gone:
             self.sent_at = clock.monotonic()
+            self._monitor.record_sent([letter for letter in page.letters if letter.outcome is MessageOutcome.SENT])
             self.source.remove_messages(gone)
         for message in page.letters:
             if message.outcome not in GONE:

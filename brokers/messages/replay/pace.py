@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from brokers import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import LedgerPage
+from brokers.messages.replay.disk_write import DiskWriteWait
+from brokers.messages.replay.watch.monitor import ReplayMonitor
 
 # How often the rate is reloaded, since users can change it during a replay.
 _READ_EVERY_S = 1.0
@@ -43,3 +47,25 @@ class ReplayRateLimiter:
     def count_messages_allowed_within(self, seconds: float) -> int:
         """Return how many messages may be sent in `seconds` at the current rate. The result is at least 1."""
         return _UNBOUNDED if self.rate is None else max(1, int(self.rate * seconds))
+
+
+@dataclass(slots=True)
+class Throttle:
+    """Combines everything that slows a replay: its rate limit, its consumers, and the source queue's disk write."""
+
+    limiter: ReplayRateLimiter
+    monitor: ReplayMonitor
+    disk_write: DiskWriteWait | None = None
+    waits_for: str = ""
+
+    def count_messages_allowed_now(self, handled: int, in_flight: int) -> int:
+        """Return how many more messages may be sent now. Raises BrokerError."""
+        # Measuring the source queue would keep it from going idle, so the monitor waits too.
+        if self.disk_write is not None and self.disk_write.is_waiting(handled, self.limiter.rate):
+            self.waits_for = "RabbitMQ is writing the queue’s newest messages to disk."
+            return 0
+        allowed = self.limiter.count_messages_allowed_now()
+        if allowed:
+            allowed = min(allowed, self.monitor.count_messages_allowed_now() - in_flight)
+        self.waits_for = self.monitor.waits_for
+        return max(0, allowed)

@@ -12,6 +12,7 @@ from brokers.messages.models import InboxLetter
 from brokers.messages.reader import ConsumerChannel
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing
+from brokers.messages.replay.routes import Route
 from brokers.rabbitmq.amqp.channel import Delivery
 
 # Notes for messages that end up in the archive.
@@ -45,6 +46,8 @@ class ReplayMessage:
     entry: Entry
     outgoing: Outgoing
     outcome: MessageOutcome = MessageOutcome.INTENT
+    # Set when the message is cleared for publishing.
+    route: Route | None = None
 
     @property
     def body(self) -> bytes:
@@ -91,10 +94,6 @@ class MessageSource(Protocol):
     @property
     def one_at_a_time(self) -> bool:
         """Whether each message must be settled before the next is read."""
-
-    @property
-    def prefers_batches(self) -> bool:
-        """Whether messages should be removed in batches."""
 
     def renew_lock(self) -> None:
         """Renew the lock that keeps other readers away from these messages. Raises QueueBusyError."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 
 from brokers import clock
 from brokers.jobs.running_job import RunningJob, StopJob
@@ -16,12 +17,13 @@ from brokers.messages.replay.departures import (
     fetch_last_restart_ms,
     load_redelivery_tracker,
 )
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.disk_write import DiskWriteWait
 from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover, ReplayLimits
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.queue_source import QueueSource, lock_source_queue
 from brokers.messages.replay.replay_pass import ReplayAttempt, require_no_resource_alarm
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.watch.monitor import SourceRead
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
@@ -29,9 +31,6 @@ from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 
 _COUNTING_S = 3.0
-# How long to wait for a classic queue to write its messages to disk.
-IDLE_WITHIN_S = 10.0
-_IDLE_CHECK_S = 0.25
 # How long to wait for a queue that has messages but isn't delivering them.
 _HELD_AT_MOST_S = 75.0
 _ASKED_AGAIN_AFTER_S = 2.0
@@ -74,10 +73,11 @@ class QueueReplayAttempt(ReplayAttempt):
     def run(self) -> bool:
         """Replay messages from the queue, and return whether the replay is complete."""
         running, spec, job = self.running, self.spec, self.running.job
-        require_no_resource_alarm(self.target)
+        if spec.target.requires_publishing:
+            require_no_resource_alarm(self.target)
         self._load_routes()
         passes, highest_count = int(running.progress.get("passes", 0)), ledger.get_highest_delivery_count(job.pk)
-        self.persist_progress({"passes": passes + 1, "heard": running.progress.get("heard", 0)})
+        running.persist_progress({"passes": passes + 1, "heard": running.progress.get("heard", 0)})
         source: QueueSource | None = None
         try:
             with (
@@ -130,20 +130,13 @@ class QueueReplayAttempt(ReplayAttempt):
         running, spec, job_id = self.running, self.spec, self.running.job.pk
         self._pass_began_ms, self._all_ran = clock.now_ms(), fetch_last_restart_ms(self.source) is not None
         counted_ms = running.progress.get("counted_ms", running.job.started_ms) if "there" in running.progress else None
-        if "there" not in running.progress:
-            at_start = self._count_messages_after_disk_write(source, reading)
-            is_counted = spec.select.selects_all or spec.select.count is not None
-            total = min(at_start, spec.first or at_start, spec.select.count or at_start) if is_counted else at_start
-            held = self._count_initial_unacked_messages(source, at_start)
-            self.persist_progress(
-                {"total": total, "there": at_start, "counted_ms": clock.now_ms(), "held_at_start": held}
-            )
+        self._count_messages_and_start_monitor(source, reading)
         at_start, total = running.progress["there"], running.progress["total"]
         written = sum(line.entry.note != CAME_AGAIN for line in ledger.iter_logged_messages(job_id))
         # With a filter, every message that was in the queue must be read.
         to_come = (total if spec.select.selects_all else at_start) - written
         canary = bool(spec.canary) and not running.job.confirmed
-        to_send = min(to_come, (spec.first or at_start) - written)
+        to_send = min(to_come, min(spec.first or at_start, spec.select.count or at_start) - written)
         if canary:
             to_send = min(to_send, spec.canary - written)
         # Messages can be held for only a few minutes, so a slow replay reads only as many as it can send.
@@ -152,12 +145,16 @@ class QueueReplayAttempt(ReplayAttempt):
             self.source, spec.vhost, spec.queue, job_id, counted_ms=counted_ms, only_own=spec.settles is not None
         )
         to_read = (at_once if spec.select.selects_all else to_come) + departed.max_redeliveries
-        source.open(reading, to_read, self._abort_if_node_restarted)
+        source.open(reading, to_read, self._abort_if_node_restarted, publishing if self.target == self.source else None)
         limits = ReplayLimits(max(0, at_once), spec.stop_after, reads_all=departed.max_redeliveries > 0)
         self._all_heard = running.progress.get("heard", 0) == ledger.get_next_batch_number(job_id)
         broke_lately = clock.monotonic() - max(self._broke_at, self._began_at) < _HELD_AT_MOST_S
         mover = self._move_messages_and_record_queue_depth(source, (reading, publishing), departed, total, limits)
         self._enforce_failure_limit(mover)
+        if self.monitor.must_stop:
+            return False
+        if mover.taken < at_once and not mover.has_reached_time_limit:
+            source.require_complete_read()
         if mover.has_reached_time_limit and not source.read_count:
             raise QueueBusyError(
                 f"{spec.queue} is not delivering messages. Another consumer may have exclusive access."
@@ -167,27 +164,26 @@ class QueueReplayAttempt(ReplayAttempt):
             self._record_that_broker_received_acks()
         if mover.has_reached_time_limit or at_once <= mover.taken < to_send:
             return not mover.examined
-        has_enough = mover.taken >= to_send and not limits.reads_all
+        has_enough = (mover.taken >= to_send and not limits.reads_all) or source.reader.memory_limit
         if not has_enough and source.read_count < to_read and self._wait_for_more_messages(source, reading):
             return False
-        if mover.counts[MessageOutcome.SENT] and mover.sent_at is not None:
-            sent_at = mover.sent_at if mover.gate.can_replayed_messages_fail_quickly() else -math.inf
-            came_back = dead_lettered_again.count_messages_that_failed_again(
-                reading, source, spec.token, source.kept, sent_at
-            )
-            counts = {} if came_back is None else {"came_back": came_back}
-            # Some messages may have just been read and requeued.
-            least = max(source.kept, running.counts["left"])
-            running.save_progress(
-                counts=counts | {"left": count_remaining_messages(reading, spec.queue.encode(), least)}
-            )
         if canary and written + mover.taken >= spec.canary and spec.canary < min(total, spec.first or total):
             running.require_confirmation(dead_lettered_again.describe_test_batch(running.counts))
         self._copies = running.counts["total"] - total
         newly_held = max(0, self._update_unacked_count(source, reading) - running.progress.get("held_at_start", 0))
+        if newly_held and self._may_have_stranded_messages(source):
+            raise ReplayError(
+                f"A node failed, and RabbitMQ still counts {newly_held:,} of the queue’s messages as unacked by "
+                f"Warren’s lost connection. They are not lost. {unacked.HOW_TO_FREE} Then replay them again."
+            )
         return self._record_disappeared_messages(
             source, to_come - mover.examined - newly_held if mover.taken < at_once else 0
         )
+
+    def _may_have_stranded_messages(self, source: QueueSource) -> bool:
+        """Return whether unacked messages would belong to a connection that this replay has lost."""
+        had_consumers = self.running.progress.get("consumers_at_start")
+        return self._broke_at > self._began_at and source.info.facts.queue_type == "quorum" and not had_consumers
 
     def _count_initial_unacked_messages(self, source: QueueSource, ready: int) -> int:
         info = source.info
@@ -203,7 +199,7 @@ class QueueReplayAttempt(ReplayAttempt):
         at_start, end = self.running.progress.get("held_at_start", 0), clock.monotonic() + unacked.STATS_LAG_S
         ready, consumers = peeking.fetch_queue_counts(reading, source.queue)
         held = 0
-        while consumers or at_start:
+        while consumers or at_start or self._may_have_stranded_messages(source):
             held = unacked.count_unacked_messages(
                 facts.fetch_queue_info(self.source, self.spec.vhost, source.queue, 0).record, ready
             )
@@ -233,7 +229,7 @@ class QueueReplayAttempt(ReplayAttempt):
             # The held messages are being requeued and can't be counted yet.
             source.record_requeued_count(None)
             raise
-        except StopJob:
+        except (StopJob, ReplayError):
             self._record_remaining_count(source, connections[0])
             raise
         self._abort_if_node_restarted()
@@ -255,6 +251,9 @@ class QueueReplayAttempt(ReplayAttempt):
         gone = ledger.count_outcomes(self.running.job.pk)
         expected = self.running.progress["there"] - sum(gone[outcome] for outcome in ledger.LEFT)
         left = count_remaining_messages(reading, source.queue.encode(), max(source.kept, expected))
+        if not source.info.facts.consumers and source.info.facts.expires_ms is None:
+            # A busy broker can take longer to requeue messages than Warren waits.
+            left = max(left, source.kept)
         source.record_requeued_count(left)
         self.running.save_progress(counts={"left": left})
         reported = source.info.record.messages
@@ -268,23 +267,23 @@ class QueueReplayAttempt(ReplayAttempt):
         """Record that the broker has received the acks for all messages sent so far."""
         self.running.save_progress(progress={"heard": ledger.get_next_batch_number(self.running.job.pk)})
 
-    def _count_messages_after_disk_write(self, source: QueueSource, reading: Connection) -> int:
-        """Wait until the queue has written its messages to disk, and then count them.
-
-        The wait matters because dead-lettered messages that are only in memory are lost if the broker is killed. Only
-        classic queues are waited for, until they report that they are idle.
-        """
-        ready, _ = peeking.fetch_queue_counts(reading, source.queue)
-        if ready is None:
-            return source.info.facts.ready or 0
-        if source.info.facts.queue_type != "classic":
-            return ready
-        record, end = source.info.record, clock.monotonic() + IDLE_WITHIN_S
-        while (not record.idle_since or (record.messages_ready or 0) < ready) and clock.monotonic() < end:
-            # Even an AMQP count request would keep the queue from going idle.
-            self._sleep_with_heartbeats(_IDLE_CHECK_S, reading)
-            record = facts.fetch_queue_info(self.source, self.spec.vhost, self.spec.queue, 0).record
-        return peeking.fetch_queue_counts(reading, source.queue)[0] or ready
+    def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection) -> None:
+        """Measure the queue before reading it. The first pass also fixes how many messages the replay covers."""
+        running, spec = self.running, self.spec
+        live, consumers = peeking.fetch_queue_counts(reading, source.queue)
+        ready = (source.info.facts.ready or 0) if live is None else live
+        if "there" not in running.progress:
+            is_counted = spec.select.selects_all or spec.select.count is not None
+            total = min(ready, spec.first or ready, spec.select.count or ready) if is_counted else ready
+            held = self._count_initial_unacked_messages(source, ready)
+            start = {"total": total, "there": ready, "counted_ms": clock.now_ms()}
+            running.persist_progress(start | {"held_at_start": held, "consumers_at_start": consumers})
+        if self._throttle.disk_write is None:
+            fetch_record = partial(facts.fetch_queue_record, self.source, spec.vhost, spec.queue)
+            limits = running.progress["total"], spec.first, 0 if running.job.confirmed else spec.canary
+            to_send = min(filter(None, limits), default=0)
+            self._throttle.disk_write = DiskWriteWait(source.info.record, ready, to_send, fetch_record)
+        self.monitor.begin_pass(self._routes.topology, SourceRead(ready, reading.count_deliveries))
 
     def _sleep_with_heartbeats(self, seconds: float, connection: Connection) -> None:
         end = clock.monotonic() + seconds

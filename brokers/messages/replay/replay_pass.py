@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 
 from brokers import clock
-from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
@@ -18,7 +17,7 @@ from brokers.messages.replay.exchanges import ExchangeChecker
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.mover import MessageMover, ReplayLimits
 from brokers.messages.replay.outgoing import MessagePreparer
-from brokers.messages.replay.pace import ReplayRateLimiter
+from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
 from brokers.messages.replay.page import MessageSource
 from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.routes import Routes
@@ -26,6 +25,7 @@ from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayF
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard, fetch_routes
 from brokers.messages.replay.target_probe import TargetQueueInspector
+from brokers.messages.replay.watch.monitor import ReplayMonitor
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.properties import get_text_property
@@ -53,7 +53,9 @@ class ReplayAttempt:
         self.source = source
         self.target = target
         self.pace = pace
-        self.target_vhost = spec.vhost if spec.target.vhost is None else spec.target.vhost
+        self.target_vhost = spec.target_vhost
+        self.monitor = ReplayMonitor(running, spec, target)
+        self._throttle = Throttle(pace, self.monitor)
         # Progress resets the time that the replay waits for a failed broker.
         self.moved_at = clock.monotonic()
         self._name = f"Warren: replay {running.job.pk}"
@@ -108,7 +110,8 @@ class ReplayAttempt:
 
         def save_counts() -> None:
             running.save_progress(
-                counts=self._build_job_counts(mover, total + extra), progress={"waits_for": gate.waits_for}
+                counts=self._build_job_counts(mover, total + extra),
+                progress={"waits_for": gate.waits_for or self._throttle.waits_for},
             )
 
         mover = MessageMover(
@@ -121,7 +124,7 @@ class ReplayAttempt:
             (message_filter, keys),
             departed,
             limits,
-            self.pace,
+            self._throttle,
             ExchangeChecker(publishing).exists,
             save_counts,
         )
@@ -129,6 +132,7 @@ class ReplayAttempt:
         try:
             mover.run()
         finally:
+            self.monitor.end_pass()
             if mover.counts[MessageOutcome.DOUBT] > doubts_before:
                 cause = _diagnose_missing_confirm(gate, publisher)
                 running.save_progress(
@@ -190,13 +194,6 @@ class ReplayAttempt:
                 f"The replay stopped after {mover.failed_count} undeliverable messages. "
                 f"Unsent messages are still in the {'archive' if self.spec.inbox else 'queue'}."
             )
-
-    def persist_progress(self, progress: dict[str, int]) -> None:
-        """Save progress immediately so that it survives a crash."""
-        running = self.running
-        running.save_progress(progress=progress)
-        with running.transaction():
-            Job.objects.filter(pk=running.job.pk).update(progress=running.progress)
 
 
 def require_no_resource_alarm(broker: Broker) -> None:

@@ -79,6 +79,7 @@ def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | Q
                 )
                 running.sentence = " ".join([sentence, *_build_result_notes(running, one_pass.spec)])
                 return
+            one_pass.monitor.pause_if_needed()
             rest_s = 0.5
         except ForbiddenError:
             # A retry would be denied too.
@@ -176,7 +177,7 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveRepla
         return
     if first.page < running.progress.get("heard", 0):
         # Messages that are found will only be acknowledged now.
-        one_pass.persist_progress({"heard": first.page})
+        running.persist_progress({"heard": first.page})
     doubt_log.record_search_results(
         running, search_target_queues(job.pk, spec.token, one_pass.target, one_pass.target_vhost)
     )

@@ -12,6 +12,10 @@ REPLAY = "replay"
 # A message that has failed again after this many replays is held back.
 HOLD_AFTER = 3
 HOLD_NONE = 1_000_000
+# A replay with `pause_on_failures` pauses when this share of its recent messages has failed again.
+FAILURE_PERCENT = 20
+# The `max_backlog` of replays that are started on a page.
+DEFAULT_BACKLOG = 500
 
 
 class Target(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -138,6 +142,18 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     settles: UnconfirmedMessages | None = None
     # The job's attachment has an edit, which is published in place of the one selected message.
     is_edited: bool = False
+    pause_on_failures: bool = False
+    # The most replayed messages that may be waiting in a target queue.
+    max_backlog: int | None = None
+
+    @property
+    def target_vhost(self) -> str:
+        return self.vhost if self.target.vhost is None else self.target.vhost
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether the replay adapts to its consumers."""
+        return self.pause_on_failures or self.max_backlog is not None
 
 
 def parse_replay_spec(params: Mapping[str, Any]) -> Spec:

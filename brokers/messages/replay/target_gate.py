@@ -24,7 +24,6 @@ logger = logging.getLogger(__name__)
 DOWN_AT_MOST_S = 75.0
 FULL_AT_MOST_S = 10.0
 _RECHECK_DOWN_S, _RECHECK_FULL_S = 2.0, 0.05
-_PROBED_AT_MOST = 20
 AFTER_NACK = "RabbitMQ rejected an earlier message on this route. The rejected message may still have reached a queue."
 
 
@@ -85,6 +84,8 @@ class TargetAvailabilityGuard:
             self.has_held_back = True
         elif not may_go:
             return False
+        else:
+            message.route = route
         self.waits_for = ""
         return True
 
@@ -97,17 +98,6 @@ class TargetAvailabilityGuard:
         self._nacked.add(route)
         self.doubts += 1
         return MessageOutcome.DOUBT
-
-    def can_replayed_messages_fail_quickly(self) -> bool:
-        """Return whether a published message could soon be dead-lettered or rejected by a consumer."""
-        queues = {queue for route in self._running for queue in route.queues}
-        return (
-            bool(self._nacked or self._down)
-            or any(not route.queues for route in self._running)
-            or len(queues) > _PROBED_AT_MOST
-            or any(queue.has_dead_letter_exchange for queue in queues)
-            or any(self._probe.may_have_consumers(queue) for queue in queues)
-        )
 
     def _is_route_available(self, route: Route, *, idle: bool) -> bool:
         if route in self._running:

@@ -10,7 +10,7 @@ from brokers.messages.replay.routes import TargetQueue
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import ChannelClosedError
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.structs import Queue
 from brokers.registry.models import Broker
 
@@ -43,7 +43,7 @@ class FreeSpace:
 
 
 class TargetQueueInspector:
-    """Checks whether a vhost's queues are down, are full or have consumers. Its methods raise BrokerError."""
+    """Checks whether a vhost's queues are down or full. Its methods raise BrokerError."""
 
     def __init__(self, broker: Broker, vhost: str, connection: Connection) -> None:
         self._broker, self._vhost, self._connection = broker, vhost, connection
@@ -72,14 +72,6 @@ class TargetQueueInspector:
             None if max_size is None else max_size - ready * mean_size,
             consumers > 0,
         )
-
-    def may_have_consumers(self, queue: TargetQueue) -> bool:
-        """Return whether a queue has consumers. If the check fails, return True."""
-        try:
-            counts = None if self._connection.blocked else self._fetch_counts(queue)
-        except BrokerError:
-            return True
-        return counts is None or counts[1] > 0
 
     def _fetch_counts(self, queue: TargetQueue) -> tuple[int, int] | None:
         """Return a queue's ready message count and consumer count, or None if the queue is not accessible."""

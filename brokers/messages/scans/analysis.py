@@ -19,6 +19,7 @@ from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, S
 from brokers.messages.replay import dead_lettered_again
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.watch.results import classify_arrivals_in_scan
 from brokers.messages.scans import store
 from brokers.messages.scans.extract import extract_index_entry, get_analysis_version, summarize_group
 from brokers.messages.scans.fields import FieldCollector
@@ -89,6 +90,8 @@ def analyze_scan(scan: Scan, running: RunningJob, previous: Scan | None = None) 
     index = collector.build_index()
     columns = list(collector.fields.build_columns(len(index)))
     summaries = _summarize_failure_groups(scan, index, reader)
+    if not scan.is_ready:
+        classify_arrivals_in_scan(scan)
     with running.transaction():
         scan.chunks.filter(kind__in=[ScanChunk.Kind.INDEX, ScanChunk.Kind.FIELDS]).delete()
         save_index(scan, index)

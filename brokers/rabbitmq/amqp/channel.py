@@ -89,7 +89,7 @@ class Channel:
         self.confirms: deque[Confirm] = deque()
         self.cancelled = False
         self.error: BrokerError | None = None
-        self.published = 0
+        self.published = self.received = 0
         self._transacted = False
         self._content: Delivery | ReturnedMessage | None = None
         self._got = False
@@ -292,6 +292,7 @@ class Channel:
             self.returned.append(content)
             return
         self.deliveries.append(content)
+        self.received += 1
         if self._got:
             self._got = False
             self.connection.store_reply(f.BASIC_GET_OK, b"")

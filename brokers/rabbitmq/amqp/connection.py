@@ -107,6 +107,10 @@ class Connection(FrameTransport):
         channel.call(f.CHANNEL_OPEN, b"\x00", f.CHANNEL_OPEN_OK)
         return channel
 
+    def count_deliveries(self) -> int:
+        """Return how many messages have been received on all channels."""
+        return sum(channel.received for channel in self.takers.values() if isinstance(channel, Channel))
+
     def open(self, name: str) -> float:
         """Sign in, then verify that this connection and the management API lead to the same broker.
 

@@ -12,16 +12,25 @@ from django.core.management.base import CommandError
 from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
+from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest
 from dashboard.actions.replays import simulate_replay, start_audited_replay
-from dashboard.cli.reports import REPLAY_COUNTS, describe_dry_run, describe_failed_replay, has_dry_run_failed
+from dashboard.cli.reports import (
+    REPLAY_COUNTS,
+    describe_dry_run,
+    describe_failed_replay,
+    has_dry_run_failed,
+    has_wait_failed,
+    is_outcome_pending,
+)
 from dashboard.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.data_folder import COMMAND
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
+from dashboard.queries.replays.outcome import ReplayResult, get_replay_result
 from dashboard.supervisor.start_checks import get_url_of_running_instance
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
@@ -36,7 +45,7 @@ class Command(SharedCommand):
     help = (
         "Replay the messages currently in a queue to their original exchange and routing key, to the queue they were "
         "dead-lettered from, or to a queue or exchange that you choose. Waits for the replay to finish and prints "
-        "the counts as one JSON object. The exit status is 0 if every message was delivered."
+        "the counts and the outcome as one JSON object. The exit status is 0 if every message was delivered."
     )
 
     @convert_db_errors_to_command_errors()
@@ -54,6 +63,8 @@ class Command(SharedCommand):
             first=options["first"],
             rate=options["rate"],
             often=options["often"],
+            pause_on_failures=options["pause_on_failures"],
+            max_backlog=options["max_backlog"],
         )
         if options["dry_run"]:
             self._dry_run(broker, request)
@@ -67,10 +78,11 @@ class Command(SharedCommand):
         try:
             self.write_note_to_stderr(f"Replay {job.pk} on {broker.name}: {job.title}.")
             self._wait_for_job(job)
+            result = _wait_for_outcome(job, options["wait"])
         except KeyboardInterrupt:
             self.write_note_to_stderr(f"\nReplay {job.pk} is still running. To cancel it, use {_build_replay_url(job)}")
             raise SystemExit(_INTERRUPTED) from None
-        self._print_result(job)
+        self._print_result(job, result, options["wait"])
 
     def _dry_run(self, broker: Broker, request: ReplayRequest) -> None:
         """Print the result of a dry run. Exit with 1 if any message can't be sent or would overflow a queue."""
@@ -89,7 +101,8 @@ class Command(SharedCommand):
     def _wait_for_job(self, job: Job) -> None:
         """Wait for the job to finish. If it stops making progress, print the reason."""
         last_sentence, began = "", clock.monotonic()
-        while job.is_live:
+        # A paused job has a status message only if it paused itself.
+        while job.is_live and not (job.state == JobState.PAUSED and job.sentence):
             clock.sleep(_LOOK_S)
             job.refresh_from_db()
             if not job.started_ms and clock.monotonic() - began > NO_WORKER_AFTER_S and _is_worker_offline(job):
@@ -108,14 +121,23 @@ class Command(SharedCommand):
             f"with `{COMMAND} up`, then try again."
         )
 
-    def _print_result(self, job: Job) -> None:
+    def _print_result(self, job: Job, result: ReplayResult, wait: int | None) -> None:
         counts = {name: job.counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS}
-        self.stdout.write(json.dumps(counts))
+        self.stdout.write(json.dumps(counts | {"outcome": result.outcome}))
+        self.write_note_to_stderr(result.summary)
         lines = describe_failed_replay(job.pk, job.state, job.sentence, counts, _build_replay_url(job))
         for line in lines:
             self.write_note_to_stderr(line)
-        if lines:
+        if lines or has_wait_failed(result.outcome, wait):
             raise SystemExit(1)
+
+
+def _wait_for_outcome(job: Job, wait: int | None) -> ReplayResult:
+    spec, ended_at = parse_replay_spec(job.params), clock.monotonic()
+    while is_outcome_pending((result := get_replay_result(job, spec)).outcome, clock.monotonic() - ended_at, wait):
+        clock.sleep(_LOOK_S)
+        job.refresh_from_db()
+    return result
 
 
 def _is_worker_offline(job: Job) -> bool:

@@ -60,6 +60,7 @@ _LABELS: Final = {
     "letters.reveal": "Reveal masked data",
     "letters.send_again": "Resend messages",
     "letters.set_replay_rate": "Change replay rate",
+    "letters.disable_replay_protection": "Disable replay protection",
     "letters.take": "Archive messages",
     "letters.view_scan": "View scanned messages",
     "load.run": "Run load test",

@@ -17,6 +17,7 @@ from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
+from dashboard.queries.messages.recent_replays import RecentReplay, list_unsuccessful_replays
 
 _NO_WORKER_MS: Final = 10_000
 _SHOW_FAILURE_MS: Final = HOUR_MS
@@ -51,6 +52,10 @@ class ScanStatus:
     def expires_at(self) -> dt.datetime | None:
         """When the scan will be deleted."""
         return datetime_from_ms(self.scan.expires_ms) if self.scan else None
+
+    @property
+    def unsuccessful_replays(self) -> list[RecentReplay]:
+        return list_unsuccessful_replays([self.scan]) if self.scan else []
 
     @property
     def remaining_count(self) -> int:

@@ -7,11 +7,16 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import urlencode
 
-from brokers.jobs.models import JobState
+from django.urls import reverse
+
+from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import LedgerPage
 from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.watch.state import load_watch
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
@@ -20,6 +25,7 @@ from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_ur
 from dashboard.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
 from dashboard.queries.replays.dry_run import DryRunSummary, format_message_count, get_action_verb
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages
+from dashboard.queries.replays.outcome import Outcome, ReplayResult
 from dashboard.queries.replays.progress import (
     ReplayProgress,
     compute_current_rate,
@@ -88,6 +94,7 @@ class ReplayPage:
     """
 
     replay: Replay
+    result: ReplayResult
     progress: ReplayProgress
     dry_run: DryRunSummary | None
     steps: tuple[ReplayStep, ...]
@@ -108,6 +115,40 @@ class ReplayPage:
     def state(self) -> tuple[str, str, str]:
         """The label, icon and color of the replay's state."""
         return get_state_badge(self.replay)
+
+    @property
+    def cause(self) -> str:
+        """Why the job stopped or fell short, if its status message adds to the headline."""
+        message = self.replay.status_message
+        if self.replay.job.state in {JobState.DONE, JobState.CANCELLED}:
+            return message.partition(". ")[2]
+        return message
+
+    @property
+    def next_step(self) -> tuple[str, str] | None:
+        """The label and URL of the most useful page after the job has ended."""
+        if self.result.has_failures:
+            step = "View the failed messages", self._failed_messages_url
+        elif self.replay.job.is_live or self.doubts:
+            return None
+        elif ARCHIVE_ADVICE in self.cause and self.may_steer and self.replay.job.broker_id:
+            query = urlencode({"vhost": self.replay.spec.vhost, "queue": self.replay.spec.queue, "to": "inbox"})
+            step = "Move to archive…", f"{reverse('pages:new_replay', args=[self.replay.job.broker_id])}?{query}"
+        elif self.target_queue_url and (self.result.is_pending or self.result.outcome is Outcome.UNKNOWN):
+            step = "View the target queue", self.target_queue_url
+        elif self.remaining_count or self.result.outcome is Outcome.INTERRUPTED:
+            step = "View the remaining messages", self.source_messages_url
+        else:
+            step = "Back to dead letters", reverse("pages:dead_letters")
+        return step if step[1] else None
+
+    @property
+    def _failed_messages_url(self) -> str:
+        replay, queues = self.replay, load_watch(self.replay.job.progress).failure_queues
+        if replay.hides_target or replay.target is None or not queues:
+            return self.source_messages_url
+        name = max(queues, key=lambda name: (queues[name].failed, queues[name].suspected + queues[name].unread))
+        return build_dead_letters_url(replay.target.pk, replay.target_vhost, name)
 
     @property
     def matching_entry_count(self) -> int:
@@ -166,7 +207,7 @@ class ReplayPage:
     @property
     def _single_target_queue(self) -> tuple[int, str, str] | None:
         replay = self.replay
-        reached = replay.target_queues
+        reached = replay.target_queues or tuple(load_watch(replay.job.progress).targets)
         if replay.hides_target or replay.target is None or len(reached) != 1:
             return None
         return replay.target.pk, replay.target_vhost, reached[0]
@@ -200,8 +241,11 @@ class ReplayPage:
     def build_live_view(self) -> View:
         """Return the data for live updates of the page."""
         job = self.replay.job
-        notices = self.replay.stall_reason, self.replay.is_counting, self.no_worker, self.replay.status_message
-        shape = hash_static_content(job.state, job.asked, notices, job.counts, sorted(self.progress.outcomes.items()))
+        notices = self.replay.stall_reason, self.no_worker, self.replay.status_message
+        result = self.result.outcome, self.result.detail, job.follow_up_ms is None
+        shape = hash_static_content(
+            job.state, job.asked, notices, result, job.counts, sorted(self.progress.outcomes.items())
+        )
         return View(cells=self.cells, shape=shape)
 
 
@@ -221,11 +265,14 @@ def build_replay_page(
     )
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
-    steps = tuple(_build_progress_steps_for_job(replay, progress, dry_run))
+    steps = tuple(_build_progress_steps_for_job(replay, progress, dry_run)) if job.state in ACTIVE else ()
+    cells = _build_live_progress_values(replay, progress, steps)
+    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target.kind)
     listed = NOT_CONFIRMED if open_only else ()
     lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
     return ReplayPage(
         replay=replay,
+        result=replay.result,
         progress=progress,
         dry_run=dry_run,
         steps=steps,
@@ -233,14 +280,14 @@ def build_replay_page(
         rows=tuple(_build_ledger_row(replay, message, zone) for message in lines),
         doubts=group_unconfirmed_messages(replay) if progress.uncertain_delivery_count and not job.is_live else [],
         story=describe_replay(replay, now_ms),
-        tiles=tuple(build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target.kind)),
+        tiles=tuple(tile for tile in tiles if not cells[tile.key].zero and not cells[tile.key].unknown),
         dry_run_at=formats.to_datetime(dry_run.at_ms, zone) if dry_run else None,
         no_worker=_is_waiting_for_worker(replay, now_ms),
         open=open_only,
         number=number,
         may_steer=can_pause_replay(rights, replay),
         may_send=can_resume_replay(rights, replay),
-        cells=_build_live_progress_values(replay, progress, steps),
+        cells=cells,
     )
 
 
@@ -301,16 +348,16 @@ def build_progress_steps_for_form(dry_run: DryRunSummary | None, target: str) ->
         *steps,
         ReplayStep("Test batch", "optional", "is-todo"),
         ReplayStep("Replay", "remaining messages", "is-todo"),
-        ReplayStep("Resolve", "messages in doubt", "is-todo"),
+        ReplayStep("Watch", "for new failures", "is-todo"),
     )
 
 
 def _build_progress_steps_for_job(
     replay: Replay, progress: ReplayProgress, dry_run: DryRunSummary | None
 ) -> Iterable[ReplayStep]:
-    """Yield the steps of a job's progress bar, such as "Select", "Dry run" and "Replay"."""
+    """Yield the steps of a running job's progress bar, such as "Select", "Dry run" and "Replay"."""
     job, spec = replay.job, replay.spec
-    live, sends = job.is_live, spec.target.requires_publishing
+    sends = spec.target.requires_publishing
     selected = "all messages" if spec.select.selects_all else "matching messages"
     if progress.expected is not None:
         selected = format_message_count(progress.expected)
@@ -322,31 +369,18 @@ def _build_progress_steps_for_job(
     testing = bool(spec.canary) and not job.confirmed
     if testing:
         says = f"{formats.format_count(progress.confirmed_count)} of {formats.format_count(spec.canary)} confirmed"
-        yield ReplayStep("Test batch", says, "is-now" if live else "is-todo", "page.step.3")
+        yield ReplayStep("Test batch", says, "is-now", "page.step.3")
     elif spec.canary:
         yield ReplayStep("Test batch", f"{formats.format_count(spec.canary)} sent", "is-done", "page.step.3")
     elif sends:
         yield ReplayStep("Test batch", "skipped", "is-todo", "page.step.3")
-    ended = not live and not (testing and job.state == JobState.CANCELLED)
-    says = (
-        "ended"
-        if ended
-        else "not started"
-        if testing
-        else f"{formats.format_count(progress.processed_count)} processed"
-    )
+    says = "not started" if testing else f"{formats.format_count(progress.processed_count)} processed"
     if progress.expected is not None and not testing:
         says = f"{formats.format_count(progress.processed_count)} of {formats.format_count(progress.expected)}"
-    css = "is-now" if live and not testing else "is-done" if job.state == JobState.DONE else "is-todo"
+    css = "is-todo" if testing else "is-now"
     yield ReplayStep("Replay" if sends else get_action_verb(spec.target.kind).capitalize(), says, css, "page.step.4")
-    if sends or progress.uncertain_delivery_count:
-        doubts = (
-            f"{formats.format_count(progress.uncertain_delivery_count)} in doubt"
-            if progress.uncertain_delivery_count
-            else "nothing in doubt"
-        )
-        css = "is-todo" if live else "is-now" if progress.uncertain_delivery_count else "is-done"
-        yield ReplayStep("Resolve", doubts, css, "page.step.5")
+    if sends:
+        yield ReplayStep("Watch", "for new failures", "is-todo", "page.step.5")
 
 
 def _build_live_progress_values(replay: Replay, progress: ReplayProgress, steps: Iterable[ReplayStep]) -> Cells:
@@ -359,14 +393,13 @@ def _build_live_progress_values(replay: Replay, progress: ReplayProgress, steps:
         "came_back": replay.get_message_count("came_back"),
     }
     cells = {f"page.{name}": Cell(text=formats.format_count(count), zero=not count) for name, count in counts.items()}
-    if replay.get_message_count("sent") and "came_back" not in replay.job.counts:
-        cells["page.came_back"] = Cell(text="—", unknown="Counted the next time someone peeks at the queue.")
     waiting = progress.remaining_count
     cells["page.waiting"] = (
         Cell(text="—", unknown="The number of matching messages is unknown until they are read.")
         if waiting is None
         else Cell(text=formats.format_count(waiting), zero=not waiting)
     )
+    cells["page.headline"] = Cell(text=replay.result.headline)
     cells["page.share"] = Cell(text="" if share is None else formats.format_percent(share))
     cells["page.says"] = Cell(text=progress.describe_progress())
     cells["page.stays"] = Cell(text=describe_remaining_messages(replay, progress))

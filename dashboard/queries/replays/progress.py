@@ -89,7 +89,7 @@ class ReplayProgress:
         total = max(self.expected or 0, self.processed_count, 1)
         segments, begin = [], 0.0
         counts = (
-            ("ok", self.confirmed_count),
+            ("notice", self.confirmed_count),
             ("warning", self.uncertain_delivery_count),
             ("critical", self.undelivered_count),
             ("soft", self.skipped_count),

@@ -11,7 +11,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.queries.replays.params import Show
 from dashboard.queries.replays.visible_replays import Replay, list_visible_replay_ids, load_replays
-from dashboard.queries.replays.words import STATES
+from dashboard.queries.replays.words import get_state_badge
 
 PAGE_SIZE = 50
 
@@ -117,13 +117,13 @@ def _list_warning_badges(replay: Replay) -> tuple[tuple[str, str], ...]:
     return tuple(
         (icon, f"{formats.format_count(replay.get_message_count(name))} {word}")
         for name, icon, word in words
-        if replay.get_message_count(name)
+        if replay.get_message_count(name) and word not in get_state_badge(replay)[0]
     )
 
 
 def _build_live_row_values(row: ReplayRow) -> Cells:
     job = row.replay.job
-    word, icon, _ = STATES[JobState(job.state)]
+    word, icon, _ = get_state_badge(row.replay)
     total = job.counts.get("total")
     has_total = isinstance(total, int) and total and row.replay.spec.select.selects_all
     return {

@@ -15,6 +15,7 @@ from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Power, Rights, Role
 from dashboard.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
+from dashboard.queries.replays.outcome import ReplayResult, get_replay_result
 
 _QUEUES_NAMED = 2
 # Matches a node's host and port in an error message.
@@ -48,7 +49,7 @@ class Replay:
 
     @property
     def target_vhost(self) -> str:
-        return self.spec.vhost if self.spec.target.vhost is None else self.spec.target.vhost
+        return self.spec.target_vhost
 
     @property
     def target_description(self) -> str:
@@ -91,9 +92,8 @@ class Replay:
         )
 
     @property
-    def is_counting(self) -> bool:
-        """Whether the replay has started but hasn't counted the queue's messages yet."""
-        return self.job.state == JobState.RUNNING and not self.spec.inbox and "there" not in self.job.progress
+    def result(self) -> ReplayResult:
+        return get_replay_result(self.job, self.spec)
 
     @property
     def status_message(self) -> str:

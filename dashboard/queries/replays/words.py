@@ -19,14 +19,11 @@ STATES = {
     JobState.RUNNING: ("Running", "running", "notice"),
     JobState.WAITING: ("Needs confirmation", "stopped", "warning"),
     JobState.PAUSED: ("Paused", "paused", "idle"),
-    JobState.DONE: ("Done", "ok", "ok"),
-    JobState.FAILED: ("Failed", "critical", "critical"),
-    JobState.CANCELLED: ("Canceled", "idle", "idle"),
 }
 # The label, icon and color of each message outcome.
 OUTCOMES = {
     MessageOutcome.INTENT: ("Sending", "running", "notice"),
-    MessageOutcome.SENT: ("Confirmed", "ok", "ok"),
+    MessageOutcome.SENT: ("Sent", "ok", "idle"),
     MessageOutcome.DOUBT: ("In doubt", "doubt", "warning"),
     MessageOutcome.UNROUTABLE: ("Unroutable", "critical", "critical"),
     MessageOutcome.REFUSED: ("Rejected", "critical", "critical"),
@@ -42,7 +39,6 @@ OUTCOMES = {
 _TO = {
     "own_queue": "Messages are replayed to their source queue",
     "origin": "Messages are replayed to their original exchange and routing key",
-    "mixed": "Messages are replayed to their source queue, or to their original exchange if they name no queue",
     "queue": "Messages are sent to one queue",
     "exchange": "Messages are sent to one exchange",
 }
@@ -60,12 +56,13 @@ class Tile:
 
 
 def get_state_badge(replay: Replay) -> tuple[str, str, str]:
-    """Return the label, icon and color of a replay's state."""
+    """Return the label, icon and color of a replay's state, or of its result once it has ended."""
     job = replay.job
     if job.state == JobState.RUNNING and job.asked:
         return "Pausing" if job.asked == "pause" else "Canceling", "running", "notice"
-    if job.state == JobState.DONE and replay.get_message_count("in_doubt"):
-        return "Needs decision", "doubt", "warning"
+    if not job.is_live:
+        result = replay.result
+        return result.headline, result.tone, result.tone
     return STATES[JobState(job.state)]
 
 
@@ -81,6 +78,8 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
         title for key in keys if (title := find_group_title(job.broker_id, replay.spec.vhost, replay.spec.queue, key))
     ]:
         begun = f"{formats.isolate_bidi_text('; '.join(titles))}. {begun}"
+    if not job.is_live:
+        return f"{begun}. The messages came from the archive." if replay.spec.inbox else f"{begun}."
     kind: str = replay.spec.target.kind
     queue = formats.isolate_bidi_text(replay.spec.queue)
     if kind == "nowhere":
@@ -90,8 +89,6 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
     source = "the archive" if replay.spec.inbox else "the queue"
     if replay.spec.is_edited:
         return f"{begun}. The original is removed from {source} after the broker confirms the edited message."
-    if kind == "own_queue" and replay.dry_run_summary and any(way.exchange for way in replay.dry_run_summary.ways):
-        kind = "origin" if all(way.exchange for way in replay.dry_run_summary.ways) else "mixed"
     return f"{begun}. {_TO[kind]}. Each message is removed from {source} after the broker confirms it."
 
 
@@ -113,7 +110,8 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     stored = replay.job.progress.get("at_limit", 0) if archives else replay.get_message_count("to_inbox")
     more = f" Archived {format_message_count(stored)} that requeuing would have destroyed." if stored else ""
     held = describe_unacked_messages(replay.get_message_count("held_by_consumers"))
-    return f"{format_message_count(left)} {'remains' if left == 1 else 'remain'} in {place}.{more} {held}".strip()
+    remained = f"{format_message_count(left)} remained in {place} when the {replay.noun} ended." if left else ""
+    return f"{remained}{more} {held}".strip()
 
 
 def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> list[Tile]:
@@ -139,7 +137,7 @@ def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> 
     why += "; still in the source"
     doubt = f"; {formats.format_count(arrived)} marked as delivered" if arrived else ""
     return [
-        Tile("page.confirmed", "Confirmed", "ok", "ok", "published, confirmed, then removed from the source"),
+        Tile("page.confirmed", "Sent", "ok", "idle", "confirmed by RabbitMQ"),
         _build_tile_colored_if_nonzero(
             "page.in_doubt",
             "In doubt",
@@ -153,7 +151,7 @@ def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> 
         ),
         held,
         _build_tile_colored_if_nonzero(
-            "page.came_back", "Failed again", "dead", "notice", "dead-lettered again after the replay", came_back
+            "page.came_back", "Failed again", "dead", "critical", "dead-lettered again after the replay", came_back
         ),
         remaining,
     ]

@@ -1,0 +1,83 @@
+"""Reads a failure queue to separate a replay's messages from unrelated failures."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+
+from brokers import clock
+from brokers.libraries import may_drop_headers
+from brokers.messages import peeking
+from brokers.messages.peek_planning import CrashProtection, PeekMethod
+from brokers.messages.replay.dead_lettered_again import read_replay_id
+from brokers.messages.replay.watch.state import FailureQueue
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.errors import ForbiddenError
+from brokers.registry.models import Broker
+
+logger = logging.getLogger(__name__)
+
+# Failures are at the tail, so longer queues are not read. The quorum limit is lower because later peeks must read
+# every message that was requeued.
+MAX_DEPTH, MAX_QUORUM_DEPTH = 50_000, 2000
+
+
+@dataclass(slots=True)
+class FailureCounter:
+    """Classifies all `depth` messages of a failure queue, in queue order. `level` is the queue's level."""
+
+    queue: FailureQueue
+    token: str
+    depth: int
+    level: int
+    position: int = 0
+    failed: int = 0
+    suspected: int = 0
+
+    def add(self, message: RawMessage) -> None:
+        self.position += 1
+        token = read_replay_id(message.properties)
+        # Messages that arrived after the watch ended don't count.
+        behind = self.depth - self.position - max(0, self.level - self.queue.level)
+        if token == self.token:
+            self.failed += 1
+        elif not token and 0 <= behind < self.queue.unread:
+            self.suspected += may_drop_headers(message.properties, message.body)
+
+    def save(self, at_ms: int) -> None:
+        """Record the result on the queue. Arrivals that have left it unread remain suspected."""
+        queue = self.queue
+        queue.failed = max(queue.failed, self.failed)
+        queue.suspected += self.suspected + max(0, queue.unread - self.depth)
+        queue.level = queue.read_level = self.level
+        queue.verified_ms = at_ms
+
+
+def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int) -> bool:
+    """Return whether Warren may peek at a whole queue unasked: no redelivery used, no policy set, order kept."""
+    if depth > MAX_DEPTH:
+        return False
+    info, plan = peeking.prepare_peek(broker, vhost, queue, depth, raise_limit=False)
+    return (
+        (info.facts.queue_type != "quorum" or depth <= MAX_QUORUM_DEPTH)
+        and plan.method is PeekMethod.RETURN
+        and plan.guard is CrashProtection.NONE
+        and plan.changes.order
+        and (info.facts.delivery_limit is None or not plan.changes.delivery_count)
+    )
+
+
+def read_failure_queue(broker: Broker, vhost: str, name: str, counter: FailureCounter, job_id: int | None) -> None:
+    """Classify a failure queue's messages, or mark the queue as unreadable. Raises BrokerError or QueueBusyError."""
+    queue, began_ms = counter.queue, clock.now_ms()
+    try:
+        if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth):
+            peeking.peek_queue(
+                broker, vhost, name, counter.depth, each=lambda one: counter.add(one.letter), job_id=job_id
+            )
+    except (ForbiddenError, peeking.PeekRefusedError) as error:
+        logger.info("Can't check %s for replayed messages: %s", name, error.sentence)
+    queue.peeks, queue.peeked_ms = queue.peeks + 1, clock.now_ms()
+    queue.is_readable = counter.position == counter.depth
+    if queue.is_readable:
+        counter.save(began_ms)

@@ -1,0 +1,100 @@
+"""Keeps checking a replay's messages after its job has paused or ended."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from contextlib import closing, suppress
+
+from django.db import DatabaseError, connections
+
+from brokers import clock
+from brokers.jobs.models import ACTIVE, Job
+from brokers.jobs.services import BusyError
+from brokers.messages.replay.spec import Spec, parse_replay_spec
+from brokers.messages.replay.watch.check import check_failure_queues, check_targets
+from brokers.messages.replay.watch.failures import MAX_DEPTH, is_harmless_to_read
+from brokers.messages.replay.watch.queues import QueueMeter
+from brokers.messages.replay.watch.results import save_watch
+from brokers.messages.replay.watch.state import Watch, load_watch
+from brokers.messages.scans.job import start_scan
+from brokers.messages.scans.store import find_latest_scan
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+
+logger = logging.getLogger(__name__)
+
+# If a worker dies during a check, the check is repeated after this time.
+_CLAIM_MS = 120_000
+_MIN_INTERVAL_MS, _MAX_INTERVAL_MS = 1000, 60_000
+_threads = threading.BoundedSemaphore(4)
+
+
+def start_due_checks() -> None:
+    """Check the replays that are due in a thread, because a check can block on a broker."""
+    if _threads.acquire(blocking=False):
+        threading.Thread(target=_run_checks_in_thread, name="replay watch").start()
+
+
+def _run_checks_in_thread() -> None:
+    try:
+        run_due_checks()
+    except DatabaseError as error:
+        logger.warning("Checking replays is postponed: %s", error)
+    finally:
+        _threads.release()
+        connections.close_all()
+
+
+def run_due_checks() -> None:
+    due = Job.objects.filter(follow_up_ms__lte=clock.now_ms()).exclude(state__in=ACTIVE)
+    for job in due.order_by("follow_up_ms"):
+        if due.filter(pk=job.pk).update(follow_up_ms=clock.now_ms() + _CLAIM_MS):
+            check_replay(job)
+
+
+def check_replay(job: Job) -> None:
+    """Update a replay's outcome from the broker, and schedule the next check."""
+    spec, watch, began_ms = parse_replay_spec(job.params), load_watch(job.progress), clock.now_ms()
+    broker = Broker.objects.filter(pk=spec.target.broker_id or job.broker_id or 0).first()
+    if broker is None:
+        watch.error = "The broker was removed from Warren."
+        save_watch(job, watch, None)
+        return
+    with closing(QueueMeter(broker, spec.target_vhost, job.pk)) as meter:
+        try:
+            # Targets come first, so that a message that has left one is already in its failure queue.
+            check_targets(watch, meter)
+            check_failure_queues(watch, meter, spec.token)
+            watch.error = ""
+            is_rescan_pending = _rescan_if_outdated(job, spec, watch, meter)
+        except BrokerError as error:
+            logger.info("Could not check the messages of replay %s: %s", job.pk, error.sentence)
+            watch.error, is_rescan_pending = "Warren can’t query the target’s queues.", False
+    is_over = began_ms >= watch.get_end_ms() or (_has_all_failed(job, watch) and not is_rescan_pending)
+    interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)
+    save_watch(job, watch, None if is_over else min(clock.now_ms() + interval_ms, watch.get_end_ms()))
+
+
+def _has_all_failed(job: Job, watch: Watch) -> bool:
+    return watch.failed >= int(job.counts.get("sent", 0))
+
+
+def _rescan_if_outdated(job: Job, spec: Spec, watch: Watch, meter: QueueMeter) -> bool:
+    """Refresh the queue's scan, so that its groups include the new failures. Return whether to try again later."""
+    queue = watch.failure_queues.get(spec.queue)
+    if queue is None or queue.failed + queue.suspected <= queue.scanned:
+        return False
+    if watch.drained_ms is None and not _has_all_failed(job, watch):
+        return True
+    scan = find_latest_scan(meter.broker.pk, meter.vhost, spec.queue)
+    depth, consumers = meter.fetch_live_counts(spec.queue) or (0, 0)
+    if scan is None or scan.limit_reason or not is_harmless_to_read(meter.broker, meter.vhost, spec.queue, depth):
+        return False
+    if consumers or Job.objects.filter(source=job.source, state__in=ACTIVE).exists():
+        return True
+    with suppress(BusyError):
+        start_scan(meter.broker, meter.vhost, spec.queue, MAX_DEPTH, job.by_whom)
+        queue.scanned = queue.failed + queue.suspected
+        return False
+    return True

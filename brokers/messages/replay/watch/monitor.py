@@ -1,0 +1,228 @@
+"""Watches a replay's targets while it sends, and slows or pauses it to protect the consumers."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+
+from brokers import clock
+from brokers.jobs.running_job import RunningJob
+from brokers.messages.replay.page import ReplayMessage
+from brokers.messages.replay.routes import Route
+from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages
+from brokers.messages.replay.watch.protection import FailureWindow, TargetFlow
+from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages, find_retry_and_failure_queues
+from brokers.messages.replay.watch.state import FailureQueue, WatchedTarget, load_watch, serialize_watch
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.routing_keys import BudgetSpentError
+from brokers.registry.models import Broker
+from brokers.topology.reading import Topology
+
+logger = logging.getLogger(__name__)
+
+MAX_QUEUES = 100
+# A replay that can't send for this long pauses, to release the messages and the worker that it holds.
+MAX_STALL_S = 300.0
+_EXPLAIN_STALL_S = 3.0
+# Queues are measured often while the consumers are fast, and rarely while they are slow.
+_MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.5
+_FAST = 50
+_UNMEASURED = "Warren could not query a target queue or its dead-letter queue."
+
+
+@dataclass(frozen=True, slots=True)
+class SourceRead:
+    """A pass over the source queue: its depth at the start, and a function that counts the deliveries since."""
+
+    depth: int
+    count_deliveries: Callable[[], int]
+
+
+class ReplayMonitor:
+    """Lives from a replay's start or resumption until it stops. Resuming thus gives the consumers a new chance."""
+
+    def __init__(self, running: RunningJob, spec: Spec, target: Broker) -> None:
+        self.waits_for = ""
+        self.must_stop = False
+        self._running, self._spec = running, spec
+        self._watch = load_watch(running.progress)
+        self._meter = QueueMeter(target, spec.target_vhost, running.job.pk)
+        self._is_local = (target.pk, spec.target_vhost) == (running.job.broker_id, spec.vhost)
+        self._topology = Topology({}, {}, ())
+        self._routes: set[Route | None] = {None}
+        self._read: SourceRead | None = None
+        self._removed: dict[str, int] = {}
+        self._flows: defaultdict[str, TargetFlow] = defaultdict(TargetFlow)
+        self._window = FailureWindow()
+        self._sent = 0
+        self._fails_late = False
+        self._acks_before = {name: target.acks for name, target in self._watch.targets.items()}
+        self._failures_before = self._watch.max_failures + self._watch.retrying
+        self._unrelated_per_s = 0.0
+        self._peeked_at = self._allowed_at = self._measure_at = clock.monotonic()
+        self._interval_s = _MIN_INTERVAL_S
+
+    def begin_pass(self, topology: Topology, read: SourceRead | None) -> None:
+        """Prepare for a pass, before any message is removed. `read` is None for a replay from the archive."""
+        self._topology, self._read = topology, read if self._is_local else None
+        self._allowed_at, self.must_stop = clock.monotonic(), False
+        queues = self._watch.failure_queues
+        if self._read and self._spec.queue not in queues:
+            queues[self._spec.queue] = FailureQueue(clock.now_ms(), self._read.depth, self._read.depth)
+        place = self._meter.broker.pk, self._meter.vhost
+        self._removed = {name: count_removed_messages(*place, name, queue.since_ms) for name, queue in queues.items()}
+
+    def end_pass(self) -> None:
+        self._meter.close()
+        self.waits_for = ""
+        if self._watch.sent_ms:
+            self._running.save_progress(progress=serialize_watch(self._watch))
+
+    def add_targets(self, messages: Sequence[ReplayMessage]) -> None:
+        """Measure the queues that these messages are the first to reach. Call this before publishing them."""
+        routes = {message.route for message in messages} - self._routes
+        if not routes:
+            return
+        self._routes |= routes
+        try:
+            for name in sorted({queue.name for route in routes if route for queue in route.queues}):
+                self._add_target(name)
+        except (BrokerError, BudgetSpentError) as error:
+            logger.info("Replay %s can't watch its targets: %s", self._running.job.pk, error)
+            self._watch.blind_spot = _UNMEASURED
+            self._meter.close()
+        self._watch.sent_ms = clock.now_ms()
+        self._running.persist_progress(serialize_watch(self._watch), follow_up=bool(self._watch.targets))
+
+    def record_sent(self, messages: Sequence[ReplayMessage]) -> None:
+        """Record messages that the broker has confirmed."""
+        self._sent += len(messages)
+        counts: Counter[str] = Counter()
+        for route, count in Counter(message.route for message in messages).items():
+            if route is not None and not route.queues:
+                self._watch.blind_spot = "Warren can’t determine which queues the exchange routes to."
+            counts.update({queue.name: count for queue in route.queues} if route else {})
+        for name in counts.keys() & self._watch.targets.keys():
+            self._flows[name].sent += counts[name]
+        if self._watch.sent_ms:
+            self._watch.record_sent(counts, clock.now_ms())
+            self._running.save_progress(progress=serialize_watch(self._watch))
+
+    def count_messages_allowed_now(self) -> int:
+        """Return how many messages may be sent beyond those confirmed. Sets `must_stop` and `waits_for`."""
+        spec, now = self._spec, clock.monotonic()
+        if not spec.is_protected or not self._flows:
+            return spec.max_backlog or sys.maxsize
+        is_due = now >= self._measure_at
+        if is_due:
+            self._measure()
+        allowed, slowest = min((self._count_allowed_for(flow, now), name) for name, flow in self._flows.items())
+        if is_due:
+            self._interval_s = _MIN_INTERVAL_S if allowed >= _FAST else min(2 * self._interval_s, _MAX_INTERVAL_S)
+            # Spend at most half the time measuring.
+            self._measure_at = clock.monotonic() + max(self._interval_s, clock.monotonic() - now)
+        if allowed > 0:
+            self._allowed_at = now
+        self.must_stop = self._has_too_many_failures() or now - self._allowed_at > MAX_STALL_S
+        if not self.must_stop:
+            processed = min(self._sent, sum(flow.processed for flow in self._flows.values()))
+            self._window.advance(processed, self._count_failures())
+        self.waits_for = self._describe_stall(slowest) if now - self._allowed_at > _EXPLAIN_STALL_S else ""
+        return 0 if self.must_stop else max(0, allowed)
+
+    def pause_if_needed(self) -> None:
+        """Pause the job if the monitor stopped its pass, unless the failures turn out to be unrelated.
+
+        Call this after releasing the source queue. Raises StopJob or BrokerError.
+        """
+        if not self.must_stop:
+            return
+        running, watch = self._running, self._watch
+        if clock.monotonic() - self._allowed_at > MAX_STALL_S:
+            running.pause("Paused because the target isn’t processing the messages. Check its consumers, then resume.")
+        before, elapsed_s = watch.max_failures, clock.monotonic() - self._peeked_at
+        with closing(self._meter):
+            check_failure_queues(watch, self._meter, self._spec.token, running.job.pk)
+        # Allow for some variation, or every burst of unrelated failures would cause another peek.
+        self._unrelated_per_s = 1.5 * max(0, before - watch.max_failures) / max(1.0, elapsed_s)
+        self._peeked_at = clock.monotonic()
+        running.save_progress(counts={"came_back": watch.failed}, progress=serialize_watch(watch))
+        if self._has_too_many_failures():
+            running.pause("Paused because too many messages are failing. Fix the consumer, then resume.")
+
+    def _add_target(self, name: str) -> None:
+        watch, meter = self._watch, self._meter
+        if name in watch.targets:
+            return
+        if self._topology.queues[name].type == "stream":
+            watch.blind_spot = "A stream doesn’t report which messages its consumers have processed."
+            return
+        retry, failure = find_retry_and_failure_queues(self._topology, name)
+        failure |= {self._spec.queue} & self._topology.queues.keys() - {name} if self._is_local else set()
+        if len({name, *retry, *failure, *watch.targets, *watch.retry_queues, *watch.failure_queues}) > MAX_QUEUES:
+            watch.blind_spot = f"Warren watches at most {MAX_QUEUES} queues per replay."
+            return
+        if sample := meter.fetch_sample(name):
+            watch.targets[name] = WatchedTarget(sample.acks, sample.redeliveries, sample.consumers)
+        for queue in retry - watch.retry_queues.keys() - watch.failure_queues.keys():
+            if delayed := meter.fetch_sample(queue):
+                watch.retry_queues[queue] = delayed.ready + delayed.unacked
+        for queue in failure - watch.failure_queues.keys():
+            if counts := meter.fetch_live_counts(queue):
+                watch.failure_queues[queue] = FailureQueue(clock.now_ms(), counts[0], counts[0])
+        if sample is None or failure - watch.failure_queues.keys():
+            watch.blind_spot = _UNMEASURED
+
+    def _measure(self) -> None:
+        watch, meter = self._watch, self._meter
+        try:
+            samples = {name: meter.fetch_sample(name) for name in self._flows}
+            self._fails_late = count_retrying_messages(watch, meter)
+            for name, queue in watch.failure_queues.items():
+                # Count deliveries first, so that none is counted as ready too.
+                read = self._read.count_deliveries() if self._read and name == self._spec.queue else 0
+                if counts := meter.fetch_live_counts(name):
+                    queue.level = max(queue.level, counts[0] + read + self._removed.get(name, 0))
+        except BrokerError as error:
+            # Without new evidence, the replay runs out of allowance and waits.
+            logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.sentence)
+            meter.close()
+            return
+        for name, sample in samples.items():
+            if sample is not None:
+                target = watch.targets[name]
+                target.record_sample(sample, clock.now_ms())
+                acks = target.acks - self._acks_before.get(name, 0)
+                self._flows[name].record_sample(sample, acks, clock.monotonic())
+
+    def _count_allowed_for(self, flow: TargetFlow, now: float) -> int:
+        limits = []
+        if self._spec.max_backlog:
+            limits.append(flow.count_allowed_by_backlog(self._spec.max_backlog, now))
+        if self._spec.pause_on_failures:
+            # Failures aren't counted per target, so each target bears its share.
+            share = flow.sent / self._sent
+            limits.append(
+                flow.count_allowed_by_successes(int(self._count_failures() * share), now, fails_late=self._fails_late)
+            )
+        return min(limits)
+
+    def _count_failures(self) -> int:
+        watch = self._watch
+        unrelated = min(watch.unread, int(self._unrelated_per_s * (clock.monotonic() - self._peeked_at)))
+        return max(0, watch.max_failures + watch.retrying - self._failures_before - unrelated)
+
+    def _has_too_many_failures(self) -> bool:
+        # A message that fans out counts once, so that healthy subscribers don't hide a broken one.
+        delivered = min(self._sent, sum(flow.delivered for flow in self._flows.values()))
+        return self._spec.pause_on_failures and self._window.is_exceeded(delivered, self._count_failures())
+
+    def _describe_stall(self, queue: str) -> str:
+        if self._watch.targets[queue].consumers:
+            return f"RabbitMQ hasn’t reported that the consumers of {queue} have processed the messages sent so far."
+        return f"Queue {queue} has no consumers. To fill it anyway, pause the replay and disable its protection."

@@ -1,0 +1,169 @@
+"""Turns a replay's state, counts and watch into one result. No text here names a queue, so any viewer may see it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from brokers.jobs.models import ACTIVE, Job, JobState
+from brokers.messages.replay.dead_lettered_again import describe_replay_result
+from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.watch.state import Watch, load_watch
+from dashboard import formats
+from dashboard.formats import format_count
+
+
+class Outcome(StrEnum):
+    """What a replay has achieved. Unlike the job's state, this can change after the job has ended."""
+
+    RUNNING = "running"
+    PAUSED = "paused"
+    WAITING = "waiting"
+    PROCESSING = "processing"
+    SUCCEEDED = "succeeded"
+    FAILED_AGAIN = "failed_again"
+    POSSIBLY_FAILED = "possibly_failed"
+    INCOMPLETE = "incomplete"
+    INTERRUPTED = "interrupted"
+    CANCELED = "canceled"
+    EMPTY = "empty"
+    UNKNOWN = "unknown"
+
+
+_DONE = {"inbox": "to_inbox", "nowhere": "deleted"}
+_TONES = {
+    Outcome.SUCCEEDED: "ok",
+    Outcome.FAILED_AGAIN: "critical",
+    Outcome.INTERRUPTED: "critical",
+    Outcome.POSSIBLY_FAILED: "warning",
+    Outcome.INCOMPLETE: "warning",
+    Outcome.CANCELED: "idle",
+    Outcome.EMPTY: "idle",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayResult:
+    """`detail` gives the evidence or the next step."""
+
+    outcome: Outcome
+    headline: str
+    detail: str = ""
+
+    @property
+    def summary(self) -> str:
+        return f"{self.headline}. {self.detail}".strip()
+
+    @property
+    def tone(self) -> str:
+        return _TONES.get(self.outcome, "notice")
+
+    @property
+    def has_failures(self) -> bool:
+        return self.outcome in {Outcome.FAILED_AGAIN, Outcome.POSSIBLY_FAILED}
+
+    @property
+    def is_pending(self) -> bool:
+        return self.outcome in {Outcome.WAITING, Outcome.PROCESSING}
+
+
+def get_replay_result(job: Job, spec: Spec) -> ReplayResult:
+    counts, watch = job.counts, load_watch(job.progress)
+    done, expected = counts.get(_DONE.get(spec.target.kind, "sent"), 0), _get_expected_count(job, spec)
+    progress = format_count(done) + (f" of {format_count(expected)}" if expected else "")
+    if job.state in ACTIVE:
+        return ReplayResult(Outcome.RUNNING, f"In progress: {progress}")
+    if job.state == JobState.FAILED:
+        return ReplayResult(
+            Outcome.INTERRUPTED, f"Interrupted after {progress}" if done else "Interrupted at the start"
+        )
+    if failures := _describe_failures(job, watch):
+        return failures
+    if job.state == JobState.DONE:
+        return _describe_shortfall(job, spec, done, expected) or _describe_sent_messages(job)
+    outcome = Outcome.PAUSED if job.is_live else Outcome.CANCELED
+    sent = f"{_describe_sent_messages(job).headline}." if counts.get("sent") else ""
+    return ReplayResult(outcome, f"{outcome.capitalize()} after {progress}", sent)
+
+
+def _get_expected_count(job: Job, spec: Spec) -> int | None:
+    if count := spec.select.count:
+        return min(count, spec.first or count)
+    return job.progress.get("total", job.counts.get("total")) if spec.select.selects_all else None
+
+
+def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
+    sent = job.counts.get("sent", 0)
+    failed = min(sent, job.counts.get("came_back", 0))
+    most = min(sent, watch.failed + watch.suspected)
+    of_sent = f"of {format_count(sent)} failed again"
+    if failed:
+        is_final = failed == sent or (most <= failed and watch.drained_ms is not None and not watch.unread)
+        headline = f"{'' if is_final else 'At least '}{format_count(failed)} {of_sent}"
+        return ReplayResult(
+            Outcome.FAILED_AGAIN, headline, "Check the error and fix its cause before you replay again."
+        )
+    if not most:
+        return None
+    if any(queue.suspected for queue in watch.failure_queues.values()):
+        why = "Their headers don’t show whether they came from this replay. Check their errors."
+    else:
+        why = "Warren doesn’t read that queue automatically. Scan it to see whether they came from this replay."
+    detail = f"New messages arrived in the dead-letter queue. {why}"
+    return ReplayResult(Outcome.POSSIBLY_FAILED, f"Up to {format_count(most)} {of_sent}", detail)
+
+
+def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -> ReplayResult | None:
+    """Return the result of a finished job, unless it sent all its messages."""
+    counts = job.counts
+    summary = describe_replay_result(counts).rstrip(".")
+    sent = f" {_describe_sent_messages(job).headline}." if counts.get("sent") else ""
+    if counts.get("in_doubt"):
+        return ReplayResult(Outcome.INCOMPLETE, summary, f"Decide what to do with the messages in doubt.{sent}")
+    if counts.get("unroutable") or counts.get("held"):
+        return ReplayResult(Outcome.INCOMPLETE, summary, f"The ledger shows why messages stayed behind.{sent}")
+    missing = counts.get("missing", 0) if expected is None else expected - done - counts.get("sent_before", 0)
+    if missing > 0:
+        return ReplayResult(Outcome.INCOMPLETE, f"{summary}, {format_count(missing)} not found", sent.strip())
+    if not done:
+        return ReplayResult(Outcome.EMPTY, summary if counts.get("sent_before") else "No messages found")
+    return None if spec.target.requires_publishing else ReplayResult(Outcome.SUCCEEDED, summary)
+
+
+def _describe_sent_messages(job: Job) -> ReplayResult:
+    """Describe the sent messages of a replay that has no known failures."""
+    watch, sent = load_watch(job.progress), f"{format_count(job.counts.get('sent', 0))} sent"
+    is_watching = job.follow_up_ms is not None and not watch.error
+    if is_watching and watch.drained_ms is None:
+        if watch.retrying:
+            detail = f"The retry queues have grown by {format_count(watch.retrying)}. Check the consumer’s log."
+            return ReplayResult(Outcome.PROCESSING, f"{sent}, some waiting for a retry", detail)
+        if any(not target.consumers and not target.is_drained for target in watch.targets.values()):
+            return ReplayResult(Outcome.WAITING, f"{sent}, still waiting in the queue", "The queue has no consumers.")
+        return ReplayResult(Outcome.PROCESSING, f"{sent}, not yet processed", "Waiting for the consumers’ acks.")
+    if is_watching and watch.verified_ms < (watch.drained_ms or 0):
+        return ReplayResult(Outcome.PROCESSING, f"{sent}, checking for failures", "The dead-letter queue is in use.")
+    if reason := _find_missing_evidence(watch):
+        return ReplayResult(Outcome.UNKNOWN, f"{sent}, result unknown", f"{reason} Check the application.")
+    watched = formats.format_duration(max(1000, watch.verified_ms - watch.sent_ms) / 1000)
+    detail = "The consumers have worked through the messages, and none has reached a dead-letter queue."
+    return ReplayResult(Outcome.SUCCEEDED, f"{sent}, none failed again in {watched}", detail)
+
+
+def _find_missing_evidence(watch: Watch) -> str:
+    """Return why Warren can't say that the messages were processed, or an empty string if it can."""
+    if watch.blind_spot or not watch.targets:
+        return watch.blind_spot or "Warren did not watch these messages."
+    if watch.drained_ms is None:
+        return watch.error or "The messages were still queued when Warren stopped watching after 24 hours."
+    if watch.verified_ms < watch.drained_ms:
+        return (
+            watch.error
+            or "Warren can’t count new failures, because other clients remove messages from the dead-letter queue."
+        )
+    if any(target.acks < target.sent for target in watch.targets.values()):
+        return (
+            "The messages have left the queue, but RabbitMQ reports no ack for some. They may have been dropped, "
+            "or consumed with automatic acks or another protocol."
+        )
+    return ""
