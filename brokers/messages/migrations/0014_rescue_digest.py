@@ -3,7 +3,7 @@ from django.db import migrations, models
 
 class Migration(migrations.Migration):
     dependencies = [
-        ("letters", "0012_remove_group_note_and_count"),
+        ("letters", "0013_memory_reservations"),
     ]
 
     operations = [
