@@ -189,6 +189,9 @@ class DryRunAnswer(Schema):
         description="A warning if `to_queue` would drop messages that are rejected again. Otherwise empty."
     )
     full: list[str] = Field(description="A warning for each queue that would drop messages to make room.")
+    redelivery_warning: str = Field(
+        description="A warning if the replay uses up redeliveries of messages that stay in the queue. Otherwise empty."
+    )
     duplicates: list[DuplicatesShown] = Field(
         description="Queues that would receive duplicates, because another queue dead-lettered the messages."
     )

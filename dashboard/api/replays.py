@@ -107,8 +107,10 @@ def start_replay(
     try:
         if body.dry_run:
             dry_run = acting.simulate_replay(get_api_actor(request), broker, spec)
-            token = issue_confirmation_token(get_api_actor(request), preview_replay(broker, spec, dry_run))
-            return Status(HTTPStatus.OK, DryRunAnswer.model_validate({**asdict(dry_run), "confirmation": token}))
+            preview = preview_replay(broker, spec, dry_run)
+            token = issue_confirmation_token(get_api_actor(request), preview)
+            fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
+            return Status(HTTPStatus.OK, DryRunAnswer.model_validate(fields))
         job = acting.start_audited_replay(get_api_actor(request), broker, spec, consent=body.to_consent())
     except UnavailableSourceOrTargetError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field

@@ -90,8 +90,9 @@ class Command(SharedCommand):
             report = simulate_replay(get_command_line_actor(), broker, request)
         except ActionRefusedError as error:
             raise CommandError(str(error)) from error
-        token = issue_confirmation_token(get_command_line_actor(), preview_replay(broker, request, report))
-        fields = msgspec.to_builtins(report)
+        preview = preview_replay(broker, request, report)
+        token = issue_confirmation_token(get_command_line_actor(), preview)
+        fields = {**msgspec.to_builtins(report), "redelivery_warning": preview.warning}
         self.stdout.write(msgspec.json.encode({**fields, "confirmation": token}).decode())
         for line in describe_dry_run(fields):
             self.write_note_to_stderr(line)
