@@ -20,6 +20,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
+from brokers.jobs.models import JobState
 from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
 from brokers.registry.models import Broker
@@ -94,6 +95,8 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
             if rate != replay.spec.rate:
                 acting.set_replay_rate(actor, replay.job, rate)
         if verb == "resume" and "unprotected" in request.POST:
+            if replay.job.state == JobState.RUNNING:
+                acting.pause_resume_or_cancel_replay(actor, replay.job, "pause")
             acting.disable_replay_protection(actor, replay.job)
         job = acting.pause_resume_or_cancel_replay(actor, replay.job, verb)
     except (ActionRefusedError, JobError) as error:

@@ -35,7 +35,9 @@ def unreadable(shop: Shop) -> Iterator[None]:
 
 def confirm(page: Page, button: Locator) -> None:
     button.click()
-    expect(page.locator("h1 .badge")).to_have_text("Done", timeout=JOB_MS)
+    expect(page.locator(".replay__result h2")).to_have_text(
+        re.compile("still waiting in the queue|deleted"), timeout=JOB_MS
+    )
 
 
 def test_user_can_replay_delete_and_edit_scanned_messages(
@@ -66,7 +68,10 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
         page.get_by_role("link", name="Replay 9,000…").click()
         replay = dialog.get_by_role("button", name="Replay 9,000 messages")
         expect(replay).to_be_visible()
-    confirm(page, replay)
+    replay.click()
+    expect(page.get_by_text("Queue work has no consumers for")).to_be_visible(timeout=JOB_MS)
+    assert shop.count("work") == 500
+    confirm(page, page.get_by_role("button", name="Disable protection"))
     assert (shop.count("work"), shop.count("dead")) == (9000, 11_000)
     shop.channel.queue_purge("work")
 

@@ -43,11 +43,14 @@ def test_user_can_complete_a_replay_after_a_dry_run(
         page.get_by_role("button", name="Cancel…").click()
         expect(page.get_by_role("heading", name="Cancel the replay?")).to_be_visible()
         page.get_by_role("button", name="Don’t cancel").click()
-        expect(badge).to_have_text("Done", timeout=150_000)
-        expect(page.locator("[data-live='page.share']").first).to_have_text("100%")
+        headline = page.locator(".replay__result h2")
+        expect(headline).to_have_text("60 sent, still waiting in the queue", timeout=150_000)
         assert (shop.count("work"), shop.count("dead")) == (60, 0)
+        for _ in range(60):
+            shop.channel.basic_reject(shop.channel.basic_get("work")[0].delivery_tag, requeue=False)
+        expect(headline).to_have_text("60 of 60 failed again", timeout=60_000)
         page.get_by_role("link", name="Replays").first.click()
-        expect(page.locator("tbody tr").first).to_contain_text("60 of 60")
+        expect(page.locator("tbody tr").first).to_contain_text("60 of 60 failed again")
     finally:
         page.goto("about:blank")
         shop.close()

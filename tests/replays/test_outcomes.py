@@ -83,7 +83,11 @@ def test_watching_uses_no_redelivery(broker, vhost):
     with Application(shop, lambda _: True):
         job = replay(register_test_broker(broker), vhost, target=SOURCE)
         wait_for_headline(job, ("Up to 5 of 5 failed again", "5 of 5 failed again"))
-    assert [properties.headers.get("x-delivery-count", 0) for _, properties, _ in shop.take("dead")] == [0] * 5
+        # Warren never saw this message.
+        shop.channel.basic_publish("", "work", b"5")
+        shop.wait("dead", 6)
+    *watched, unseen = (properties.headers.get("x-delivery-count", 0) for _, properties, _ in shop.take("dead"))
+    assert max(watched) <= unseen
     shop.close()
 
 

@@ -111,7 +111,10 @@ class ReplayAttempt:
         def save_counts() -> None:
             running.save_progress(
                 counts=self._build_job_counts(mover, total + extra),
-                progress={"waits_for": gate.waits_for or self._throttle.waits_for},
+                progress={
+                    "waits_for": gate.waits_for or self._throttle.waits_for,
+                    "waits_for_consumers": bool(self.monitor.waits_for),
+                },
             )
 
         mover = MessageMover(

@@ -225,4 +225,4 @@ class ReplayMonitor:
     def _describe_stall(self, queue: str) -> str:
         if self._watch.targets[queue].consumers:
             return f"RabbitMQ hasn’t reported that the consumers of {queue} have processed the messages sent so far."
-        return f"Queue {queue} has no consumers. To fill it anyway, pause the replay and disable its protection."
+        return f"Queue {queue} has no consumers for the messages sent so far."
