@@ -41,7 +41,11 @@ def runner(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 
 @pytest.mark.parametrize("seed", SEEDS, ids="seed{}".format)
-def test_killed_replays_lose_no_messages(runner: RoundRunner, seed: int, tmp_path: Path) -> None:
+def test_killed_replays_lose_no_messages(
+    runner: RoundRunner, seed: int, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    # Pika logs a traceback for each attempt to reconnect to the killed broker.
+    caplog.set_level("CRITICAL", "pika")
     result = runner.run(seed, tmp_path)
     print(format_round(result))
     assert result.right, f"The ledgers, Warren's database and its log are in {tmp_path}."

@@ -95,7 +95,7 @@ def _generate_replay(chance: random.Random) -> Replay:
     match chance.choice(["all", "all", "rate", "rate", "first", "canary"]):
         case "rate":
             messages = min(messages, 2000)
-            options["rate"] = max(100, 3 * messages // chance.randint(4, 12))
+            options["rate"] = max(100, messages // chance.randint(1, 9))
         case "first":
             options["first"] = messages // 2
         case "canary":
