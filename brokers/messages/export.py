@@ -43,12 +43,15 @@ def export_messages(
     *,
     offset: Start = None,
     take: bool = False,
+    archive: bool = False,
 ) -> ExportReport:
     """Copy up to `max_count` messages from a queue into the temporary file `spool`.
 
-    Pass `take=True` to archive any messages that can't be requeued safely. Raises the same errors as `peek_queue`, or
-    OSError if the disk is full. An error doesn't lose messages, because they are requeued.
+    Pass `take=True` to archive any messages that can't be requeued safely, or `archive=True` to archive all of them.
+    Raises the same errors as `peek_queue`, or OSError if the disk is full. An error doesn't lose messages.
     """
+    if archive:
+        return _archive_and_export_messages(broker, vhost, queue, max_count, spool, by_whom)
     try:
         report = peek_queue(broker, vhost, queue, max_count, offset, by_whom=by_whom, each=spool.add)
     except PeekRefusedError as refused:

@@ -6,9 +6,11 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
+from brokers.messages.facts import fetch_queue_info
+from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekMethod
-from brokers.messages.peeking import PeekReport
+from brokers.messages.peeking import PeekReport, fetch_live_counts
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http import BrokerResponse
 from brokers.registry.models import Broker
@@ -18,6 +20,8 @@ from dashboard.actions import messages
 from dashboard.base_path import API_ROOT
 
 _POWERS: Final = {"replay": Power.REPLAY, "purge": Power.PURGE, "close": Power.CLOSE}
+# A margin over the cost of an unacked message, because the management API also encodes each message as JSON.
+_GET_COST: Final = 3
 _EMPTIES: Final = frozenset({"queue.purge", "queue.delete", "messages.get"})
 
 
@@ -94,6 +98,24 @@ def _summarize_body_for_audit(action: str, body: Mapping[str, Any]) -> dict[str,
     if action == "definitions.import":
         return {kind: len(items) for kind, items in body.items() if isinstance(items, list)}
     return dict(body)
+
+
+def refuse_oversized_get(broker: Broker, vhost: str, queue: str, count: int) -> None:
+    """Raise ActionRefusedError if consuming `count` messages through the management API could cause a memory alarm.
+
+    RabbitMQ builds the whole response in memory. Raises BrokerError.
+    """
+    if count == 1:
+        return
+    info = fetch_queue_info(broker, vhost, queue, count)
+    ready = fetch_live_counts(broker, vhost, queue, info).facts.ready
+    count = count if ready is None else min(count, ready)
+    fitting = max(1, count_messages_that_fit(broker, info, count * _GET_COST) // _GET_COST)
+    if fitting < count:
+        raise ActionRefusedError(
+            f"Nothing was read: getting {count:,} messages at once could cause a memory alarm on the broker. "
+            f"Get at most {fitting:,} per request."
+        )
 
 
 def peek_via_gateway(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> PeekReport:

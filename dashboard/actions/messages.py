@@ -108,16 +108,19 @@ def export_queue_messages(
     *,
     offset: Start = None,
     take: bool = False,
+    archive: bool = False,
 ) -> ExportReport:
     """Export a queue's messages to a temporary file (`spool`). Requires the peek permission.
 
     Exported messages are normally requeued. If `take` is true, those that can't be requeued are moved to Warren's
-    archive instead.
+    archive instead. If `archive` is true, all of them are.
     """
-    with _audit_message_action(actor, "export", Power.LOOK, broker, vhost, queue, take=take or None) as done:
-        if take:
+    with _audit_message_action(
+        actor, "export", Power.LOOK, broker, vhost, queue, take=take or None, archive=archive or None
+    ) as done:
+        if take or archive:
             check_no_active_replay(broker, vhost, queue)
-        report = exporting(broker, vhost, queue, max_count, spool, actor.who, offset=offset, take=take)
+        report = exporting(broker, vhost, queue, max_count, spool, actor.who, offset=offset, take=take, archive=archive)
         done.sentence = _describe_read_and_archived_counts(report.read, report.taken)
     return report
 

@@ -69,6 +69,11 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
             action="store_true",
             help="archive messages in Warren if requeuing would destroy them",
         )
+        reading.add_argument(
+            "--archive",
+            action="store_true",
+            help="move the messages from the queue to Warren's archive, which needs little broker memory",
+        )
         reading.add_argument("--offset", default="", help="stream offset to start at: first, last, a number or a time")
         reading.add_argument(
             "--reveal",

@@ -17,8 +17,9 @@ _MESSAGE: Final = ("exchange", "routing_key", "properties", "headers", "body_enc
 def run(client: Client, options: Namespace) -> int:
     if options.verb not in {"look", "peek"}:
         raise CliError(f"“messages {options.verb}” works only on Warren's machine. Use the web UI or the REST API.")
-    if options.take:
-        raise CliError("--take works only on Warren's machine. Archive the messages in the web UI.")
+    if options.take or options.archive:
+        flag = "--take" if options.take else "--archive"
+        raise CliError(f"{flag} works only on Warren's machine. Archive the messages in the web UI.")
     if not 1 <= options.count <= _MAX_COUNT:
         raise CliError(f"--count must be between 1 and {_MAX_COUNT:,}.")
     queue = f"{quote_path_segment(options.vhost)}/{quote_path_segment(options.queue)}"

@@ -69,7 +69,7 @@ class WriteHandler:
         created: list[str] = []
 
         def forward_request() -> BrokerResponse:
-            refuse_if_warren_would_be_locked_out(self.broker, route.action, names, fields)
+            self._refuse_if_harmful(route, names, fields)
             imported = _list_imported_vhosts(fields) if route.action == "definitions.import" and not vhost else set()
             missing = imported - self._fetch_vhost_names() if imported else set()
             answer = self._send_to_broker(segments, body)
@@ -89,6 +89,13 @@ class WriteHandler:
             SHARED.invalidate()
         return convert_to_django_response(answer)
 
+    def _refuse_if_harmful(self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any]) -> None:
+        refuse_if_warren_would_be_locked_out(self.broker, route.action, names, fields)
+        if route.action == "messages.get":
+            acting.refuse_oversized_get(
+                self.broker, names["vhost"], names["name"], _parse_int(fields.get("count")) or 1
+            )
+
     def _handle_get_messages_request(self, vhost: str, queue: str, fields: Mapping[str, Any]) -> HttpResponse | None:
         """Handle the management API's "get messages" request.
 
@@ -101,7 +108,11 @@ class WriteHandler:
         if str(fields.get("ackmode")) in _REQUEUES:
             peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count)
             encoding, truncate = str(fields.get("encoding", "auto")), _parse_int(fields.get("truncate"))
-            return build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
+            response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
+            if peeked.fewer:
+                # RabbitMQ's response format has no place for this.
+                response["Warren-Incomplete"] = peeked.fewer.replace("’", "'")
+            return response
         if reader.has_masking_rules:
             raise ActionRefusedError(_CONSUMES_MASKED)
         return None

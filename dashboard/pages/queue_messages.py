@@ -141,7 +141,7 @@ def _find_untruncated_message(
     which = PeekFilter(digest=digest, keep=1)
     read = _peek_messages(get_request_actor(request), broker, queue, count, request.POST.get("from", ""), which)
     if not read.letters:
-        raise ActionRefusedError("This message is no longer in the queue.")
+        raise ActionRefusedError(read.looked.fewer or "This message is no longer in the queue.")
     return read.letters[0].letter
 
 
@@ -149,7 +149,7 @@ def _get_default_peek_count(queue: VisibleQueue, *, one_click: bool) -> int:
     if one_click:
         # The user chose no count, so withhold at most one page of messages from the queue's consumers.
         return SHOWN
-    # Peeking at a classic queue is harmless at any depth.
+    # Peeking at a classic queue uses no redeliveries, and the memory budget limits its depth.
     return MOST if queue.detail.type == "classic" else USUAL
 
 

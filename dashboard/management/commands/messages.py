@@ -83,7 +83,15 @@ class Command(SharedCommand):
         with Spool() as spool:
             try:
                 report = acting.export_queue_messages(
-                    get_command_line_actor(), broker, vhost, queue, max_count, spool, offset=start, take=take
+                    get_command_line_actor(),
+                    broker,
+                    vhost,
+                    queue,
+                    max_count,
+                    spool,
+                    offset=start,
+                    take=take,
+                    archive=options["archive"],
                 )
             except ActionRefusedError as error:
                 cause = error.__cause__
@@ -102,8 +110,9 @@ class Command(SharedCommand):
                 "in Warren."
             )
         if report.fewer:
-            self.write_note_to_stderr(f"Not all messages were read. {report.fewer}")
-        if report.fewer or (report.taken and not take):
+            hint = " Use --archive to do that and print them." if report.is_memory_limited else ""
+            self.write_note_to_stderr(f"Not all messages were read. {report.fewer}{hint}")
+        if report.fewer or (report.taken and not take and not options["archive"]):
             raise SystemExit(1)
 
     def _print_message(self, message: PeekedMessage, content: Content, *, alone: bool) -> None:

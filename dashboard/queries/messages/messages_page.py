@@ -63,6 +63,8 @@ class MessagesPage:
     ungrouped: int = 0
     taken: int = 0
     fewer: str = ""
+    is_memory_limited: bool = False
+    is_reordered: bool = False
     of_inbox: bool = False
     read: int = 0
     text: str = ""
@@ -111,6 +113,8 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
         letters=_add_previews_of_differing_fields(views, contents),
         taken=looked.taken,
         fewer=looked.fewer,
+        is_memory_limited=looked.memory_limit is not None,
+        is_reordered=not looked.order_kept,
         read=looked.count,
         text=which.text,
         skipped=which.skip,

@@ -10,6 +10,7 @@ from brokers import clock
 from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import get_mask_of_remaining_messages
 from brokers.messages.scans.job import ScanOutdatedError, get_scan_jobs, refresh_scan
@@ -56,6 +57,11 @@ class ScanStatus:
     @property
     def unsuccessful_replays(self) -> list[RecentReplay]:
         return list_unsuccessful_replays([self.scan]) if self.scan else []
+
+    @property
+    def is_memory_limited(self) -> bool:
+        """Whether the broker's memory ended the scan early."""
+        return self.scan is not None and ARCHIVE_ADVICE in self.scan.limit_reason
 
     @property
     def remaining_count(self) -> int:
