@@ -10,14 +10,17 @@ import numpy as np
 import pytest
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
+from brokers.messages.unacked import HOW_TO_FREE
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.queries.queue_page import status
+from dashboard.queries.queue_page.read_consumers_and_bindings import FetchedQueueDetails
 from dashboard.queries.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
 from dashboard.queries.queues.states import State
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
+from tests.support.pages import Page
 
 
 @all_cases(
@@ -130,6 +133,20 @@ def test_several_stuck_consumers_are_shown_as_one_badge(client, count: int) -> N
     title = "1 consumer stuck" if count == 1 else "3 consumers stuck"
     assert [(badge.word, badge.tone) for badge in shown.badges] == [(title, "critical")]
     assert [(line.title, line.handle) for line in shown.lines] == [(title, "h" if count == 1 else "")]
+
+
+@pytest.mark.django_db
+def test_messages_of_a_canceled_consumer_are_shown_as_stuck(client) -> None:
+    broker = make_broker()
+    queue = snapshot_queue("shop", "work", ready=0, unacked=839, consumers=1, consumer_state=4)
+    append_snapshot(broker, {Kind.QUEUE: [queue]}, cadence_ms=600_000)
+    client.force_login(make_user("v", Role.VIEWER))
+
+    with mock.patch.object(status, "get_cached_queue_details", return_value=FetchedQueueDetails(consumers=())):
+        page = Page.open(client, f"/brokers/{broker.pk}/queue", vhost="shop", name="work").text
+
+    assert f"839 unacked messages for a consumer that is no longer subscribed. {HOW_TO_FREE}" in page
+    assert "is not acking" not in page
 
 
 def record_audit_step(broker, action: str) -> int:

@@ -10,6 +10,7 @@ import numpy as np
 
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
+from brokers.messages.unacked import HOW_TO_FREE
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
@@ -75,13 +76,16 @@ def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueState
         return QueueStatus((plain,), (_build_status_message_from_badge(plain),), {})
     found = list_problems_for_object(rights, queue.facts.id, "queue", queue.vhost, queue.name, now_ms)
     rows = build_problem_rows(rights, found.facts, [(problem,) for problem in found.all], now_ms)
-    consumers = (
-        () if queue.stale else redact_queue_details_for_user(get_cached_queue_details(queue), queue).consumers or ()
+    subscribed = (
+        None if queue.stale else redact_queue_details_for_user(get_cached_queue_details(queue), queue).consumers
     )
+    consumers = subscribed or ()
+    # A quorum queue still counts a canceled consumer that has unacked messages, but doesn't list it.
+    is_stranded = subscribed == () and queue.get_metric("unacked") > 0
     stuck = list_stuck_consumers(consumers)
     concerns = _collect_badge_inputs(queue, len(stuck))
     badges = (plain,) if standing.state is None else select_badges(standing.state, concerns)
-    is_stall_explained = standing.state is State.STALLED and concerns.stuck > 0
+    is_stall_explained = standing.state is State.STALLED and (concerns.stuck > 0 or is_stranded)
     warren = [consumer for consumer in consumers if consumer.is_warren]
     lines, cells = _build_consumer_status_messages(() if is_stall_explained else stuck, warren)
     # The lines about stuck consumers replace the problems that describe the same thing.
@@ -89,7 +93,11 @@ def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueState
     stuck_row, stalled_row = by_check.get(Code.STUCK_CONSUMER), by_check.get(Code.STALLED)
     replaced = [stuck_row, stalled_row] if is_stall_explained else [stuck_row] if stuck else []
     if is_stall_explained:
-        line, text = _build_stalled_queue_status(concerns.stuck, stuck, standing)
+        line, text = (
+            _build_stranded_status(queue)
+            if is_stranded
+            else _build_stalled_queue_status(concerns.stuck, stuck, standing)
+        )
         lines.insert(0, _link_status_to_problem(line, stalled_row or stuck_row))
         cells[line.key] = Cell(text=text)
     elif stuck:
@@ -156,6 +164,12 @@ def _build_stalled_queue_status(
     return replace(
         line, handle=stuck[0].handle
     ), f"{formats.isolate_bidi_text(stuck[0].name)} {stuck[0].stuck_consumer_description}"
+
+
+def _build_stranded_status(queue: VisibleQueue) -> tuple[StatusMessage, str]:
+    unacked = format_quantity(queue.get_metric("unacked"), "unacked message")
+    text = f"RabbitMQ is keeping {unacked} for a consumer that is no longer subscribed. {HOW_TO_FREE}"
+    return StatusMessage("stalled", "warning", "Messages are stuck", "page.stuck.0"), text
 
 
 def _build_problem_status_message(row: ProblemRow) -> StatusMessage:
