@@ -196,15 +196,6 @@ class Reader:
         """Whether any acks are being delayed until all wanted messages have been read."""
         return any(consumer.due and consumer.tag is not None for consumer in self._consumers)
 
-    @property
-    def has_paused_consumer(self) -> bool:
-        """Whether a consumer has finished reading but is still subscribed.
-
-        While this is true, callers should acknowledge in batches, because sending acks requires canceling and
-        resubscribing that consumer.
-        """
-        return any(consumer.parked is not None for consumer in self._consumers)
-
     def set_prefetch(self, window: int) -> None:
         """Change the prefetch count, starting with the next channel."""
         self.window = max(1, window)

@@ -116,14 +116,6 @@ class QueueSource:
         return self.reader.window == 1
 
     @property
-    def prefers_batches(self) -> bool:
-        """Whether acks should be sent in batches.
-
-        This is true while a consumer is paused, because it has to be resubscribed each time acks are sent.
-        """
-        return self.reader.has_paused_consumer
-
-    @property
     def would_exhaust_delivery_limit(self) -> bool:
         """Whether requeuing the messages now would use up their delivery limit."""
         left = self.plan.returns_left
