@@ -61,8 +61,8 @@ class ReplayMonitor:
         self._window = FailureWindow()
         self._sent = 0
         self._fails_late = False
-        self._acks_before = {name: target.acks for name, target in self._watch.targets.items()}
-        self._failures_before = self._watch.max_failures + self._watch.retrying
+        self._acks_before: dict[str, int] = {}
+        self._failures_before = self._unread_before = 0
         self._unrelated_per_s = 0.0
         self._peeked_at = self._allowed_at = self._measure_at = clock.monotonic()
         self._interval_s = _MIN_INTERVAL_S
@@ -76,6 +76,12 @@ class ReplayMonitor:
             queues[self._spec.queue] = FailureQueue(clock.now_ms(), self._read.depth, self._read.depth)
         place = self._meter.broker.pk, self._meter.vhost
         self._removed = {name: count_removed_messages(*place, name, queue.since_ms) for name, queue in queues.items()}
+        if self._spec.is_protected and self._watch.targets and not self._sent:
+            # Leave out everything that happened before the replay was resumed.
+            self._measure()
+            self._acks_before = {name: target.acks for name, target in self._watch.targets.items()}
+            self._failures_before = self._watch.max_failures + self._watch.retrying
+            self._unread_before = self._watch.unread
 
     def end_pass(self) -> None:
         self._meter.close()
@@ -148,9 +154,13 @@ class ReplayMonitor:
         before, elapsed_s = watch.max_failures, clock.monotonic() - self._peeked_at
         with closing(self._meter):
             check_failure_queues(watch, self._meter, self._spec.token, running.job.pk)
+        unrelated = max(0, before - watch.max_failures)
+        earlier = min(unrelated, self._unread_before)
+        self._failures_before, self._unread_before = self._failures_before - earlier, 0
         # Allow for some variation, or every burst of unrelated failures would cause another peek.
-        self._unrelated_per_s = 1.5 * max(0, before - watch.max_failures) / max(1.0, elapsed_s)
+        self._unrelated_per_s = 1.5 * (unrelated - earlier) / max(1.0, elapsed_s)
         self._peeked_at = clock.monotonic()
+        self._window.forget_unrelated(self._count_failures())
         running.save_progress(counts={"came_back": watch.failed}, progress=serialize_watch(watch))
         if self._has_too_many_failures():
             running.pause("Paused because too many messages are failing. Fix the consumer, then resume.")
@@ -181,7 +191,7 @@ class ReplayMonitor:
     def _measure(self) -> None:
         watch, meter = self._watch, self._meter
         try:
-            samples = {name: meter.fetch_sample(name) for name in self._flows}
+            samples = {name: meter.fetch_sample(name) for name in watch.targets}
             self._fails_late = count_retrying_messages(watch, meter)
             for name, queue in watch.failure_queues.items():
                 # Count deliveries first, so that none is counted as ready too.
@@ -195,9 +205,9 @@ class ReplayMonitor:
             return
         for name, sample in samples.items():
             if sample is not None:
-                target = watch.targets[name]
-                target.record_sample(sample, clock.now_ms())
-                acks = target.acks - self._acks_before.get(name, 0)
+                watch.targets[name].record_sample(sample, clock.now_ms())
+            if sample is not None and name in self._flows:
+                acks = watch.targets[name].acks - self._acks_before.get(name, 0)
                 self._flows[name].record_sample(sample, acks, clock.monotonic())
 
     def _count_allowed_for(self, flow: TargetFlow, now: float) -> int:

@@ -88,3 +88,7 @@ class FailureWindow:
     def advance(self, processed: int, failures: int) -> None:
         if processed - self._delivered >= TRIAL:
             self._delivered, self._failures = processed, failures
+
+    def forget_unrelated(self, failures: int) -> None:
+        """Adjust to a lower total, after a peek has shown that some failures were unrelated."""
+        self._failures = min(self._failures, failures)
