@@ -8,7 +8,7 @@ import pytest
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.errors import TooLargeError
 from brokers.rabbitmq.amqp.fields import Field
-from brokers.rabbitmq.amqp.frames import compute_header_frame_size
+from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import NONE, Properties, encode_properties
 from brokers.rabbitmq.amqp.wire import wait_for_io
 from brokers.rabbitmq.errors import NotFoundError, UnauthorizedError
@@ -61,7 +61,7 @@ def test_oversized_headers_are_rejected_without_closing_the_channel(broker, vhos
         channel = connection.channel()
         channel.enable_confirms()
         channel.declare_queue(b"q")
-        most = connection.frame_max - compute_header_frame_size(headers(0))
+        most = connection.frame_max - HEADER_OVERHEAD - len(headers(0))
         assert channel.can_publish(headers(most))
         assert not channel.can_publish(headers(most + 1))
         channel.publish(b"", b"q", headers(most), b"largest")

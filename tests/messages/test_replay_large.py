@@ -25,7 +25,13 @@ def test_size_error_rejects_a_message_only_if_published_alone(letters, outcome):
     source = SimpleNamespace(letter=SimpleNamespace(body=b""))
     flight, page = (
         BatchPublisher(channel, lambda _: MessageOutcome.REFUSED),
-        Page(0, [ReplayMessage(source, None, out) for _ in range(letters)]),
+        Page(
+            0,
+            [
+                ReplayMessage(source, None, out, MessageOutcome.INTENT, source.letter.body, False)
+                for _ in range(letters)
+            ],
+        ),
     )
     flight.publish(page)
     channel.error = build_close_error(

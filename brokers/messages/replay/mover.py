@@ -22,7 +22,16 @@ from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import Throttle
-from brokers.messages.replay.page import GONE, NOT_CHOSEN, NOT_SENT, MessageSource, Page, ReplayMessage, SourceMessage
+from brokers.messages.replay.page import (
+    GONE,
+    LARGE,
+    NOT_CHOSEN,
+    NOT_SENT,
+    MessageSource,
+    Page,
+    ReplayMessage,
+    SourceMessage,
+)
 from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
@@ -294,7 +303,8 @@ class MessageMover:
             else None,
             last_name_rule=self._filter.last_name_rule,
         )
-        return ReplayMessage(incoming, entry, outgoing, outcome)
+        body = incoming.letter.body if outgoing.edited_body is None else outgoing.edited_body
+        return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
     def _get_initial_outcome(self, why_held: str, exchange: bytes, properties: bytes) -> tuple[MessageOutcome, str]:
         if self._preparer.deletes:
@@ -350,7 +360,8 @@ class MessageMover:
             for page in done:
                 self.source.record_outcomes(page)
                 ledger.save_batch_outcomes(self._job_id, page.number, page.outcomes)
-            ledger.update_message_outcomes(self._job_id, dict.fromkeys(arrived, MessageOutcome.SENT))
+            if arrived:
+                ledger.update_message_outcomes(self._job_id, dict.fromkeys(arrived, MessageOutcome.SENT))
         self._pages, self._arrived = deque(page for page in self._pages if page not in done), {}
         if coming:
             self._pages.append(following)
@@ -365,8 +376,7 @@ class MessageMover:
         self._saved()
 
     def _remove_or_keep_source_messages(self, page: Page) -> None:
-        for message in page.letters:
-            self.counts[message.outcome] += 1
+        self.counts.update([message.outcome for message in page.letters])
         gone = [letter.source for letter in page.letters if letter.outcome in GONE]
         if gone:
             self.sent_at = clock.monotonic()

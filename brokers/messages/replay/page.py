@@ -24,7 +24,7 @@ LARGE = 1 << 20
 GONE = frozenset({MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE})
 
 
-class SourceMessage(msgspec.Struct, frozen=True):
+class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     """A message that a replay has read from a queue or from the archive.
 
     `consumer` is set for a message from a queue, and `row` for a message from the archive. If the message may already
@@ -38,27 +38,18 @@ class SourceMessage(msgspec.Struct, frozen=True):
     doubt: str = ""
 
 
-@dataclass(slots=True)
-class ReplayMessage:
+class ReplayMessage(msgspec.Struct, gc=False):
     """A message that is being replayed, with its log entry, its outgoing version and its outcome."""
 
     source: SourceMessage
     entry: Entry
     outgoing: Outgoing
-    outcome: MessageOutcome = MessageOutcome.INTENT
+    outcome: MessageOutcome
+    # The body to publish, and whether it is so large that the message must be sent alone.
+    body: bytes
+    is_large: bool
     # Set when the message is cleared for publishing.
     route: Route | None = None
-
-    @property
-    def body(self) -> bytes:
-        """The body to publish."""
-        edited = self.outgoing.edited_body
-        return self.source.letter.body if edited is None else edited
-
-    @property
-    def is_large(self) -> bool:
-        """Whether the body is large enough that the message must be sent alone."""
-        return len(self.body) >= LARGE
 
 
 @dataclass(slots=True, eq=False)

@@ -105,7 +105,10 @@ class MessageSelection(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def selects_all(self) -> bool:
-        return self == MessageSelection()
+        return self == _ALL
+
+
+_ALL = MessageSelection()
 
 
 class UnconfirmedMessages(msgspec.Struct, frozen=True):

@@ -73,6 +73,9 @@ class TargetAvailabilityGuard:
         if message.outcome is not MessageOutcome.INTENT:
             return True
         route = self._routes.get_route(message.outgoing)
+        if route in self._running and not route.queues_needing_capacity_check:
+            message.route, self.waits_for = route, ""
+            return True
         may_go = (
             route not in self._closed
             and clock.monotonic() >= self._recheck_at

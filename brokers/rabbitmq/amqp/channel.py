@@ -198,7 +198,7 @@ class Channel:
 
         RabbitMQ closes the connection if a frame is too large, and any unconfirmed messages may then be lost.
         """
-        return f.compute_header_frame_size(properties) <= self.connection.frame_max
+        return len(properties) + f.HEADER_OVERHEAD <= self.connection.frame_max
 
     def publish(self, exchange: bytes, key: bytes, properties: bytes, body: bytes, *, mandatory: bool = True) -> int:
         """Buffer a message for sending and return the delivery tag that its confirm will have.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from functools import lru_cache
 
 METHOD, HEADER, BODY, HEARTBEAT = 1, 2, 3, 8
 END = b"\xce"
@@ -42,6 +43,8 @@ _HEAD = struct.Struct(">BHI")
 _METHOD_HEAD = struct.Struct(">BHII")
 _CONTENT = struct.Struct(">BHIHHQ")
 _TAG = struct.Struct(">BHIIQB")
+# The size of a content header frame without its properties.
+HEADER_OVERHEAD = _CONTENT.size + len(END)
 
 
 def encode_shortstr(text: bytes) -> bytes:
@@ -70,27 +73,17 @@ def build_publish_frames(
 ) -> bytes:
     """Return the method, header and body frames of a basic.publish. Pass `bits=1` to set the mandatory flag."""
     size, room = len(body), frame_max - 8
-    head = b"".join(
-        (
-            _METHOD_HEAD.pack(METHOD, channel, 9 + len(exchange) + len(key), BASIC_PUBLISH),
-            b"\x00\x00",
-            encode_shortstr(exchange),
-            encode_shortstr(key),
-            bytes((bits,)),
-            END,
-            _CONTENT.pack(HEADER, channel, 12 + len(properties), 60, 0, size),
-            properties,
-            END,
-        )
-    )
-    if size <= room:
-        return head + _HEAD.pack(BODY, channel, size) + body + END if size else head
-    return head + b"".join(_iter_body_frames(channel, body, room))
+    method = _build_publish_method_frame(channel, exchange, key, bits)
+    header = _CONTENT.pack(HEADER, channel, 12 + len(properties), 60, 0, size)
+    if 0 < size <= room:
+        return b"".join((method, header, properties, END, _HEAD.pack(BODY, channel, size), body, END))
+    return b"".join((method, header, properties, END, *_iter_body_frames(channel, body, room)))
 
 
-def compute_header_frame_size(properties: bytes) -> int:
-    """Return the size in bytes of the content header frame for these properties, including framing."""
-    return _CONTENT.size + len(properties) + len(END)
+@lru_cache(maxsize=256)
+def _build_publish_method_frame(channel: int, exchange: bytes, key: bytes, bits: int) -> bytes:
+    arguments = b"\x00\x00" + encode_shortstr(exchange) + encode_shortstr(key) + bytes((bits,))
+    return build_method_frame(channel, BASIC_PUBLISH, arguments)
 
 
 def _iter_body_frames(channel: int, body: bytes, room: int) -> Iterator[bytes]:
