@@ -25,6 +25,7 @@ class DiskWriteWait:
         is_written = bool(record.idle_since) and (record.messages_ready or 0) >= ready
         self._is_done = is_written or record.type not in {"classic", None} or record.durable is False
         self._idle_since, self._total, self._fetch_record = record.idle_since, total, fetch_record
+        self._ready = ready
         self._began_at = self._check_at = clock.monotonic()
         self._ends_at: float | None = None
 
@@ -41,5 +42,8 @@ class DiskWriteWait:
             self._ends_at = now + IDLE_WITHIN_S
         if now >= self._check_at:
             self._check_at = now + _CHECK_S
-            self._is_done = now >= self._ends_at or self._fetch_record().idle_since not in {None, self._idle_since}
+            record = self._fetch_record()
+            # A growing queue never goes idle.
+            is_futile = now >= self._ends_at or (record.messages_ready or 0) > self._ready
+            self._is_done = is_futile or record.idle_since not in {None, self._idle_since}
         return not self._is_done
