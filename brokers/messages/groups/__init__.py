@@ -6,7 +6,7 @@ Improvements go into a new versioned module instead. This package exports the la
 
 from __future__ import annotations
 
-from brokers.messages.groups.v1 import Group
+from brokers.messages.groups.grouping import Group
 from brokers.messages.groups.v2 import VERSION, compute_group
 
 __all__ = ["VERSION", "Group", "compute_group"]

@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 
 from brokers.libraries.symfony import read_envelope
-from brokers.messages.groups import v1, v1_causes
-from brokers.messages.groups.v1 import Group
+from brokers.messages.groups import grouping, v1_causes
+from brokers.messages.groups.grouping import Group
 from brokers.messages.groups.v1_causes import Cause
 
 VERSION: Final = 2
@@ -30,18 +30,18 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None) -> Gro
 
     If the body is in a format other than JSON, pass its decoded value as `decoded`.
     """
-    found = v1.compute_group(properties, body)
+    found = grouping.compute_group(properties, body)
     cause = (
         None if found.evidence else _read_cause_from_symfony_envelope(body) or _read_cause_from_decoded_body(decoded)
     )
     if cause is None:
         return _mark_as_republished(found) if found.evidence and not found.reason else found
-    found = v1.build_failure_group(
+    found = grouping.build_failure_group(
         found.source_queue or cause.source_queue[:_LONGEST],
         found.reason,
         found.message_type or cause.message_type[:_LONGEST],
         cause.exception[:_LONGEST],
-        v1.normalize_exception_text(cause.message),
+        grouping.normalize_exception_text(cause.message),
         cause.evidence,
     )
     return found if found.reason else _mark_as_republished(found)
