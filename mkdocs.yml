@@ -47,6 +47,7 @@ nav:
   - Operate:
       - dead-letters.md
       - replays.md
+      - libraries.md
       - decoding.md
       - changes.md
       - definitions.md

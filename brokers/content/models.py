@@ -1,4 +1,4 @@
-"""Models for body schemas, decoding rules and masking rules, which are shared by all brokers."""
+"""Models for body schemas, decoding rules, masking rules and failure mappings, which are shared by all brokers."""
 
 from __future__ import annotations
 
@@ -77,3 +77,19 @@ class MaskingRule(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["kind", "pattern"], name="masking_rule_pattern"),
         ]
+
+
+class FailureMapping(models.Model):
+    """The headers or body fields in which an application records failures, for queues that match a glob pattern.
+
+    The fields are those of `brokers.libraries.mapping.FieldPaths`.
+    """
+
+    pattern = models.CharField(max_length=255, unique=True)
+    error = models.CharField(max_length=255, blank=True, default="")
+    trace = models.CharField(max_length=255, blank=True, default="")
+    source_queue = models.CharField(max_length=255, blank=True, default="")
+    group_by = models.CharField(max_length=255, blank=True, default="")
+
+    class Meta:
+        ordering: ClassVar[list[str]] = ["pattern"]

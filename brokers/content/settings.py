@@ -1,4 +1,4 @@
-"""Loads the current body schemas, decoding rules and masking rules.
+"""Loads the current body schemas, decoding rules, masking rules and failure mappings.
 
 They are read from the database on every call, so all processes see changes immediately. Only the result of compiling
 them is cached.
@@ -7,6 +7,7 @@ them is cached.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
@@ -15,7 +16,8 @@ from brokers.content.decoding.avro import AvroSchema
 from brokers.content.decoding.protobuf import ProtobufSchema
 from brokers.content.decoding.selection import Decoder, Decoders, Schema
 from brokers.content.masking.rules import Rules
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
+from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.libraries.mapping import FieldPaths
 
 NO_RULES: Final = Rules(())
 NO_DECODERS: Final = Decoders((), {})
@@ -34,6 +36,13 @@ class ContentSettings:
     rules: Rules = NO_RULES
     version: str = ""
     last_name_rule: int = 0
+    failure_mappings: tuple[tuple[str, FieldPaths], ...] = ()
+
+    def find_failure_mapping(self, queue: str) -> FieldPaths | None:
+        """Return the mapping whose pattern matches a queue's name most specifically, if any."""
+        return next(
+            (paths for pattern, paths in self.failure_mappings if pattern == queue or fnmatchcase(queue, pattern)), None
+        )
 
 
 def load_settings() -> ContentSettings:
@@ -44,8 +53,14 @@ def load_settings() -> ContentSettings:
     decoding = tuple(DecodingRule.objects.values_list("match", "pattern", "format", "schema__digest", "type_name"))
     # If several schemas define a type, the newest upload wins.
     digests = tuple(BodySchema.objects.order_by("updated_at", "pk").values_list("digest", flat=True))
-    version = blake2b(repr((masking, decoding, digests)).encode(), digest_size=8).hexdigest()
-    return ContentSettings(_build_decoders(decoding, digests), _compile_rules(masking), version, last_name_rule)
+    rows = sorted(
+        FailureMapping.objects.all(), key=lambda row: (-len(row.pattern.replace("*", "")), "*" in row.pattern)
+    )
+    mappings = tuple((row.pattern, FieldPaths(row.error, row.trace, row.source_queue, row.group_by)) for row in rows)
+    version = blake2b(repr((masking, decoding, digests, *mappings)).encode(), digest_size=8).hexdigest()
+    return ContentSettings(
+        _build_decoders(decoding, digests), _compile_rules(masking), version, last_name_rule, mappings
+    )
 
 
 def parse_schema(body_format: str, content: bytes) -> Schema:

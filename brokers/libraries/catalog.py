@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import lru_cache
 from typing import Final
 
@@ -64,6 +64,7 @@ _HEADERS: Final = MARKER_HEADERS.union(
     *(library.other_headers for library in LIBRARIES),
     ORIGIN_HEADERS | {DEATHS},
 )
+_ZERO: Final = re.compile(rb"[bBsuIilL]\0+")
 _FIRST_FIELDS: Final = frozenset(name for library in LIBRARIES for name in library.first_fields)
 _PREFIXES: Final = [re.escape(prefix) for library in LIBRARIES for prefix in library.body_prefixes]
 # Matches the start of a body that a library may have written. The cost doesn't depend on the body's size.
@@ -95,6 +96,11 @@ def read_message(
         start[2] if start else None,
     )
     return Message(headers, properties, body, decoded, exchange, routing_key, libraries)
+
+
+def has_marker(headers: Mapping[bytes, bytes]) -> bool:
+    """Return whether encoded headers show that a library has handled a failure. A counter at zero doesn't."""
+    return any(not _ZERO.fullmatch(headers[name]) for name in MARKER_HEADERS.intersection(headers))
 
 
 @lru_cache(maxsize=256)

@@ -71,7 +71,9 @@ def find_origin(message: Message, *, with_history: bool = True) -> Origin | None
     ]
     if not records:
         return by_broker
-    own = replace(records[0], queue=next((record.queue for record in records if record.queue), ""))
+    own = next((record for record in records if record.queue), records[0])
+    if own is not records[0]:
+        own = replace(records[0], queue=own.queue)
     if by_broker is None or not by_broker.queue:
         return own
     if by_broker.queue == own.queue:
@@ -125,10 +127,10 @@ def restore_message(message: Message) -> Payload:
     for library in message.libraries:
         try:
             if library.restore and (restored := library.restore(message)):
-                message = replace(message, properties=restored.properties, body=restored.body, decoded=None)
+                message = Message(message.headers, *restored)
             if library.reset_headers:
                 properties = edit_properties(message.properties, drop_headers=_find_reset_headers(library, message))
-                message = replace(message, properties=properties)
+                message = Message(message.headers, properties, message.body)
         except (ValueError, OverflowError, RecursionError) as error:
             # The cause isn't shown, because it can quote the message.
             raise UnreplayableError(

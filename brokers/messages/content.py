@@ -19,12 +19,17 @@ from brokers.content.masking.message import MaskedMessage, mask_message
 from brokers.content.masking.rules import MASK
 from brokers.content.masking.values import mask_text
 from brokers.content.settings import NO_RULES, ContentSettings, load_settings
+from brokers.libraries import find_origin, read_message
+from brokers.libraries.catalog import TYPE_HEADERS
+from brokers.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
 from brokers.messages.groups import Group, compute_group
+from brokers.messages.groups.former_keys import compute_former_key
 from brokers.messages.text_search import build_search_variants
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, get_text_property
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
+from brokers.rabbitmq.deaths import Origin
 
 __all__ = [
     "MASK",
@@ -41,14 +46,7 @@ MASKED_HEADER: Final = b"x-warren-masked"
 MASKED_EXPORT: Final = (
     "This message was exported with masked values, so publishing it would lose data. Replay the original instead."
 )
-_TYPE_HEADERS: Final = (
-    b"type",
-    b"message-type",
-    b"messageType",
-    b"__TypeId__",
-    b"rbs2-msg-type",
-    b"X-Protobuf-Message",
-)
+_TYPE_HEADERS: Final = tuple(dict.fromkeys((b"type", *TYPE_HEADERS, b"messageType", b"X-Protobuf-Message")))
 _SOURCE_QUEUE: Final = b"x-first-death-queue"
 _HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
 
@@ -71,6 +69,10 @@ class ContentReader:
     @property
     def has_masking_rules(self) -> bool:
         return self.settings.rules.enabled
+
+    @property
+    def failure_mapping(self) -> FieldPaths | None:
+        return self.settings.find_failure_mapping(self.queue)
 
     def read(self, message: RawMessage | Delivery) -> Content:
         """Return a message's content. Decoding and masking are deferred until the content is accessed."""
@@ -149,7 +151,7 @@ class Content:
     def group_key(self) -> str:
         """The key of this message's failure group, which is the same for all messages with the same cause.
 
-        The key is computed before masking, so it doesn't change when masking rules do.
+        Mapped values aside, the key is computed before masking, so it doesn't change when masking rules do.
         """
         return self._unmasked_failure_group.key
 
@@ -159,7 +161,39 @@ class Content:
         if not self.masked_value_count:
             return self._unmasked_failure_group
         return replace(
-            compute_group(self.masked_message.properties, self.masked_message.body, self.body.value), key=self.group_key
+            compute_group(
+                self.masked_message.properties, self.masked_message.body, self.body.value, self.mapped_values
+            ),
+            key=self.group_key,
+        )
+
+    def list_former_group_keys(self) -> set[str]:
+        """Return the message's group keys without its queue's failure mapping, and under earlier grouping versions."""
+        parts = self._get_parts_for_grouping()
+        return {compute_group(*parts).key, compute_former_key(*parts)}
+
+    @cached_property
+    def mapped_values(self) -> MappedValues:
+        """The values that the queue's failure mapping selects from the masked message."""
+        paths = self._reader.failure_mapping
+        if paths is None:
+            return NOT_MAPPED
+        values = read_mapped_values(paths, self.masked_message.properties, self.body.value)
+        return values._replace(source_queue="") if MASK in values.source_queue else values
+
+    @cached_property
+    def unmasked_origin(self) -> Origin | None:
+        """Where the message was published and where it failed. Use this for routing, never for display."""
+        return self._find_origin(self._original)
+
+    @property
+    def origin(self) -> Origin | None:
+        """Where the message was published and where it failed, with personal data masked."""
+        return self._find_origin(self.masked_message) if self.masked_value_count else self.unmasked_origin
+
+    def _find_origin(self, raw: RawMessage) -> Origin | None:
+        return self.mapped_values.apply_to_origin(
+            find_origin(read_message(raw.properties, raw.body, None, raw.exchange, raw.routing_key))
         )
 
     def iter_body_fields(self) -> Iterator[tuple[str, str]]:
@@ -205,9 +239,12 @@ class Content:
 
     @cached_property
     def _unmasked_failure_group(self) -> Group:
-        properties, body = self._original.properties, self._original.body
-        # Grouping reads a plain JSON object by itself, which is faster than decoding all of it.
-        return compute_group(properties, body, None if body.startswith(b'{"') else self._decoded_body.value)
+        return compute_group(*self._get_parts_for_grouping(), self.mapped_values)
+
+    def _get_parts_for_grouping(self) -> tuple[bytes, bytes, object]:
+        body = self._original.body
+        # Grouping decodes a plain JSON object only if it has to.
+        return self._original.properties, body, None if body.startswith(b'{"') else self._decoded_body.value
 
 
 def validate_message_is_unmasked(message: RawMessage) -> RawMessage:

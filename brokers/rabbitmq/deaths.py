@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
-from urllib.parse import unquote_to_bytes
 
 from brokers.rabbitmq.amqp.fields import Field, Table, find_field
 
@@ -40,8 +39,6 @@ ORIGIN_HEADERS: Final = frozenset(
     {
         *(FIRST_EXCHANGE, FIRST_KEY),
         *(b"x-death", b"x-opt-deaths", b"x-first-death-queue", b"x-first-death-reason"),
-        *(b"x-original-exchange", b"x-original-routingKey"),
-        *(b"NServiceBus.FailedQ", b"rbs2-source-queue", b"MT-Fault-InputAddress"),
     }
 )
 _INTEGERS: Final = frozenset("bBsuIilLT")
@@ -74,7 +71,7 @@ class Origin:
 
     - `routing_keys` holds the original routing key, followed by any CC keys.
     - `queue` and `reason` say where and why the message was first dead-lettered. They are empty if unknown.
-    - `certain` is false if the origin was guessed from the oldest `x-death` entry.
+    - `certain` is false if the origin was guessed, for example from the oldest `x-death` entry.
     - `died` is false if the message was moved to another queue without being dead-lettered.
     """
 
@@ -102,8 +99,7 @@ def parse_deaths(headers: Table | None) -> tuple[Death, ...]:
 def find_message_origin(headers: Table | None) -> Origin | None:
     """Return where a message was first published, or None if its headers don't record that.
 
-    The origin usually comes from the `x-death` header. Some client libraries republish failed messages to an error
-    queue instead of dead-lettering them. In that case, it comes from the headers that the library adds.
+    This reads only RabbitMQ's and Warren's headers. `brokers.libraries.find_origin` adds what client libraries record.
     """
     history = parse_deaths(headers)
     first = _get_first_death_queue_and_reason(headers)
@@ -113,7 +109,7 @@ def find_message_origin(headers: Table | None) -> Origin | None:
     for death in history:
         if death.routing_keys:
             return Origin(death.exchange, death.routing_keys, death.queue, death.reason, certain=False)
-    return _get_origin_from_library_headers(headers) or _get_origin_of_moved_message(headers)
+    return _get_origin_of_moved_message(headers)
 
 
 def build_origin_headers(exchange: bytes, routing_key: bytes) -> dict[bytes, Field]:
@@ -125,20 +121,6 @@ def get_delivery_count(headers: Table | None) -> int | None:
     """Return how often a quorum queue failed to deliver a message, or None if its headers don't say."""
     field = find_field(headers, b"x-delivery-count")
     return None if field is None else _parse_integer(field)
-
-
-def _get_origin_from_library_headers(headers: Table | None) -> Origin | None:
-    """Return a message's origin from headers added by Spring, NServiceBus, Rebus or MassTransit, if any."""
-    exchange, key = find_field(headers, b"x-original-exchange"), find_field(headers, b"x-original-routingKey")
-    if exchange is not None and key is not None:
-        return Origin(_parse_short_string_as_bytes(exchange), (_parse_short_string_as_bytes(key),), "", "")
-    for name in (b"NServiceBus.FailedQ", b"rbs2-source-queue", b"MT-Fault-InputAddress"):
-        queue = _parse_short_string_as_bytes(find_field(headers, name))
-        if b"://" in queue:  # rabbitmq://host/vhost/queue?durable=true
-            queue = unquote_to_bytes(queue.split(b"?", 1)[0].rsplit(b"/", 1)[-1])
-        if queue:
-            return Origin(b"", (queue,), queue.decode(errors="replace"), "")
-    return None
 
 
 def _get_origin_of_moved_message(headers: Table | None) -> Origin | None:

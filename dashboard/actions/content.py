@@ -17,8 +17,9 @@ from django.template.defaultfilters import pluralize
 from brokers.content.decoding.values import SchemaError
 from brokers.content.masking.detectors import DETECTORS, RECOMMENDED
 from brokers.content.masking.rules import RuleError, validate_masking_rule
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
+from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.content.uploads import read_uploaded_schema
+from brokers.libraries.mapping import FIELD_PATH, FieldPaths
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 
@@ -130,6 +131,29 @@ def delete_decoding_rule(actor: Actor, rule: DecodingRule) -> None:
         actor, "decoding_rule.delete", rule.pattern, match=rule.match, format=rule.format, type=rule.type_name
     ):
         DecodingRule.objects.filter(pk=rule.pk).delete()
+
+
+def save_failure_mapping(actor: Actor, pattern: str, paths: FieldPaths, mapping_id: int | None = None) -> None:
+    """Add a failure mapping, or change the one with `mapping_id`. Raises InvalidFieldError."""
+    fields = paths._asdict()
+    with _audit_action(actor, "failure_mapping.save", pattern, fields=fields):
+        if not any(paths):
+            raise InvalidFieldError("error", "Enter at least one header or body field.")
+        for name, path in fields.items():
+            if path and not FIELD_PATH.fullmatch(path):
+                raise InvalidFieldError(
+                    name, "Enter header.NAME or body.PATH, such as header.x-reason or body.meta.error."
+                )
+        try:
+            with transaction.atomic():
+                FailureMapping(pk=mapping_id, pattern=pattern, **fields).save()
+        except IntegrityError as error:
+            raise InvalidFieldError("pattern", "A mapping with this pattern already exists.") from error
+
+
+def delete_failure_mapping(actor: Actor, mapping: FailureMapping) -> None:
+    with _audit_action(actor, "failure_mapping.delete", mapping.pattern):
+        FailureMapping.objects.filter(pk=mapping.pk).delete()
 
 
 def _audit_action(actor: Actor, action: str, subject: str, **intent: Any) -> AbstractContextManager[AuditedAction]:

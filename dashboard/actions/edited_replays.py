@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, fields, replace
 
 from brokers.jobs.models import Job
+from brokers.libraries import UnreplayableError, read_message, restore_message
 from brokers.messages.content import load_content_reader
 from brokers.messages.publish import PublishStatus, publish_messages
 from brokers.messages.replay.spec import Edit, MessageSelection
@@ -79,6 +80,15 @@ def _mask_routing_key(original: OriginalMessage, key: str) -> str | None:
     return None if shown == key else shown
 
 
+def _restore_for_consumer(message: RawMessage) -> RawMessage:
+    """Undo a client library's changes to a failed message, as a replay does. Raises ActionRefusedError."""
+    try:
+        properties, body = restore_message(read_message(message.properties, message.body))
+    except UnreplayableError as error:
+        raise ActionRefusedError(str(error)) from error
+    return replace(message, properties=properties, body=body)
+
+
 def publish_edited_copy(
     actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str]
 ) -> None:
@@ -106,7 +116,7 @@ def publish_edited_copy(
             intent=intent,
         ) as done,
     ):
-        [outcome] = publish_messages(broker, original.vhost, exchange, [edited], key=key)
+        [outcome] = publish_messages(broker, original.vhost, exchange, [_restore_for_consumer(edited)], key=key)
         if outcome.fate is not PublishStatus.ROUTED:
             shows_reason = outcome.fate is PublishStatus.REFUSED and (
                 actor.rights.can_see_whole_broker(broker.pk) or not outcome.by_broker

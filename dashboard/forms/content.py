@@ -115,6 +115,26 @@ class DecodingRuleForm(Form):
         return list(json.loads(self.cleaned_data["decoder"]))
 
 
+class FailureMappingForm(Form):
+    """The form for the headers or body fields in which an application records its failures."""
+
+    pattern = Text(
+        "Dead-letter queue", "Use * as a wildcard.", example="orders.*.dlq", mono=True, required=True, max_length=255
+    )
+    error = Text("Error", example="header.x-reason", mono=True, max_length=255)
+    trace = Text("Stack trace", example="body.failure.stack", mono=True, max_length=255)
+    source_queue = Text(
+        "Source queue",
+        "A replay sends each message to the queue named in this field.",
+        example="header.x-failed-in",
+        mono=True,
+        max_length=255,
+    )
+    group_by = Text(
+        "Also group by", "Each value gets its own failure group.", example="body.tenant", mono=True, max_length=255
+    )
+
+
 class RevealForm(Form):
     """The form that asks for a reason before masked values are revealed."""
 

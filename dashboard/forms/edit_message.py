@@ -8,12 +8,11 @@ from typing import Any, Final
 
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import MASK, Content
-from brokers.messages.death_history import restore_death_header
 from brokers.messages.replay.outgoing import DROPPED_HEADERS, REPLAY_KEY, SENT_BY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
-from brokers.rabbitmq.amqp.properties import Properties, decode_properties, edit_properties
+from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
-from brokers.rabbitmq.deaths import find_message_origin
+from brokers.rabbitmq.deaths import Origin
 from dashboard.actions.masked_edits import (
     MASKS_CHANGED,
     EditableBody,
@@ -46,7 +45,9 @@ class EditMessageForm(PublishForm):
         "Remove the original", "The original is removed after RabbitMQ confirms the edited message."
     )
 
-    def __init__(self, data: Mapping[str, Any] | None, original: RawMessage, content: Content) -> None:
+    def __init__(
+        self, data: Mapping[str, Any] | None, original: RawMessage, content: Content, source_queue: str = ""
+    ) -> None:
         properties, masked = (
             decode_properties(original.properties),
             decode_properties(content.masked_message.properties),
@@ -63,7 +64,10 @@ class EditMessageForm(PublishForm):
         )
         self._body, self.body_note = _get_editable_body(original, content)
         self._is_body_masked = content.masked_message.body != original.body
-        self._targets = _get_default_target(properties), _get_default_target(masked)
+        self._targets = (
+            _get_default_target(content.unmasked_origin, source_queue),
+            _get_default_target(content.origin, source_queue),
+        )
         initial = properties_to_form_values(shown) | self._targets[1] | {"remove_original": True}
         super().__init__(
             data,
@@ -157,11 +161,11 @@ def _encode_header(header: tuple[bytes, Field]) -> bytes:
     return header[0] + b"\0" + encode_value(header[1])
 
 
-def _get_default_target(properties: Properties) -> dict[str, str]:
-    origin = find_message_origin(restore_death_header(properties.headers))
+def _get_default_target(origin: Origin | None, source_queue: str) -> dict[str, str]:
     return {
-        "to": "exchange" if origin and not origin.queue else "queue",
-        "queue": origin.queue if origin else "",
+        # The original exchange could also deliver the message to queues that have processed it.
+        "to": "queue",
+        "queue": origin.queue if origin and origin.queue else source_queue,
         "exchange": origin.exchange.decode(errors="replace") if origin else "",
         "key": origin.routing_key.decode(errors="replace") if origin else "",
     }

@@ -7,6 +7,7 @@ from http import HTTPStatus
 from typing import Any
 
 from django.contrib import messages
+from django.forms.models import model_to_dict
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.template.defaultfilters import pluralize
@@ -15,14 +16,15 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
-from brokers.content.models import BodySchema, DecodingRule, MaskingRule
+from brokers.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.libraries.mapping import FieldPaths
 from brokers.messages.content import load_content_reader
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.actions import content as acting
 from dashboard.forms.base import Form
-from dashboard.forms.content import DecodingRuleForm, MaskingRuleForm, MaskingTestForm, SchemaForm
+from dashboard.forms.content import DecodingRuleForm, FailureMappingForm, MaskingRuleForm, MaskingTestForm, SchemaForm
 from dashboard.queries.messages.message_view import render_body
 
 _get_or_post = require_http_methods(["GET", "POST"])
@@ -96,10 +98,11 @@ def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 @_get_or_post
 @require_global_admin
 def decoding_page(request: HttpRequest) -> HttpResponse:
-    """List the schemas and decoding rules."""
+    """List the schemas, decoding rules and failure mappings."""
     rules = DecodingRule.objects.select_related("schema").defer("schema__content", "schema__types")
     context = {
         "schemas": BodySchema.objects.defer("content"),
+        "mappings": FailureMapping.objects.all(),
         "rules": sorted(rules, key=lambda rule: DecodingRule.Match.values.index(rule.match)),
     }
     return render(request, "content/decoding.html", context)
@@ -165,6 +168,39 @@ def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     )
 
 
+@never_cache
+@_get_or_post
+@require_global_admin
+def edit_failure_mapping(request: HttpRequest, mapping_id: int | None = None) -> HttpResponse:
+    """Add a failure mapping, or change the one with `mapping_id`."""
+    initial = {} if mapping_id is None else model_to_dict(get_object_or_404(FailureMapping, pk=mapping_id))
+    form = FailureMappingForm(_get_post_data(request), initial=initial)
+
+    def save_mapping() -> None:
+        paths = FieldPaths(*(form.cleaned_data[name] for name in FieldPaths._fields))
+        acting.save_failure_mapping(get_request_actor(request), form.cleaned_data["pattern"], paths, mapping_id)
+
+    if _run_action_if_form_is_valid(form, save_mapping):
+        messages.success(request, "Saved the failure mapping.")
+        return redirect("pages:decoding")
+    return _render_form(request, "content/failure_mapping.html", form)
+
+
+@never_cache
+@_get_or_post
+@require_global_admin
+def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpResponse:
+    mapping = get_object_or_404(FailureMapping, pk=mapping_id)
+    return _confirm_delete(
+        request,
+        "failure mapping",
+        mapping.pattern,
+        "Warren will no longer use these fields to group and replay messages.",
+        "pages:decoding",
+        lambda: acting.delete_failure_mapping(get_request_actor(request), mapping),
+    )
+
+
 def _get_post_data(request: HttpRequest) -> Any:
     return request.POST if request.method == "POST" else None
 
@@ -211,4 +247,7 @@ urlpatterns: list[URLPattern] = [
     path("settings/decoding/schemas/<id:schema_id>/delete", delete_schema, name="decoding_delete_schema"),
     path("settings/decoding/rules/add", add_decoding_rule, name="decoding_add"),
     path("settings/decoding/rules/<id:rule_id>/delete", delete_decoding_rule, name="decoding_delete"),
+    path("settings/decoding/mappings/add", edit_failure_mapping, name="decoding_add_mapping"),
+    path("settings/decoding/mappings/<id:mapping_id>", edit_failure_mapping, name="decoding_edit_mapping"),
+    path("settings/decoding/mappings/<id:mapping_id>/delete", delete_failure_mapping, name="decoding_delete_mapping"),
 ]

@@ -16,11 +16,14 @@ from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.models import InboxLetter, Place
+from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, find_message
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from brokers.topology.reading import get_possibly_stale_topology
 from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
@@ -61,7 +64,12 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
             broker.pk, vhost, original.queue
         )
         content = load_content_reader(original.queue).read(original.letter)
-        form = EditMessageForm(request.POST if request.method == "POST" else None, original.letter, content)
+        form = EditMessageForm(
+            request.POST if request.method == "POST" else None,
+            original.letter,
+            content,
+            _infer_source_queue(broker, original, content),
+        )
     except (ScanUnavailableError, ActionRefusedError, CodecError) as error:
         problem = f"This message can’t be edited. {error}" if isinstance(error, CodecError) else str(error)
         return render(request, "replays/unavailable.html", {"title": _TITLE, "problem": problem, "back_url": back_url})
@@ -108,6 +116,19 @@ def _summarize_message(original: OriginalMessage, content: Content) -> list[tupl
     return facts + [
         (label, formats.escape_bidi_controls(name.decode(errors="replace"))) for label, name in names.items() if name
     ]
+
+
+def _infer_source_queue(broker: Broker, original: OriginalMessage, content: Content) -> str:
+    """Return the topology's source queue for a message that names none, or "" to let the user choose."""
+    origin = content.unmasked_origin
+    if origin and origin.queue:
+        return ""
+    try:
+        return SourceFinder(original.queue, get_possibly_stale_topology(broker, original.vhost)).find_source_queue(
+            origin
+        )
+    except BrokerError:
+        return ""
 
 
 def _load_message_from_archive(request: HttpRequest, broker: Broker, vhost: str) -> OriginalMessage:

@@ -243,7 +243,7 @@ def test_editing_a_message_does_not_log_its_masked_routing_key(
     )
     dialog = Page.open(signed_in(user), f"/brokers/{here.pk}/dead-letters/edit?{planted}&letter={row.pk}")
     assert f"Archived from dead Message ID m-{MASK}" in dialog.text
-    page = dialog.press("Replay 1 message")
+    page = dialog.press("Replay 1 message", to="exchange")
     run_jobs()
     [(delivery, _, _)] = shop.take("work")
     assert delivery.routing_key == f"order.{SECRET}"
@@ -263,7 +263,7 @@ def test_error_text_of_messages_requires_the_peek_permission(here: Broker, vhost
         (make_user("vera", Role.VIEWER), f"/replays/{job.pk}"),
         (outsider, f"/brokers/{here.pk}/archive?vhost=other&name=dead&group={key}"),
     )
-    assert [SECRET in Page.open(signed_in(user), url).text for user, url in pages] == [True, False, False]
+    assert ["No account for" in Page.open(signed_in(user), url).text for user, url in pages] == [True, False, False]
 
 
 def test_new_masking_rule_applies_to_earlier_dry_runs() -> None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from hypothesis import given
 
+from brokers.libraries import find_origin, read_message
 from brokers.rabbitmq.amqp.fields import Field, Table
+from brokers.rabbitmq.amqp.raw_message import message_from_json
 from brokers.rabbitmq.deaths import Death, find_message_origin, get_delivery_count, parse_deaths
 from tests.messages.strategies import fields, seeded
 from tests.support.cases import all_cases
@@ -90,7 +92,7 @@ def test_original_queue_falls_back_to_the_oldest_x_death_entry() -> None:
     ],
 )
 def test_origin_is_read_from_client_library_headers(told: dict[str, str], exchange: bytes, key: bytes) -> None:
-    origin = find_message_origin(tuple((name.encode(), text(value)) for name, value in told.items()))
+    origin = find_origin(read_message(message_from_json({"headers": told}).properties))
     assert origin is not None
     assert (origin.exchange, origin.routing_key) == (exchange, key)
 

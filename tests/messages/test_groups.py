@@ -167,7 +167,7 @@ def test_different_failures_get_different_groups() -> None:
 
 
 def test_group_keys_are_stable() -> None:
-    # Keys are stored. If this fails, add a version 2 instead of changing version 1.
+    # Keys are stored. If this fails, notes and history would be cut off from their groups.
     assert group_of({**DIED, "x-exception-type": "A", "x-error": "b 1"}).key == "574129a7b81b3c34133add8b9bdc6930"
 
 

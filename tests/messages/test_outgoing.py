@@ -102,10 +102,10 @@ def test_explicit_target_sets_exchange_and_key(target, place):
     assert (out.exchange, out.routing_key) == place
 
 
-def test_target_falls_back_to_the_original_exchange():
+def test_unknown_source_queue_never_falls_back_to_the_exchange():
     spring = ((b"x-original-exchange", Field("S", b"orders")), (b"x-original-routingKey", Field("S", b"order.created")))
     out = preparer(Target("own_queue")).prepare(letter(spring), "0-1")
-    assert (out.exchange, out.routing_key, out.held) == (b"orders", b"order.created", "")
+    assert "Choose a target queue" in out.held
 
 
 def test_archived_message_is_replayed_to_its_original_exchange():
@@ -129,7 +129,7 @@ def test_target_is_read_from_client_library_headers(headers, place):
     told = tuple((name, Field("S", value)) for name, value in headers.items())
     out = preparer().prepare(letter(told), "0-1")
     assert (out.exchange, out.routing_key, out.held) == (*place, "")
-    assert dict(told).items() <= dict(decode_properties(out.properties).headers).items()
+    assert headers.keys().isdisjoint(dict(decode_properties(out.properties).headers))
 
 
 def test_message_of_unknown_origin_is_not_sent():

@@ -1,32 +1,33 @@
-"""Groups failed messages by source queue, reason, message type and exception (version 1).
+"""Groups failed messages by source queue, reason, message type and exception.
 
-Variable parts of the exception text, such as IDs and dates, are ignored. Group keys are stored, so never change how
-this module or `v1_causes` computes them. Add a new version instead.
+Variable parts of the exception text, such as IDs and dates, are ignored. Group keys are stored with their notes and
+history. If a change gives some messages another key, increase `VERSION` and add their old key to `former_keys`.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
 
-from brokers.messages.groups import v1_causes as causes
-from brokers.messages.groups.v1_causes import Cause
-from brokers.rabbitmq.amqp.fields import CodecError, Field, decode_value
-from brokers.rabbitmq.amqp.properties import decode_headers, get_raw_headers, get_text_property
-from brokers.rabbitmq.deaths import find_message_origin
+from brokers.content.decoding.values import encode_json
+from brokers.libraries import Failure, find_origin, read_failure, read_message
+from brokers.libraries.base import Message
+from brokers.libraries.catalog import is_delay_queue
+from brokers.libraries.mapping import NOT_MAPPED, MappedValues
+from brokers.libraries.traces import LONGEST
+from brokers.rabbitmq.amqp.properties import get_text_property
 
-VERSION: Final = 1
-# A body is read only if the headers give no cause, and only up to this size.
-_LARGEST_BODY: Final = 65_536
-_LONGEST: Final = 500
-# The type tag and length that precede a raw header's text.
-_PREFIX: Final = b"S\0\0\0\0"
+VERSION: Final = 3
 _QUEUE, _REASON = b"x-first-death-queue", b"x-first-death-reason"
-_FAILURES: Final = frozenset((*causes.EXCEPTION, *causes.MESSAGE, *causes.TRACE, *causes.DOCUMENT))
-_WANTED: Final = _FAILURES | {*causes.MESSAGE_TYPE, *causes.SOURCE, _QUEUE, _REASON}
+_COMPRESSED: Final = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "zstd", b"\x78\x9c": "zlib"}
+_WORD: Final = re.compile(r"[^\W\d_]+(?:['’-][^\W\d_]{2,})*")
+_MOST_WORDS_IN_NAME: Final = 4
+_MOST_NAMES: Final = 16
+_SEARCHED_BODY: Final = 65_536
 # Matches quoted values, but not an apostrophe inside a word.
 _QUOTED: Final = re.compile(r""""[^"]*"|“[^”]*”|`[^`]*`|(?<!\w)'[^']*'(?!\w)""")
 _BETWEEN: Final = re.compile(r"([\s()\[\]{},;=]+)")
@@ -62,119 +63,85 @@ class Group:
     evidence: tuple[str, ...] = ()
 
 
-def compute_group(properties: bytes, body: bytes) -> Group:
-    """Determine why a message failed, and return the group of messages with that cause.
+def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped: MappedValues = NOT_MAPPED) -> Group:
+    """Determine why a message failed, and return the group of messages with that cause. Never raises.
 
-    Unreadable data is ignored, so this never raises.
+    If the body is in a format other than JSON, pass its decoded value as `decoded`.
     """
-    try:
-        headers = get_raw_headers(properties, _WANTED)
-        kind = get_text_property(properties, "type") or b""
-    except CodecError:
-        return build_failure_group("", "", "", "", "", ())
-    queue, reason = headers.get(_QUEUE), headers.get(_REASON)
-    if queue is None and b"x-death" in properties:
-        origin = find_message_origin(decode_headers(properties))
-        if origin is not None:
-            queue, reason = _PREFIX + origin.queue.encode(), _PREFIX + origin.reason.encode()
-    cause = None
-    if headers.keys().isdisjoint(_FAILURES):
-        cause = _read_cause_from_body(properties, body)
-    short = tuple(
-        (name, _truncate_header(name, value)) for name, value in headers.items() if name not in (_QUEUE, _REASON)
-    )
-    return _compute_group_cached(queue, reason, kind[:_LONGEST], short, cause)
-
-
-def _read_cause_from_body(properties: bytes, body: bytes) -> Cause | None:
-    if body[:1] == b"{":
-        return causes.parse_body_cause(body) if len(body) <= _LARGEST_BODY else None
-    if body[:1] in _JSON_BEGINS or b"json" not in (get_text_property(properties, "content_type") or b""):
-        return None
-    return None if get_text_property(properties, "content_encoding") else causes.build_invalid_json_cause(body)
-
-
-def normalize_exception_text(message: str) -> str:
-    """Replace the variable parts of an exception message, such as IDs, with `…`."""
-    words = _BETWEEN.split(_QUOTED.sub("…", message[:_LONGEST]))
-    text = "".join(["…" if _VARIABLE.search(word) else word for word in words])
-    return _REPEATED.sub("…", text).strip()
-
-
-def _truncate_header(name: bytes, value: bytes) -> bytes:
-    """Truncate a header value to the part that identifies the cause of failure.
-
-    Header values are used as cache keys, so this keeps the cache small.
-    """
-    if value[:1] == b"S" and len(value) > _LONGEST and name in causes.TRACE:
-        return _PREFIX + causes.find_root_cause_line(value[5:])
-    return value[: 4 * _LONGEST]
-
-
-@lru_cache(maxsize=4096)
-def _compute_group_cached(
-    queue: bytes | None,
-    reason: bytes | None,
-    kind: bytes,
-    headers: tuple[tuple[bytes, bytes], ...],
-    cause: Cause | None,
-) -> Group:
-    texts = {name: _decode_header_text(value) for name, value in headers}
-    cause = cause or _read_cause_from_headers(texts)
-    source = _decode_header_text(queue) or cause.source_queue or _parse_source_queue(texts)
-    message_type = _clean_type_name(
-        _find_first_header(texts, causes.MESSAGE_TYPE)[1] or kind.decode(errors="replace") or cause.message_type
-    )
+    message = read_message(properties, body, decoded)
+    failure = mapped.apply_to_failure(read_failure(message))
+    cause = failure if failure.evidence else find_invalid_json(message) or failure
+    queue, reason = message.get_text(_QUEUE), message.get_text(_REASON)
+    if reason != "rejected":
+        origin = find_origin(message, with_history=False)
+        if origin is not None or is_delay_queue(queue):
+            queue, reason = (origin.queue, origin.reason) if origin else ("", "")
     return build_failure_group(
-        source,
-        _decode_header_text(reason),
-        message_type,
-        cause.exception,
-        normalize_exception_text(cause.message),
+        (mapped.source_queue or queue or failure.source)[:LONGEST],
+        reason,
+        " · ".join(filter(None, (clean_type_name(failure.message_type[:LONGEST]), mapped.group_by))),
+        cause.exception[:LONGEST],
+        _hide_names(normalize_exception_text(cause.message[:LONGEST]), body, decoded),
         cause.evidence,
     )
 
 
-def _read_cause_from_headers(texts: dict[bytes, str]) -> Cause:
-    exception_name, exception = _find_first_header(texts, causes.EXCEPTION)
-    message_name, message = _find_first_header(texts, causes.MESSAGE)
-    trace_name, trace = _find_first_header(texts, causes.TRACE)
-    evidence = [name for name in (exception_name, message_name) if name]
-    if not exception:
-        document_name, document = _find_first_header(texts, causes.DOCUMENT)
-        if document:
-            exception, text = causes.parse_json_header(document.encode())
-            evidence.append(document_name)
-            message = message or text
-        elif trace:
-            exception, text = causes.parse_exception_line(
-                causes.find_root_cause_line(trace.encode()).decode(errors="replace")
-            )
-            evidence.append(trace_name)
-            message = message or text
-        elif message:
-            exception, message = causes.parse_exception_line(message)
-    return Cause(exception, message, tuple(evidence))
+def find_invalid_json(message: Message) -> Failure | None:
+    """Return a "Not JSON" failure if the body doesn't match its JSON content type."""
+    properties, body = message.properties, message.body
+    if body[:1] in _JSON_BEGINS or b"json" not in (get_text_property(properties, "content_type") or b""):
+        return None
+    if get_text_property(properties, "content_encoding"):
+        return None
+    kind = next((name for magic, name in _COMPRESSED.items() if body.startswith(magic)), "")
+    return Failure("Not JSON", f"the body is {kind} data without a content_encoding" if kind else "", "", ("body",))
 
 
-def _find_first_header(texts: dict[bytes, str], names: tuple[bytes, ...]) -> tuple[str, str]:
-    """Return the name and value of the first non-empty header in `names`."""
-    for name in names:
-        text = texts.get(name)
-        if text:
-            return name.decode(), text
-    return "", ""
+@lru_cache(maxsize=4096)
+def normalize_exception_text(message: str) -> str:
+    """Replace the variable parts of an exception message, such as IDs, with `…`."""
+    words = _BETWEEN.split(_QUOTED.sub("…", message[:LONGEST]))
+    text = "".join(["…" if _VARIABLE.search(word) else word for word in words])
+    return _REPEATED.sub("…", text).strip()
 
 
-def _parse_source_queue(texts: dict[bytes, str]) -> str:
-    """Extract the queue name from a header such as `orders@machine` or `rabbitmq://host/orders`."""
-    text = _find_first_header(texts, causes.SOURCE)[1]
-    if "://" in text:
-        text = text.split("?", 1)[0].rsplit("/", 1)[-1]
-    return text.split("@", 1)[0]
+def _hide_names(text: str, body: bytes, decoded: object) -> str:
+    """Replace each name in an exception message that is also a value in the body, as in `Customer Ada not found`."""
+    names = _list_possible_names(text)
+    if names and decoded is not None:
+        body = encode_json(decoded)
+    for name, spellings in names:
+        if any(_has_string_value(body, spelling) for spelling in spellings):
+            text = _REPEATED.sub("…", re.sub(rf"\b{re.escape(name)}\b", "…", text))
+    return text
 
 
-def _clean_type_name(text: str) -> str:
+def _has_string_value(body: bytes, quoted: bytes) -> bool:
+    at = body.find(quoted, 0, _SEARCHED_BODY)
+    return at >= 0 and not body.startswith(b":", at + len(quoted))
+
+
+@lru_cache(maxsize=4096)
+def _list_possible_names(text: str) -> list[tuple[str, set[bytes]]]:
+    """Return the phrases that start and end with a capitalized word, longest first, as JSON and PHP would quote them.
+
+    The first word is left out, because any sentence capitalizes it.
+    """
+    words = list(_WORD.finditer(text))[1:]
+    capitalized = [(place, word) for place, word in enumerate(words) if word[0][0].isupper() and not word[0].isupper()]
+    names = [
+        text[first.start() : last.end()]
+        for start, first in capitalized
+        for end, last in capitalized
+        if 0 <= end - start < _MOST_WORDS_IN_NAME
+    ]
+    return [
+        (name, {form.encode(errors="replace") for form in (json.dumps(name), f'"{name}"', f'"{name}\\";')})
+        for name in sorted(names[:_MOST_NAMES], key=len, reverse=True)
+    ]
+
+
+def clean_type_name(text: str) -> str:
     """Remove the assembly name from a .NET type name.
 
     For example, `Shop.OrderPlaced, Shop.Messages` becomes `Shop.OrderPlaced`.
@@ -190,23 +157,11 @@ def build_failure_group(
 
     `message` is the exception text, which must already be normalized with `normalize_exception_text`.
     """
-    fingerprint = "\0".join((str(VERSION), source_queue, reason, message_type, exception, message))
+    fingerprint = "\0".join(("1", source_queue, reason, message_type, exception, message))
     short = re.split(r"[.\\+]", exception)[-1]
     title = ": ".join(part for part in (short, message) if part)
     died = _DIED.get(reason, "Published by a client")
-    detail = " · ".join(part for part in (source_queue, message_type, died[0].lower() + died[1:]) if part)
+    how = "republished by its consumer" if evidence and not reason else died[0].lower() + died[1:]
+    detail = " · ".join(part for part in (source_queue, message_type, how) if part)
     key = blake2b(fingerprint.encode(errors="replace"), digest_size=16).hexdigest()
     return Group(key, title or died, detail, source_queue, reason, message_type, exception, evidence)
-
-
-def _decode_header_text(raw: bytes | None) -> str:
-    """Return a raw string or numeric header as text, or an empty string for other types."""
-    if raw is None:
-        return ""
-    if raw[:1] == b"S":
-        return raw[5:].decode(errors="replace")
-    try:
-        field: Field = decode_value(raw)
-    except CodecError:
-        return ""
-    return str(field.value) if field.tag in "bBsuIilLtD" else ""

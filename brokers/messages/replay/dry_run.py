@@ -26,6 +26,7 @@ from brokers.messages.replay.outgoing import DROPPED_HEADERS, MessagePreparer, O
 from brokers.messages.replay.queue_source import describe_replay_refusal
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import ReplayFilter
+from brokers.messages.replay.sources import load_source_finder
 from brokers.messages.replay.spec import MessageSelection, Spec
 from brokers.messages.replay.target_forecast import forecast_unsendable_messages
 from brokers.messages.unacked import count_messages_held_by_consumers
@@ -141,7 +142,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
         max_count = SEARCHED_AT_MOST
-    forecast = _Forecast(spec, where, load_redelivery_tracker(broker, spec.vhost, spec.queue))
+    forecast = _Forecast(spec, broker, where, load_redelivery_tracker(broker, spec.vhost, spec.queue))
     taken = 0
 
     def add_to_forecast(message: peeking.PeekedMessage) -> None:
@@ -173,7 +174,7 @@ def forecast_replay_of_messages(
     `messages` holds (message, duplicate warning, failure group key) tuples. `where` is the target broker and vhost.
     """
     forecast = _Forecast(
-        spec, where, RedeliveryTracker(doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue))
+        spec, source, where, RedeliveryTracker(doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue))
     )
     for message, doubt, group_key in messages:
         forecast.add_message(message, doubt, group_key)
@@ -191,6 +192,10 @@ class Route(Protocol):
     def queue(self) -> str: ...
     @property
     def masked_key(self) -> bytes | None: ...
+
+
+def convert_route_to_origin(route: Route | None) -> Origin | None:
+    return None if route is None else Origin(route.exchange, (route.routing_key,), route.queue, "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,7 +219,7 @@ def forecast_replay_from_scan(
     held = Counter(why for digest, n in Counter(scanned.digests).items() for why in list(doubts.get(digest, ()))[:n])
     if not spec.target.requires_publishing:
         return DryRun(count, count, count, stay=tuple(HeldBackCount(*pair) for pair in held.items()))
-    forecast = _Forecast(msgspec.structs.replace(spec, select=MessageSelection()), where, RedeliveryTracker())
+    forecast = _Forecast(msgspec.structs.replace(spec, select=MessageSelection()), source, where, RedeliveryTracker())
     forecast.add_scanned_messages(scanned, held)
     return forecast.build_report(count, *where)
 
@@ -225,12 +230,19 @@ class _Forecast:
     The constructor fetches the target vhost's topology and may raise BrokerError.
     """
 
-    def __init__(self, spec: Spec, where: tuple[Broker, str], departed: RedeliveryTracker) -> None:
+    def __init__(self, spec: Spec, source: Broker, where: tuple[Broker, str], departed: RedeliveryTracker) -> None:
         # Tracks the messages that may have left the queue before.
         self._departed = departed
         self._spec, self._topology = spec, fetch_topology(*where)
-        self._preparer = MessagePreparer(spec.target, "dry", hold_after=spec.hold_after, impersonates=True)
-        self._reader = load_content_reader(spec.queue)
+        self._reader, self._sources = load_content_reader(spec.queue), load_source_finder(source, spec, self._topology)
+        self._preparer = MessagePreparer(
+            spec.target,
+            "dry",
+            hold_after=spec.hold_after,
+            impersonates=True,
+            sources=self._sources,
+            reader=self._reader,
+        )
         self._filter = ReplayFilter(spec.select, self._reader)
         self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
@@ -270,12 +282,12 @@ class _Forecast:
             count, to_skip = max(0, total - to_skip), max(0, to_skip - total)
             if route is not None and route.masked_key is not None:
                 self._shown_keys[route.routing_key] = route.masked_key.decode(errors="replace")
-            origin = None if route is None else Origin(route.exchange, (route.routing_key,), route.queue, "")
-            exchange, key, why_held = resolve_destination(self._spec.target, origin, None)
+            origin = convert_route_to_origin(route)
+            exchange, key, why_held = resolve_destination(self._spec.target, origin, None, self._sources)
             if why_held:
                 self._stays[why_held] += count
             else:
-                self._add_route(exchange, key, None, route.queue if route else "", count)
+                self._add_route(exchange, key, None, self._sources.find_source_queue(origin), count)
         self._stays = +self._stays
 
     def build_report(self, total: int, broker: Broker, vhost: str) -> DryRun:
@@ -324,7 +336,7 @@ class _Forecast:
         except CodecError:
             headers = sent = ()
         self._left_off.update(name.decode(errors="replace") for name, _ in headers if name in DROPPED_HEADERS)
-        if self._reader.has_masking_rules and outgoing.exchange:
+        if self._reader.has_masking_rules and (outgoing.exchange or outgoing.died_in not in self._topology.queues):
             self._remember_masked_routing_key(message, outgoing.routing_key)
         self._add_route(outgoing.exchange, outgoing.routing_key, sent, outgoing.died_in, 1)
 

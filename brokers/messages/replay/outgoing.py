@@ -5,6 +5,7 @@
 - The CC and BCC headers are removed to avoid duplicates.
 - `expiration` is removed if the message was dead-lettered.
 - `user_id` is removed unless the publishing user has the impersonator tag.
+- What a client library changed when the message failed is undone, unless the target is another dead-letter queue.
 
 Everything else is kept byte for byte.
 """
@@ -15,7 +16,12 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
+from brokers.libraries import UnreplayableError, find_origin, read_message, records_origin, restore_message
+from brokers.libraries.base import Message, Payload
+from brokers.libraries.catalog import LIBRARY_BODY, MARKER_HEADERS, has_marker
+from brokers.messages.content import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
+from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import Edit, Target
 from brokers.rabbitmq.amqp import entries
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -27,7 +33,8 @@ from brokers.rabbitmq.amqp.properties import (
     replace_headers,
     split_headers,
 )
-from brokers.rabbitmq.deaths import DEATH_HEADERS, ORIGIN_HEADERS, Origin, build_origin_headers, find_message_origin
+from brokers.rabbitmq.deaths import DEATH_HEADERS, ORIGIN_HEADERS, Origin, build_origin_headers
+from brokers.topology.reading import Topology
 
 # The same for every attempt to send a message, so that consumers can detect duplicates.
 REPLAY_KEY: Final = b"x-warren-replay-key"
@@ -37,12 +44,14 @@ SENT_BY: Final = b"x-warren-replay"
 REPLAYS: Final = b"x-warren-replays"
 
 _READ: Final = ORIGIN_HEADERS | {b"x-delivery-count", REPLAY_KEY, REPLAYS, DEATHS}
+_READ_WITH_MARKERS: Final = _READ | MARKER_HEADERS
 _KEY: Final = frozenset({REPLAY_KEY})
 DROPPED_HEADERS: Final = DEATH_HEADERS | {b"CC", b"BCC"}
 _REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, REPLAYS, SENT_BY, DEATHS}
 _KEY_NAME: Final = encode_header_name(REPLAY_KEY)
 _DROP: Final = frozenset({"expiration"})
 _DROP_WITH_USER: Final = _DROP | {"user_id"}
+UNKNOWN_SOURCE: Final = "Neither the headers nor the bindings identify one source queue. Choose a target queue."
 # The history's size limit in bytes. Beyond this, older entries are dropped.
 _MOST_HISTORY: Final = 8192
 
@@ -93,8 +102,20 @@ class MessagePreparer:
     """Prepares a replay's messages for publishing."""
 
     def __init__(
-        self, target: Target, token: str, *, hold_after: int, impersonates: bool, edit: Edit | None = None
+        self,
+        target: Target,
+        token: str,
+        *,
+        hold_after: int,
+        impersonates: bool,
+        edit: Edit | None = None,
+        sources: SourceFinder | None = None,
+        reader: ContentReader | None = None,
     ) -> None:
+        self._sources = sources or SourceFinder("", Topology({}, {}, ()))
+        self._reader = reader or ContentReader()
+        mapping = self._reader.failure_mapping
+        self._has_mapped_source = bool(mapping and mapping.source_queue)
         self._edit = edit
         self._target = target
         # Messages are removed from the source without being published.
@@ -104,7 +125,8 @@ class MessagePreparer:
         self._drop = _DROP if impersonates else _DROP_WITH_USER
         self._replay = encode_value(Field("S", token.encode()))
         # Messages that failed in the same second for the same reason have identical failure headers.
-        self._plan = lru_cache(maxsize=256)(self._build_publish_plan)
+        self._plan = lru_cache(maxsize=256)(self._plan_plain_message)
+        self._plan_by_origin = lru_cache(maxsize=256)(self._build_publish_plan)
 
     def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
         """Return the destination and properties with which to publish a message.
@@ -114,21 +136,30 @@ class MessagePreparer:
         """
         if self._edit is None:
             return self._build_outgoing_message(message, number, key)
-        outgoing = self._build_outgoing_message(replace(message, properties=self._edit.properties), number, key)
+        outgoing = self._build_outgoing_message(
+            replace(message, properties=self._edit.properties, body=self._edit.body), number, key
+        )
         # The edit was made from an earlier delivery.
-        count = _decode_integer(get_raw_headers(message.properties, _READ).get(b"x-delivery-count"))
-        return replace(outgoing, edited_body=self._edit.body, delivery_count=count)
+        count = decode_count(get_raw_headers(message.properties, _READ).get(b"x-delivery-count"))
+        body = self._edit.body if outgoing.edited_body is None else outgoing.edited_body
+        return replace(outgoing, edited_body=body, delivery_count=count)
 
     def _build_outgoing_message(self, message: Delivery, number: str, key: str) -> Outgoing:
+        properties, body = message.properties, None
         try:
-            table, failure_headers = split_headers(message.properties, _REPLACED, _READ)
+            table, failure_headers = split_headers(properties, _REPLACED, _READ_WITH_MARKERS)
             plan = self._plan(failure_headers, message.exchange, message.routing_key)
+            if plan is None or LIBRARY_BODY.match(message.body):
+                plan, restored = self._plan_library_message(message)
+                properties, body = restored.properties, None if restored.body == message.body else restored.body
+                table, _ = split_headers(properties, _REPLACED)
             if plan.also_replaced:
                 table, _ = entries.split_table(table, 0, len(table), plan.also_replaced)
             own = plan.own_key
             if key or own is None:
-                own = encode_value(Field("S", (key or f"{self._token}-{number}").encode()))
-            properties = replace_headers(message.properties, b"".join((table, _KEY_NAME, own, plan.headers)), plan.drop)
+                text = (key or f"{self._token}-{number}").encode()
+                own = b"S%b%b" % (len(text).to_bytes(4), text)
+            properties = replace_headers(properties, b"".join((table, _KEY_NAME, own, plan.headers)), plan.drop)
             message_id = get_text_property(message.properties, "message_id") or b""
         except CodecError as error:
             return Outgoing(b"", b"", message.properties, b"", 0, None, f"The headers can't be read: {error}")
@@ -142,20 +173,66 @@ class MessagePreparer:
             plan.held,
             message_id,
             plan.died_in,
+            body,
         )
 
-    def _build_publish_plan(self, failure_headers: bytes, own_exchange: bytes, own_routing_key: bytes) -> _PublishPlan:
-        """Compute a message's destination and new headers from its dead-letter headers. Raises CodecError."""
-        raw = entries.get_raw_values(failure_headers, 0, len(failure_headers), _READ)
-        replays = _decode_integer(raw.get(REPLAYS)) or 0
-        origin = _read_origin(raw)
-        exchange, routing_key, why_held = resolve_destination(self._target, origin, own_routing_key)
-        added: dict[bytes, Field | bytes] = {REPLAYS: _encode_replay_count(replays + 1), SENT_BY: self._replay}
+    def _plan_plain_message(self, failure_headers: bytes, exchange: bytes, routing_key: bytes) -> _PublishPlan | None:
+        """Return the plan for every message with these headers, or None if each needs its own. Raises CodecError."""
+        raw = entries.get_raw_values(failure_headers, 0, len(failure_headers), _READ_WITH_MARKERS)
+        if self._has_mapped_source or has_marker(raw):
+            return None
+        origin = find_origin(Message(raw))
+        return self._build_publish_plan(
+            tuple(raw.items()), origin, routing_key, None if origin else (exchange, routing_key)
+        )
+
+    def _plan_library_message(self, delivery: Delivery) -> tuple[_PublishPlan, Payload]:
+        """Return the plan for one message, and the message as its consumer first received it. Raises CodecError."""
+        payload, route = Payload(delivery.properties, delivery.body), (delivery.exchange, delivery.routing_key)
+        message = read_message(*payload, None, *route)
+        origin = self._reader.read(delivery).unmasked_origin if self._has_mapped_source else find_origin(message)
+        exchange, key, why_held = resolve_destination(self._target, origin, delivery.routing_key, self._sources)
+        is_to_source = (exchange, key) == (b"", self._sources.find_source_queue(origin).encode())
+        restores = not (why_held or self.deletes) and (is_to_source or not self._sources.is_parking(exchange, key))
+        try:
+            payload = restore_message(message) if restores else payload
+        except UnreplayableError as error:
+            why_held = str(error)
+        # A wrapped message has the key and the count from its earlier replays inside the wrapper.
+        raw = get_raw_headers(payload.properties, _READ) | get_raw_headers(delivery.properties, _READ)
+        first_route = (origin.exchange, origin.routing_key) if origin else route
+        plan = self._plan_by_origin(
+            tuple(raw.items()),
+            origin,
+            delivery.routing_key,
+            None if records_origin(payload.properties) else first_route,
+            text_only=restores and any(library.requires_text_headers for library in message.libraries),
+        )
+        return replace(plan, held=why_held) if why_held else plan, payload
+
+    def _build_publish_plan(
+        self,
+        headers: tuple[tuple[bytes, bytes], ...],
+        origin: Origin | None,
+        own_key: bytes,
+        unrecorded_route: tuple[bytes, bytes] | None,
+        *,
+        text_only: bool = False,
+    ) -> _PublishPlan:
+        """Compute a message's destination and new headers. Raises CodecError.
+
+        `unrecorded_route` is the message's original exchange and routing key, if no header has them.
+        """
+        raw = dict(headers)
+        replays = decode_count(raw.get(REPLAYS)) or 0
+        exchange, routing_key, why_held = resolve_destination(self._target, origin, own_key, self._sources)
+        count = Field("S", b"%d" % (replays + 1)) if text_only else _encode_replay_count(replays + 1)
+        added: dict[bytes, Field | bytes] = {REPLAYS: count, SENT_BY: self._replay}
         history = _merge_death_history(raw.get(DEATH), raw.get(DEATHS))
-        if history:
+        if history and not text_only:
             added[DEATHS] = history
-        if origin is None and (exchange, routing_key) != (own_exchange, own_routing_key):
-            added |= build_origin_headers(own_exchange, own_routing_key)
+        if unrecorded_route and unrecorded_route != (exchange, routing_key):
+            added |= build_origin_headers(*unrecorded_route)
         # A message that was never dead-lettered is only being moved, so it keeps its TTL.
         died = bool(history) or (origin is not None and origin.died)
         if replays >= self._hold_after and died and not why_held:
@@ -168,13 +245,15 @@ class MessagePreparer:
             drop=self._drop if died and self._edit is None else self._drop - _DROP,
             own_key=raw.get(REPLAY_KEY),
             replays=replays,
-            delivery_count=_decode_integer(raw.get(b"x-delivery-count")),
+            delivery_count=decode_count(raw.get(b"x-delivery-count")),
             held=why_held,
-            died_in=origin.queue if origin else "",
+            died_in=self._sources.find_source_queue(origin),
         )
 
 
-def resolve_destination(target: Target, origin: Origin | None, own_key: bytes | None) -> tuple[bytes, bytes, str]:
+def resolve_destination(
+    target: Target, origin: Origin | None, own_key: bytes | None, sources: SourceFinder
+) -> tuple[bytes, bytes, str]:
     """Return where to replay a message, as (exchange, routing key, error message).
 
     The error message is set only if the destination can't be determined. `own_key` is the message's current routing
@@ -189,19 +268,13 @@ def resolve_destination(target: Target, origin: Origin | None, own_key: bytes | 
         if key is None:
             return b"", b"", "The headers don't record the original routing key. Enter a routing key."
         return target.exchange.encode(), key, ""
+    # Through the default exchange, a failed message's original route is its source queue.
+    if target.kind == "own_queue" or (origin and origin.died and not origin.exchange and not origin.queue):
+        queue = sources.find_source_queue(origin)
+        return b"", queue.encode(), "" if queue else UNKNOWN_SOURCE
     if origin is None:
         return b"", b"", "The headers don't record where the message came from. Choose a target queue or exchange."
-    if target.kind == "own_queue" and origin.queue:
-        return b"", origin.queue.encode(), ""
     return origin.exchange, origin.routing_key, ""
-
-
-def _read_origin(raw: dict[bytes, bytes]) -> Origin | None:
-    """Return a message's original exchange and routing key, from x-death or x-warren-deaths."""
-    headers = {name: value for name, value in raw.items() if name in ORIGIN_HEADERS}
-    if DEATH not in headers and DEATHS in raw:
-        headers[DEATH] = raw[DEATHS]
-    return _parse_origin_cached(tuple(headers.items()))
 
 
 def read_deduplication_key(properties: bytes) -> bytes:
@@ -209,24 +282,18 @@ def read_deduplication_key(properties: bytes) -> bytes:
     return get_raw_headers(properties, _KEY).get(REPLAY_KEY, b"")[5:]
 
 
-@lru_cache(maxsize=4096)
-def _parse_origin_cached(headers: tuple[tuple[bytes, bytes], ...]) -> Origin | None:
-    """Parse the headers that record a message's original route.
-
-    The result is cached, because messages that fail together have identical headers.
-    """
-    return find_message_origin(tuple((name, decode_value(raw)) for name, raw in headers))
-
-
 @lru_cache(maxsize=64)
 def _encode_replay_count(replays: int) -> bytes:
     return encode_value(Field("I", replays))
 
 
-def _decode_integer(raw: bytes | None) -> int | None:
+def decode_count(raw: bytes | None) -> int | None:
+    """Decode a header that holds an integer or digits. Raises CodecError."""
     if raw is None:
         return None
     value = decode_value(raw).value
+    if isinstance(value, bytes) and value.isdigit() and len(value) < 10:
+        return int(value)
     return value if isinstance(value, int) and not isinstance(value, bool) else None
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from brokers import clock
-from brokers.messages.content import ContentReader
+from brokers.messages.content import Content, ContentReader
 from brokers.messages.death_history import restore_death_header
 from brokers.messages.identity import hash_message
 from brokers.messages.replay.spec import MessageSelection
@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import decode_headers, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import find_message_origin, parse_deaths
+from brokers.rabbitmq.deaths import parse_deaths
 
 
 class ReplayFilter:
@@ -31,6 +31,7 @@ class ReplayFilter:
         if selection.from_scan is not None:
             raise ValueError("A selection from a scan must be resolved to digests first.")
         self._selection = selection
+        self._selects_all = selection.selects_all
         self._digests = Counter(bytes.fromhex(text) for text in selection.digests)
         self._left = Counter(self._digests)
 
@@ -62,8 +63,10 @@ class ReplayFilter:
 
         If the selection doesn't list individual messages, always return True.
         """
+        if not self._digests:
+            return True
         self._left[digest] -= 1
-        return not self.selects_by_digest or self._left[digest] >= 0
+        return self._left[digest] >= 0
 
     def is_selected(self, message: Delivery, group_key: str = "") -> bool:
         """Return whether a message is selected for replay.
@@ -72,7 +75,7 @@ class ReplayFilter:
         group is computed from the message.
         """
         chosen = self._selection
-        if chosen.selects_all:
+        if self._selects_all:
             return True
         if chosen.digests and not self._match_digest(message):
             return False
@@ -80,7 +83,7 @@ class ReplayFilter:
         if chosen.text and not content.contains_text(chosen.text):
             return False
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
-        if any((chosen.headers, chosen.routing_key, *by_death)) and not self._matches_headers(content.masked_message):
+        if any((chosen.headers, chosen.routing_key, *by_death)) and not self._matches_headers(content):
             return False
         return not chosen.groups or (group_key or content.group_key) in chosen.groups
 
@@ -91,20 +94,20 @@ class ReplayFilter:
         self._digests[digest] -= 1
         return True
 
-    def _matches_headers(self, message: RawMessage) -> bool:
-        chosen = self._selection
+    def _matches_headers(self, content: Content) -> bool:
+        chosen, message, origin = self._selection, content.masked_message, content.origin
         try:
             headers = restore_death_header(decode_headers(message.properties))
         except CodecError:
             headers = ()
-        if chosen.routing_key:
-            origin = find_message_origin(headers)
-            if (origin.routing_key if origin else message.routing_key) != chosen.routing_key.encode():
-                return False
+        if chosen.routing_key and (origin or message).routing_key != chosen.routing_key.encode():
+            return False
+        if chosen.source_queue and chosen.source_queue != (origin.queue if origin else ""):
+            return False
         texts = {name.decode(errors="replace"): format_header_value(field) for name, field in headers}
         if any(texts.get(name) != value for name, value in chosen.headers.items()):
             return False
-        if not (chosen.reason or chosen.source_queue or chosen.died_after or chosen.died_before):
+        if not (chosen.reason or chosen.died_after or chosen.died_before):
             return True
         died = parse_deaths(headers)
         if not died:
@@ -112,7 +115,6 @@ class ReplayFilter:
         last = died[-1]
         return (
             (not chosen.reason or last.reason == chosen.reason)
-            and (not chosen.source_queue or died[0].queue == chosen.source_queue)
             and (chosen.died_after is None or (last.time or 0) >= chosen.died_after)
             and (chosen.died_before is None or (last.time or int(clock.now_s())) < chosen.died_before)
         )

@@ -24,6 +24,7 @@ from brokers.messages.scans import store
 from brokers.messages.scans.extract import extract_index_entry, get_analysis_version, summarize_group
 from brokers.messages.scans.fields import FieldCollector
 from brokers.messages.scans.index import RECORD, GroupSummary, Route, ScanIndex, save_index
+from brokers.messages.scans.regrouping import Regrouping
 from brokers.messages.scans.removals import update_group_counts
 
 MAX_GROUPS: Final = 500
@@ -44,6 +45,7 @@ class _ScanIndexBuilder:
     """
 
     reader: ContentReader
+    regrouping: Regrouping
     fields: FieldCollector = field(default_factory=FieldCollector)
     digests: bytearray = field(default_factory=bytearray)
     records: list[tuple[int, ...]] = field(default_factory=list)
@@ -54,6 +56,7 @@ class _ScanIndexBuilder:
     def add(self, message: store.StoredMessage) -> str:
         """Add a message to the index, and return its searchable text."""
         content = extract_index_entry(self.reader, message.letter)
+        self.regrouping.add_message(message, content.group_key, content.failed_s)
         has_room = content.group_key in self.groups or len(self.groups) < MAX_GROUPS
         group = _get_or_assign_index(self.groups, content.group_key if has_room else OTHER)
         route, token = (
@@ -79,7 +82,7 @@ def analyze_scan(scan: Scan, running: RunningJob, previous: Scan | None = None) 
     with running.transaction():
         Scan.objects.filter(pk=scan.pk).update(version="")
         scan.chunks.filter(kind=ScanChunk.Kind.SEARCH_TEXT).delete()
-    collector = _ScanIndexBuilder(reader)
+    collector = _ScanIndexBuilder(reader, Regrouping(scan, previous, reader))
     for messages in store.iter_message_chunks(scan):
         texts = []
         for message in messages:
@@ -96,7 +99,10 @@ def analyze_scan(scan: Scan, running: RunningJob, previous: Scan | None = None) 
         scan.chunks.filter(kind__in=[ScanChunk.Kind.INDEX, ScanChunk.Kind.FIELDS]).delete()
         save_index(scan, index)
         store.write_chunk(scan, ScanChunk.Kind.FIELDS, columns)
-        _record_repeated_failures(scan, index, _save_failure_groups(scan, index, summaries, previous))
+        groups = _save_failure_groups(scan, index, summaries, previous)
+        for scanned in groups:
+            collector.regrouping.copy_history(scanned.group)
+        _record_repeated_failures(scan, index, groups)
         scan.version, scan.is_ready, scan.removals_state = get_analysis_version(reader), True, ""
         scan.stored_bytes = scan.chunks.aggregate(size=Sum(Length("sealed")))["size"]
         if previous is not None:

@@ -9,19 +9,18 @@ from functools import lru_cache
 from itertools import chain, islice
 from typing import Final
 
+from brokers.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 from brokers.messages import groups
 from brokers.messages.content import MASK, Content, ContentReader
-from brokers.messages.death_history import DEATHS, restore_death_header
 from brokers.messages.failure_time import read_failure_time
-from brokers.messages.groups import v1_causes as causes
 from brokers.messages.groups.details import FailureDetails, extract_failure_details
 from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAYS
+from brokers.messages.replay.outgoing import REPLAYS, decode_count
 from brokers.messages.scans.index import GroupSummary, Route
-from brokers.rabbitmq.amqp.fields import CodecError, decode_value
+from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import ORIGIN_HEADERS, find_message_origin
+from brokers.rabbitmq.deaths import ORIGIN_HEADERS, Origin
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.
 _FORMAT: Final = 1
@@ -29,11 +28,10 @@ MAX_SEARCHED_BODY: Final = 256 << 10
 _MAX_FIELDS: Final = 100
 _MAX_FIELD_TEXT: Final = 120
 _MAX_MESSAGE: Final = 500
-_ROUTE_HEADERS: Final = frozenset((*ORIGIN_HEADERS, DEATHS))
 _REPLAYS_HEADER: Final = frozenset({REPLAYS})
 _PROPERTIES: Final = ("app_id", "user_id", "content_type", "correlation_id", "reply_to")
 # These define the group or describe the failure, so they would always look distinctive.
-_GROUP_HEADERS: Final = frozenset((*ORIGIN_HEADERS, *causes.MESSAGE_TYPE, *causes.SOURCE))
+_GROUP_HEADERS: Final = frozenset((*ORIGIN_HEADERS, *TYPE_HEADERS, *MARKER_HEADERS))
 _FAILURE_FIELD: Final = re.compile(
     r"exception|error|trace(back)?$|fault|rejection|poison|-death|x-warren-|x-original-|time(stamp)?$", re.IGNORECASE
 )
@@ -66,8 +64,8 @@ def get_analysis_version(reader: ContentReader) -> str:
 def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntry:
     """Decode and mask a message, and return its index entry."""
     content = reader.read(message)
-    masked, route = content.masked_message, _read_route(message.properties)
-    shown_route = route if masked.properties == message.properties else _read_route(masked.properties)
+    masked, route = content.masked_message, _build_route(content.unmasked_origin)
+    shown_route = _build_route(content.origin)
     if route is not None and route != shown_route:
         masked_key = shown_route.routing_key if shown_route else MASK.encode()
         route = Route(route.exchange, route.routing_key, route.queue, masked_key)
@@ -88,7 +86,9 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
 
 def read_failure_details(content: Content) -> FailureDetails:
     """Return the exception and stack trace recorded in a failed message, with personal data masked."""
-    return extract_failure_details(content.masked_message.properties, content.masked_message.body, content.body.value)
+    return extract_failure_details(
+        content.masked_message.properties, content.masked_message.body, content.body.value, content.mapped_values
+    )
 
 
 def summarize_group(content: Content) -> GroupSummary:
@@ -139,16 +139,7 @@ def _is_indexable_field_name(name: str) -> bool:
     return len(name) <= _MAX_FIELD_TEXT and name.isprintable() and not _FAILURE_FIELD.search(name)
 
 
-def _read_route(properties: bytes) -> Route | None:
-    try:
-        return _parse_route_cached(tuple(get_raw_headers(properties, _ROUTE_HEADERS).items()))
-    except CodecError:
-        return None
-
-
-@lru_cache(maxsize=256)
-def _parse_route_cached(headers: tuple[tuple[bytes, bytes], ...]) -> Route | None:
-    origin = find_message_origin(restore_death_header(tuple((name, decode_value(raw)) for name, raw in headers)))
+def _build_route(origin: Origin | None) -> Route | None:
     return Route(origin.exchange, origin.routing_key, origin.queue) if origin else None
 
 
@@ -157,7 +148,7 @@ def _read_replay_count(properties: bytes) -> int:
         return 0
     try:
         raw = get_raw_headers(properties, _REPLAYS_HEADER).get(REPLAYS)
-        count = decode_value(raw).value if raw else 0
+        count = decode_count(raw) or 0
     except CodecError:
         return 0
-    return min(max(count, 0), 0xFFFF) if isinstance(count, int) else 0
+    return min(max(count, 0), 0xFFFF)

@@ -45,6 +45,8 @@ _LABELS: Final = {
     "letters.archive": "Archive messages",
     "decoding_rule.add": "Add decoding rule",
     "decoding_rule.delete": "Delete decoding rule",
+    "failure_mapping.delete": "Delete failure mapping",
+    "failure_mapping.save": "Save failure mapping",
     "letters.count_as_arrived": "Mark messages as delivered",
     "letters.delete": "Delete messages",
     "letters.describe_group": "Edit failure group",

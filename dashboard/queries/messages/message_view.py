@@ -22,7 +22,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
-from brokers.rabbitmq.deaths import find_message_origin, parse_deaths
+from brokers.rabbitmq.deaths import Origin, parse_deaths
 from dashboard import formats
 
 # The number of body characters shown. The download has the full body.
@@ -114,7 +114,7 @@ def build_message_view(
         properties = decode_properties(message.properties)
     except CodecError:
         properties, note = Properties(), note or "The message properties can't be read."
-    origin = find_message_origin(restore_death_header(properties.headers))
+    origin = content.origin
     markup, cut = render_body(body)
     return MessageView(
         number=number,
@@ -134,7 +134,7 @@ def build_message_view(
         remark=body.remark,
         headers=tuple(_render_headers(properties.headers)),
         properties=tuple(_render_properties(properties)),
-        way=(*_build_history_events(properties), end),
+        way=(*_build_history_events(properties, origin), end),
         download=build_download_url(content.export()) if _is_small_enough_to_embed_in_page(message) else "",
         inbox_id=inbox_id,
         note=note,
@@ -183,9 +183,8 @@ def highlight_json(text: str) -> SafeString:
     return SafeString("".join(parts))
 
 
-def _build_history_events(properties: Properties) -> Iterator[MessageEvent]:
+def _build_history_events(properties: Properties, origin: Origin | None) -> Iterator[MessageEvent]:
     headers = restore_death_header(properties.headers)
-    origin = find_message_origin(headers)
     if origin is not None:
         sure = "from the oldest x-death entry" if origin.queue and origin.reason else "from the message headers"
         where = _decode_text(origin.exchange) or "the default exchange"

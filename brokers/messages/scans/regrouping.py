@@ -1,0 +1,74 @@
+"""Carries notes and history over to other failure groups when the same messages are grouped differently.
+
+That happens when a failure mapping changes, or when a release reads a library's messages better.
+"""
+
+from __future__ import annotations
+
+from django.db.models import Q
+
+from brokers.messages.content import ContentReader
+from brokers.messages.models import FailureGroup, GroupEvent, Scan
+from brokers.messages.scans.index import load_index
+from brokers.messages.scans.store import ScanUnavailableError, StoredMessage
+
+
+class Regrouping:
+    """Finds the stored groups that the messages of a group belonged to."""
+
+    def __init__(self, scan: Scan, previous: Scan | None, reader: ContentReader) -> None:
+        groups = FailureGroup.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+        self._reader = reader
+        self._known = set(groups.values_list("key", flat=True))
+        self._with_history = {
+            group.key: group for group in groups.filter(Q(events__isnull=False) | Q(silenced=True)).distinct()
+        }
+        self._last_keys = _load_keys_by_digest(previous or scan) if self._with_history else {}
+        self._former_keys: dict[str, set[str]] = {}
+
+    def add_message(self, message: StoredMessage, key: str, failed_s: int | None) -> None:
+        """Record which group a message was in before it got the group key `key`."""
+        last_key = self._last_keys.get(message.digest)
+        if not self._with_history or last_key == key or (not last_key and key in self._known):
+            return
+        for former in {last_key} if last_key else self._reader.read(message.letter).list_former_group_keys():
+            group = self._with_history.get(former)
+            # A later failure was never in that group, and may be a new problem that must not start out silenced.
+            if group is not None and (last_key or (failed_s or 0) * 1000 <= group.read_ms):
+                self._former_keys.setdefault(key, set()).add(former)
+
+    def copy_history(self, group: FailureGroup) -> None:
+        """Give a group the history of its messages' former groups. Those groups keep theirs."""
+        former = [self._with_history[key] for key in self._former_keys.get(group.key, ())]
+        if not former:
+            return
+        # The groups that one group was split into have copies of the same events.
+        events = {
+            _identify_event(event): event for event in GroupEvent.objects.filter(group__in=former).order_by("count")
+        }
+        for own in group.events.all():
+            events.pop(_identify_event(own), None)
+        for event in events.values():
+            event.pk, event.group = None, group
+        GroupEvent.objects.bulk_create(events.values(), 100)
+        if group.key not in self._known:
+            group.silenced = all(one.silenced for one in former)
+        group.first_failure_s = min(filter(None, (one.first_failure_s for one in (group, *former))), default=None)
+        group.save(update_fields=["silenced", "first_failure_s"])
+
+
+def _identify_event(event: GroupEvent) -> tuple[object, ...]:
+    """Return a value that is unique among one group's events."""
+    return event.kind, event.job_id or event.at_ms, event.scan_number, event.text
+
+
+def _load_keys_by_digest(scan: Scan) -> dict[str, str]:
+    """Return each message's group key in a scan's last analysis. Empty if the scan is new or has expired."""
+    try:
+        index = load_index(scan)
+    except ScanUnavailableError:
+        return {}
+    return {
+        index.get_digest(row).hex(): index.group_keys[number]
+        for row, number in enumerate(index.records["group"].tolist())
+    }

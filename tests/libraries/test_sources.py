@@ -1,0 +1,40 @@
+"""Finding a message's source queue in the topology."""
+
+from __future__ import annotations
+
+from brokers.messages.replay.sources import SourceFinder
+from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.structs import Binding, Exchange, Queue
+from brokers.topology.reading import build_topology
+from tests.support.cases import all_cases
+
+MANY = " ".join(f"a{number}" for number in range(30))
+# The dead-letter queue, the subscribers, the queues that dead-letter to it, and the source.
+CASES = {
+    "one subscriber": ("error", "ship", "", "ship"),
+    "two subscribers": ("error", "ship bill", "", ""),
+    "one dead-letters here": ("error", "ship bill", "ship other", "ship"),
+    "both dead-letter here": ("error", "ship bill", "ship bill", ""),
+    "named after one": ("ship.dlq", "ship bill", "", "ship"),
+    "name and settings disagree": ("ship.dlq", "ship bill", "bill", ""),
+    "source was unbound": ("error", "bill", "ship", ""),
+    "source was deleted": ("ship.dlq", "bill", "", ""),
+    "no subscriber": ("error", "", "ship", "ship"),
+    "one of many": ("error", "ship bill", f"{MANY} ship", "ship"),
+    "two of many": ("error", "ship a0", f"{MANY} ship", ""),
+}
+
+
+@all_cases(("dead", "subscribers", "feeders", "source"), CASES.values(), ids=CASES)
+def test_source_is_the_only_queue_that_fits(dead: str, subscribers: str, feeders: str, source: str) -> None:
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead}
+    names = {dead, "bill.dlq", *subscribers.split(), *feeders.split()}
+    topology = build_topology(
+        [Queue(name=name, vhost="/", arguments=arguments if name in feeders.split() else {}) for name in names],
+        [Exchange(name="orders", vhost="/", type="topic")],
+        [
+            Binding(source="orders", vhost="/", destination=name, destination_type="queue", routing_key="#")
+            for name in subscribers.split()
+        ],
+    )
+    assert SourceFinder(dead, topology).find_source_queue(Origin(b"orders", (b"created",), "", "")) == source
