@@ -17,9 +17,9 @@ from django.db.models.expressions import RawSQL
 
 from brokers import clock
 from brokers.disk_full import is_disk_full
+from brokers.libraries import records_origin
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.content import load_content_reader
-from brokers.messages.death_history import restore_death_header
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError
 from brokers.messages.facts import QueueInfo
@@ -36,10 +36,9 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.rescued_messages import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
+from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import build_origin_headers, find_message_origin
+from brokers.rabbitmq.deaths import build_origin_headers
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
@@ -209,12 +208,7 @@ def _build_properties_for_republishing(row: InboxLetter) -> bytes:
     therefore added as headers.
     """
     properties, exchange, key = bytes(row.properties), bytes(row.exchange), bytes(row.routing_key)
-    try:
-        moved = (exchange, key) != (b"", row.queue.encode()) and find_message_origin(
-            restore_death_header(decode_headers(properties))
-        ) is None
-    except CodecError:  # too deeply nested to parse, so republish it unchanged
-        moved = False
+    moved = (exchange, key) != (b"", row.queue.encode()) and not records_origin(properties)
     return edit_properties(
         properties, drop_headers=_COPIES, set_headers=build_origin_headers(exchange, key) if moved else {}
     )
