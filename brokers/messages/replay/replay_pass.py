@@ -22,6 +22,7 @@ from brokers.messages.replay.page import MessageSource
 from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
+from brokers.messages.replay.sources import SourceFinder, load_source_finder
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard, fetch_routes
 from brokers.messages.replay.target_probe import TargetQueueInspector
@@ -60,6 +61,7 @@ class ReplayAttempt:
         self.moved_at = clock.monotonic()
         self._name = f"Warren: replay {running.job.pk}"
         self._routes = Routes(Topology({}, {}, ()))
+        self._sources: SourceFinder | None = None
         self._attachment = attachment.load_attachment(running.job, spec)
 
     def reload_brokers(self) -> None:
@@ -80,6 +82,7 @@ class ReplayAttempt:
         """
         if self.spec.target.requires_publishing:
             self._routes = fetch_routes(self.target, self.target_vhost)
+            self._sources = load_source_finder(self.source, self.spec, self._routes.topology)
 
     def describe_disappeared_messages(self) -> str:
         """Describe the messages that disappeared during the replay, or return an empty string."""
@@ -156,7 +159,15 @@ class ReplayAttempt:
         if edit is not None and not keeps_user:
             username = get_amqp_address(self.target, self.target_vhost).username
             keeps_user = get_text_property(edit.properties, "user_id") == username.encode()
-        return MessagePreparer(spec.target, spec.token, hold_after=spec.hold_after, impersonates=keeps_user, edit=edit)
+        return MessagePreparer(
+            spec.target,
+            spec.token,
+            hold_after=spec.hold_after,
+            impersonates=keeps_user,
+            edit=edit,
+            sources=self._sources,
+            reader=load_content_reader(spec.queue),
+        )
 
     def _restore_state_from_log(self) -> tuple[ReplayFilter, PreviousReplayKeys, int]:
         """Restore a replay's state from its log, so that it can resume.

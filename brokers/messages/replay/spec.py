@@ -25,7 +25,7 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
 
     - `queue` or `exchange`: to the named queue or exchange.
     - `origin`: to its original exchange, with its original routing key.
-    - `own_queue`: directly to the queue in which it failed. If that queue is unknown, this works like `origin`.
+    - `own_queue`: directly to the queue in which it failed. If that queue is unknown, the message is held back.
     - `inbox`: to the archive.
     - `nowhere`: the message is deleted.
 

@@ -162,10 +162,14 @@ def split_headers(data: bytes, drop: Container[bytes], copy: Container[bytes] = 
     return b"", b""
 
 
-def replace_headers(data: bytes, table: bytes, drop: Container[str] = ()) -> bytes:
+def replace_headers(data: bytes, table: bytes, drop: frozenset[str] = frozenset()) -> bytes:
     """Replace the headers with `table` and remove the properties named in `drop`. Raises `CodecError`."""
     segments = _locate_properties(data)
     flags = data[0] << 8 | data[1]
+    if table and not flags & _combine_flags(drop):
+        for _, size, start, stop in segments:
+            if size == _TABLE:
+                return b"".join((data[:start], _LENGTH.pack(len(table)), table, data[stop:]))
     if table and not flags & _HEADERS:
         flags |= _HEADERS
         before = [segment for segment in segments if _FLAGS[segment[0]] > _HEADERS]
@@ -188,6 +192,11 @@ def replace_headers(data: bytes, table: bytes, drop: Container[str] = ()) -> byt
     parts.append(data[kept:])
     parts[0] = flags.to_bytes(2, "big")
     return b"".join(parts)
+
+
+@lru_cache(maxsize=16)
+def _combine_flags(names: frozenset[str]) -> int:
+    return sum(_FLAGS[name] for name in names)
 
 
 @lru_cache(maxsize=64)
