@@ -15,8 +15,8 @@ from dashboard.api.broker_names import BrokerId, SentBrokerId
 from dashboard.api.confirmation import Confirmable
 from dashboard.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
 from dashboard.api.timestamps import FORMATS
+from dashboard.queries.messages.replay_outcome import Outcome
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
-from dashboard.queries.replays.outcome import Outcome
 from dashboard.queries.replays.visible_replays import Replay
 
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53)]

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pika
 import pytest
 
-from brokers.messages.replay import page as pages
+from brokers.messages.replay import mover
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.page import Page, ReplayMessage
 from brokers.messages.replay.page_publisher import BatchPublisher
@@ -54,7 +54,7 @@ def test_large_message_is_published_alone(broker, vhost, monkeypatch):
             alone.append(len(flight) + len(page.letters))
         return publish(flight, page)
 
-    monkeypatch.setattr(pages, "LARGE", 500)
+    monkeypatch.setattr(mover, "LARGE", 500)
     monkeypatch.setattr(BatchPublisher, "publish", watch)
     assert counts(replay(register_test_broker(broker), vhost)) == SENT | {"sent": 300}
     assert alone == [1, 1]

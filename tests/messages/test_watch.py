@@ -9,7 +9,7 @@ from brokers.messages.replay.spec import MessageSelection, ScanSelectionReferenc
 from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
 from brokers.messages.replay.watch.state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
 from brokers.rabbitmq.structs import Queue
-from dashboard.queries.replays.outcome import get_replay_result
+from dashboard.queries.messages.replay_outcome import get_replay_result
 from tests.support.cases import all_cases
 
 GROUP = MessageSelection(from_scan=ScanSelectionReference(1, 1, 450))

@@ -24,7 +24,6 @@ from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.page import (
     GONE,
-    LARGE,
     NOT_CHOSEN,
     NOT_SENT,
     MessageSource,
@@ -43,6 +42,8 @@ from brokers.rabbitmq.errors import BrokerError
 PAGE = 200
 # The first page is small, so that a blocked or rejecting target affects few messages.
 FIRST_PAGE = 20
+# A body this large is sent alone, because the broker closes the channel if it is too big.
+LARGE = 1 << 20
 # After this long, held messages are requeued and read again. RabbitMQ's acknowledgment timeout is 30 minutes.
 PASS_AT_MOST_S = 600.0
 _CONFIRMED_WITHIN_S = 60.0

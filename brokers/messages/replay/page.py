@@ -18,8 +18,6 @@ from brokers.rabbitmq.amqp.channel import Delivery
 # Notes for messages that end up in the archive.
 NOT_CHOSEN = "This message was not selected for the replay."
 NOT_SENT = "A replay ended before this message was sent."
-# A body this large is sent alone, because the broker closes the channel if it is too big.
-LARGE = 1 << 20
 # Messages with these outcomes are removed from the source.
 GONE = frozenset({MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE})
 

@@ -30,7 +30,7 @@ from dashboard.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.data_folder import COMMAND
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
-from dashboard.queries.replays.outcome import ReplayResult, get_replay_result
+from dashboard.queries.messages.replay_outcome import ReplayResult, get_replay_result
 from dashboard.supervisor.start_checks import get_url_of_running_instance
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.

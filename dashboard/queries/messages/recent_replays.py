@@ -11,7 +11,7 @@ from brokers.jobs.models import Job
 from brokers.messages.models import Scan
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
-from dashboard.queries.replays.outcome import Outcome, ReplayResult, get_replay_result
+from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult, get_replay_result
 
 _SHOWN = 3
 

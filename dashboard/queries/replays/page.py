@@ -20,12 +20,12 @@ from brokers.messages.replay.watch.state import load_watch
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
+from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult
 from dashboard.queries.messages.selected import get_failure_group_url
 from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_url
 from dashboard.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
 from dashboard.queries.replays.dry_run import DryRunSummary, format_message_count, get_action_verb
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages
-from dashboard.queries.replays.outcome import Outcome, ReplayResult
 from dashboard.queries.replays.progress import (
     ReplayProgress,
     compute_current_rate,

@@ -14,8 +14,8 @@ from brokers.messages.replay.replay_job import describe_target
 from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.queries.messages.replay_outcome import ReplayResult, get_replay_result
 from dashboard.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
-from dashboard.queries.replays.outcome import ReplayResult, get_replay_result
 
 _QUEUES_NAMED = 2
 # Matches a node's host and port in an error message.
