@@ -148,8 +148,11 @@ def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tup
         label = f"{plan.returns_left:,} peek{'' if plan.returns_left == 1 else 's'} left"
     elif plan.changes.delivery_count:
         title = "Peeking sets the “redelivered” flag and raises the delivery count by one."
-    if not plan.changes.order:
+    if Note.DELAYED in plan.notes:
         title = "Peeking sets the “redelivered” flag, and the messages return to the queue after a delay."
+    elif not plan.changes.order:
+        title += " It may also change their order, because Warren can't read as far as an earlier read did."
+        label = "May reorder"
     if Note.UNTESTED_VERSION in plan.notes:
         label = f"Untested on {_format_minor_version(facts)}"
     returned = "the message" if plan.letters == 1 else "the messages"

@@ -19,14 +19,13 @@ from django.db.models import Q
 
 from brokers import clock
 from brokers.jobs.models import Job
+from brokers.messages.identity import has_message_id
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
@@ -83,7 +82,7 @@ class RedeliveryTracker:
             return RedeliveryCheckResult(MessageOutcome.HELD, self.doubted[digest].popleft())
         if message.redelivered and self.left.get(digest):
             before = self.left[digest]
-            if before[0].outcome is not MessageOutcome.DOUBT and _has_message_id(message):
+            if before[0].outcome is not MessageOutcome.DOUBT and has_message_id(message):
                 return before[0]
             note = before.pop(0).note
             return RedeliveryCheckResult(MessageOutcome.DOUBT, _MAY_BE_IN_INBOX if note == _IN_INBOX else note)
@@ -198,10 +197,3 @@ def _build_already_sent_result(job: Job) -> RedeliveryCheckResult:
     return RedeliveryCheckResult(
         MessageOutcome.SENT_BEFORE, f"Replay {job.pk} already sent this message or an identical one."
     )
-
-
-def _has_message_id(message: Delivery) -> bool:
-    try:
-        return bool(get_text_property(message.properties, "message_id"))
-    except CodecError:
-        return False

@@ -36,7 +36,7 @@ _SEARCHES: Final = {
         "Warren did not search the target queue, because reading that queue could drop or reorder messages."
     ),
     TargetSearchResult.TOO_LONG: (
-        "Warren did not search the target queue, because that queue had 20,000 messages or more."
+        "The target queue was too long to search: 20,000 messages or more, or too many for the broker’s free memory."
     ),
     TargetSearchResult.SEVERAL_QUEUES: "Warren did not search the target, because the route leads to several queues.",
     TargetSearchResult.NO_QUEUE: "Warren could not determine a target queue from the bindings.",
