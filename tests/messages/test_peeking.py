@@ -68,8 +68,8 @@ def test_repeated_peeks_have_the_predicted_effects(
         declare_and_fill(connection, "dlq", BODIES, arguments)
     here = register_test_broker(broker)
     register_queue(here, vhost, "dlq")
-    # Up to 4.0, each peek counts toward the delivery limit.
-    counted = queue_type == "quorum" and (broker.release == (4, 0) if limit is None else limit > 0)
+    # Before 4.3, each peek counts toward the delivery limit.
+    counted = queue_type == "quorum" and (broker.release >= (4, 0) if limit is None else limit > 0)
     returns = (limit or 20) if counted and broker.release < (4, 3) else None
     counts = 0
     for number in range(LOOKS if returns is None else min(returns, LOOKS)):
