@@ -99,10 +99,11 @@ def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
     of_sent = f"of {format_count(sent)} failed again"
     if failed:
         is_final = failed == sent or (most <= failed and watch.drained_ms is not None and not watch.unread)
+        detail = "Check the error and fix its cause before you replay again."
+        if job.is_live:
+            detail = "Resuming sends only the remaining messages. Replay the failed ones afterward."
         headline = f"{'' if is_final else 'At least '}{format_count(failed)} {of_sent}"
-        return ReplayResult(
-            Outcome.FAILED_AGAIN, headline, "Check the error and fix its cause before you replay again."
-        )
+        return ReplayResult(Outcome.FAILED_AGAIN, headline, detail)
     if not most:
         return None
     if any(queue.suspected for queue in watch.failure_queues.values()):

@@ -261,7 +261,10 @@ def build_replay_page(
     dry_run = replay.dry_run_summary
     sent = estimate_batch_time_spans(pages, replay.spec.rate)
     progress = ReplayProgress(
-        job.state, outcomes, _get_expected_message_count(replay, dry_run), compute_current_rate(sent, now_ms)
+        job.state,
+        outcomes,
+        _get_expected_message_count(replay, dry_run),
+        0.0 if replay.stall_reason else compute_current_rate(sent, now_ms),
     )
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
@@ -374,7 +377,7 @@ def _build_progress_steps_for_job(
         yield ReplayStep("Test batch", f"{formats.format_count(spec.canary)} sent", "is-done", "page.step.3")
     elif sends:
         yield ReplayStep("Test batch", "skipped", "is-todo", "page.step.3")
-    says = "not started" if testing else f"{formats.format_count(progress.processed_count)} processed"
+    says = "not started" if testing else f"{formats.format_count(progress.processed_count)} so far"
     if progress.expected is not None and not testing:
         says = f"{formats.format_count(progress.processed_count)} of {formats.format_count(progress.expected)}"
     css = "is-todo" if testing else "is-now"

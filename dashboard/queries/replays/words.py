@@ -102,7 +102,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     if replay.job.is_live:
         waiting = progress.remaining_count
         left = "the remaining messages" if waiting is None else format_message_count(waiting + stays)
-        return f"Canceling leaves {left} in {place}. Messages already processed are not affected."
+        return f"Canceling leaves {left} in {place}."
     left = replay.job.counts.get("left")
     if not isinstance(left, int):
         return ""
@@ -116,7 +116,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
 
 def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> list[Tile]:
     """Return the tiles that show a replay's message counts, in display order."""
-    remaining = Tile("page.waiting", "Remaining", "queued", "idle", "not processed yet")
+    remaining = Tile("page.waiting", "Remaining", "queued", "idle", "still in the source")
     held = Tile("page.held", "Held back", "paused", "idle", "still in the source; see the ledger for the reason")
     if target in {"inbox", "nowhere"}:
         word = "Archived" if target == "inbox" else "Deleted"

@@ -85,6 +85,7 @@ class FailureQueue(msgspec.Struct):
     failed: int = 0
     suspected: int = 0
     is_readable: bool = True
+    grown_ms: int = 0
     peeks: int = 0
     peeked_ms: int = 0
     # How many failures were known when the queue was last scanned.
@@ -98,7 +99,8 @@ class FailureQueue(msgspec.Struct):
 
     def record_level(self, level: int, now_ms: int) -> None:
         """Record a level. A lower one proves nothing: messages that expired or were purged can hide arrivals."""
-        self.level = max(self.level, level)
+        if level > self.level:
+            self.level, self.grown_ms = level, now_ms
         if level == self.level and not self.unread:
             self.verified_ms = now_ms
 
