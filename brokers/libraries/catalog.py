@@ -59,9 +59,10 @@ TYPE_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.ty
 FAILURE_TIME_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.failure_time_headers)
 SEND_TIME_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.send_time_headers)
 MARKER_HEADERS: Final = frozenset(name for library in LIBRARIES for name in library.marker_headers)
-_HEADERS: Final = MARKER_HEADERS.union(
+# The headers that the libraries' functions read.
+REPLAY_HEADERS: Final = MARKER_HEADERS.union(*(library.other_headers for library in LIBRARIES))
+_HEADERS: Final = REPLAY_HEADERS.union(
     *(EXCEPTION_HEADERS, MESSAGE_HEADERS, TRACE_HEADERS, TYPE_HEADERS, FAILURE_TIME_HEADERS, SEND_TIME_HEADERS),
-    *(library.other_headers for library in LIBRARIES),
     ORIGIN_HEADERS | {DEATHS},
 )
 _ZERO: Final = re.compile(rb"[bBsuIilL]\0+")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache
 from typing import Final
@@ -18,9 +19,9 @@ from brokers.libraries.base import (
 from brokers.libraries.traces import complete_failure
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import (
-    decode_headers,
-    edit_properties,
     get_text_property,
+    replace_headers,
+    split_headers,
 )
 from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue, is_named_like_delay_queue
 from brokers.rabbitmq.deaths import DEATH, DEATHS, ORIGIN_HEADERS, Origin, find_message_origin, parse_deaths
@@ -129,8 +130,8 @@ def restore_message(message: Message) -> Payload:
             if library.restore and (restored := library.restore(message)):
                 message = Message(message.headers, *restored)
             if library.reset_headers:
-                properties = edit_properties(message.properties, drop_headers=_find_reset_headers(library, message))
-                message = Message(message.headers, properties, message.body)
+                kept, _ = split_headers(message.properties, ResetHeaders([library]))
+                message = Message(message.headers, replace_headers(message.properties, kept), message.body)
         except (ValueError, OverflowError, RecursionError) as error:
             # The cause isn't shown, because it can quote the message.
             raise UnreplayableError(
@@ -140,6 +141,12 @@ def restore_message(message: Message) -> Payload:
     return Payload(message.properties, message.body)
 
 
-def _find_reset_headers(library: Library, message: Message) -> set[bytes]:
-    matches = re.compile(library.reset_headers).fullmatch
-    return {name for name, _ in decode_headers(message.properties) or () if matches(name)}
+class ResetHeaders:
+    """Contains the names of the headers that a replay removes for these libraries, and the names in `others`."""
+
+    def __init__(self, libraries: Iterable[Library], others: Iterable[bytes] = ()) -> None:
+        patterns = [*(library.reset_headers for library in libraries), *map(re.escape, others)]
+        self._pattern = re.compile(b"|".join(filter(None, patterns)) or b"(?!)")
+
+    def __contains__(self, name: object) -> bool:
+        return isinstance(name, bytes) and self._pattern.fullmatch(name) is not None

@@ -12,13 +12,15 @@ Everything else is kept byte for byte.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
 from brokers.libraries import UnreplayableError, find_origin, read_message, records_origin, restore_message
 from brokers.libraries.base import Message, Payload
-from brokers.libraries.catalog import LIBRARY_BODY, MARKER_HEADERS, has_marker
+from brokers.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
+from brokers.libraries.failures import ResetHeaders
 from brokers.messages.content import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
 from brokers.messages.replay.sources import SourceFinder
@@ -27,13 +29,21 @@ from brokers.rabbitmq.amqp import entries
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field, decode_value, encode_header_name, encode_value
 from brokers.rabbitmq.amqp.properties import (
+    NONE,
     encode_headers,
     get_raw_headers,
     get_text_property,
     replace_headers,
     split_headers,
 )
-from brokers.rabbitmq.deaths import DEATH_HEADERS, ORIGIN_HEADERS, Origin, build_origin_headers
+from brokers.rabbitmq.deaths import (
+    DEATH_HEADERS,
+    FIRST_EXCHANGE,
+    FIRST_KEY,
+    ORIGIN_HEADERS,
+    Origin,
+    build_origin_headers,
+)
 from brokers.topology.reading import Topology
 
 # The same for every attempt to send a message, so that consumers can detect duplicates.
@@ -44,7 +54,7 @@ SENT_BY: Final = b"x-warren-replay"
 REPLAYS: Final = b"x-warren-replays"
 
 _READ: Final = ORIGIN_HEADERS | {b"x-delivery-count", REPLAY_KEY, REPLAYS, DEATHS}
-_READ_WITH_MARKERS: Final = _READ | MARKER_HEADERS
+_PLANNED_FROM: Final = _READ | REPLAY_HEADERS
 _KEY: Final = frozenset({REPLAY_KEY})
 DROPPED_HEADERS: Final = DEATH_HEADERS | {b"CC", b"BCC"}
 _REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, REPLAYS, SENT_BY, DEATHS}
@@ -89,7 +99,7 @@ class _PublishPlan:
     exchange: bytes
     routing_key: bytes
     headers: bytes
-    also_replaced: frozenset[bytes]
+    also_replaced: Container[bytes]
     drop: frozenset[str]
     own_key: bytes | None
     replays: int
@@ -125,7 +135,7 @@ class MessagePreparer:
         self._drop = _DROP if impersonates else _DROP_WITH_USER
         self._replay = encode_value(Field("S", token.encode()))
         # Messages that failed in the same second for the same reason have identical failure headers.
-        self._plan = lru_cache(maxsize=256)(self._plan_plain_message)
+        self._plan = lru_cache(maxsize=256)(self._plan_from_headers)
         self._plan_by_origin = lru_cache(maxsize=256)(self._build_publish_plan)
 
     def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
@@ -147,7 +157,7 @@ class MessagePreparer:
     def _build_outgoing_message(self, message: Delivery, number: str, key: str) -> Outgoing:
         properties, body = message.properties, None
         try:
-            table, failure_headers = split_headers(properties, _REPLACED, _READ_WITH_MARKERS)
+            table, failure_headers = split_headers(properties, _REPLACED, _PLANNED_FROM)
             plan = self._plan(failure_headers, message.exchange, message.routing_key)
             if plan is None or LIBRARY_BODY.match(message.body):
                 plan, restored = self._plan_library_message(message)
@@ -176,15 +186,30 @@ class MessagePreparer:
             body,
         )
 
-    def _plan_plain_message(self, failure_headers: bytes, exchange: bytes, routing_key: bytes) -> _PublishPlan | None:
+    def _plan_from_headers(self, failure_headers: bytes, exchange: bytes, routing_key: bytes) -> _PublishPlan | None:
         """Return the plan for every message with these headers, or None if each needs its own. Raises CodecError."""
-        raw = entries.get_raw_values(failure_headers, 0, len(failure_headers), _READ_WITH_MARKERS)
-        if self._has_mapped_source or has_marker(raw):
+        raw = entries.get_raw_values(failure_headers, 0, len(failure_headers), _PLANNED_FROM)
+        if self._has_mapped_source:
             return None
+        if has_marker(raw):
+            return self._plan_header_reset(
+                Delivery(0, False, exchange, routing_key, replace_headers(NONE, failure_headers), b"")
+            )
         origin = find_origin(Message(raw))
         return self._build_publish_plan(
             tuple(raw.items()), origin, routing_key, None if origin else (exchange, routing_key)
         )
+
+    def _plan_header_reset(self, sample: Delivery) -> _PublishPlan | None:
+        """Return a shared plan for messages like `sample`, or None if removing headers isn't enough to restore them."""
+        libraries = read_message(sample.properties).libraries
+        if any(library.restore for library in libraries):
+            return None
+        plan, restored = self._plan_library_message(sample)
+        if restored.properties == sample.properties:
+            return plan
+        added = [name for name in (FIRST_EXCHANGE, FIRST_KEY) if name in plan.also_replaced]
+        return replace(plan, also_replaced=ResetHeaders(libraries, added))
 
     def _plan_library_message(self, delivery: Delivery) -> tuple[_PublishPlan, Payload]:
         """Return the plan for one message, and the message as its consumer first received it. Raises CodecError."""
