@@ -25,10 +25,7 @@ _SHARED: Final = ReplayForm.base_fields
 class SelectionReplayForm(Form):
     """The form for replaying selected messages.
 
-    Two of the replay targets are offered only if at least one message records where it came from:
-
-    - `has_sources`: whether to offer the queue that each message came from.
-    - `has_origins`: whether to offer the exchange that each message was first published to.
+    The original exchange is offered as a target only with `has_origins`: if at least one message records it.
     """
 
     to = Choice("Target", required=True, choices=_TARGETS, widget=forms.RadioSelect)
@@ -40,9 +37,8 @@ class SelectionReplayForm(Form):
     pause_on_failures = _SHARED["pause_on_failures"]
     limit_backlog = _SHARED["limit_backlog"]
 
-    def __init__(self, data: dict[str, str], *, has_sources: bool, has_origins: bool) -> None:
-        offered = {"own_queue": has_sources, "origin": has_origins}
-        self.targets = [(value, label) for value, label in _TARGETS if offered.get(value, True)]
+    def __init__(self, data: dict[str, str], *, has_origins: bool) -> None:
+        self.targets = [(value, label) for value, label in _TARGETS if has_origins or value != "origin"]
         super().__init__({"to": self.targets[0][0], **(data or PROTECTION)})
         self.fields["to_exchange"].help_text = ""
 

@@ -19,6 +19,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
 from brokers.jobs.services import JobError
+from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import HOLD_AFTER
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.rabbitmq.errors import BrokerError
@@ -144,7 +145,8 @@ def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpRespon
     try:
         found = find_selected_messages(rights, broker, request.GET)
         targets = count_messages_by_target_queue(
-            found.selected.counts_by_route.items(), get_possibly_stale_topology(broker, found.scan.vhost).router
+            found.selected.counts_by_route.items(),
+            SourceFinder(found.scan.queue, get_possibly_stale_topology(broker, found.scan.vhost)),
         )
     except (ScanUnavailableError, BrokerError, BudgetSpentError):
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
@@ -206,7 +208,7 @@ def _read_selection_params(request: HttpRequest) -> QueryDict:
 def _build_replay_target_form(request: HttpRequest, found: ScanSelection) -> SelectionReplayForm:
     routes = [route for route in found.selected.counts_by_route if route is not None]
     data = {name: request.POST.get(name, "") for name in SelectionReplayForm.base_fields if name in request.POST}
-    return SelectionReplayForm(data, has_sources=any(route.queue for route in routes), has_origins=bool(routes))
+    return SelectionReplayForm(data, has_origins=bool(routes))
 
 
 def _build_dialog_context(context: dict[str, Any]) -> dict[str, Any]:

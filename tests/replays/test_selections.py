@@ -79,9 +79,9 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
         "Delete 20 messages",
         "Archive 12 messages",
     ]
-    # Spring's headers name no queue, so the exchange is the real target.
-    assert replay.fields["to"] == "origin"
-    assert "45 messages will be sent to exchange orders" in replay.text
+    # Spring's headers name no queue, so the bindings identify it.
+    assert replay.fields["to"] == "own_queue"
+    assert "45 messages will be sent to queue work" in replay.text
     assert "Messages go to <b><bdi>work</bdi>" in admin.get(url(scan, "checks", 0)).content.decode()
     assert "may get duplicates" not in replay.text
     assert "Type dead to confirm" in delete.submit(do="start").text
@@ -193,7 +193,7 @@ def test_edited_message_replaces_the_original(here: Broker, vhost: str, shop: Sh
     assert [data for _, _, data in delivered] == [body.replace(b"XAU", b"EUR")] * 2
     for _, properties, _ in delivered:
         assert {name: getattr(properties, name) for name in sent} == sent
-        assert {name: value for name, value in properties.headers.items() if "x-warren" not in name} == origin
+        assert {name: value for name, value in properties.headers.items() if "x-warren" not in name} == {"attempt": 3}
     assert shop.count("dead") + archiving.get_archived_messages(here, vhost, "dead").count() == 1
     edits = AuditEntry.objects.filter(action="letters.edit", outcome="done").order_by("pk")
     assert [(one.intent["edited"], one.intent["original"]) for one in edits] == [

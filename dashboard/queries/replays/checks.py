@@ -7,20 +7,19 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from brokers.messages.replay.dry_run import Route
+from brokers.messages.replay.dry_run import Route, convert_route_to_origin
+from brokers.messages.replay.sources import SourceFinder
 from brokers.metrics.current_values import get_metric_value
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.routing_keys import StepBudget, build_literal_routing_key
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.wording import format_quantity, format_truncated_list
+from dashboard.queries.wording import format_quantity
 
 # Failures count as stopped if there was none for this long before the scan.
 _QUIET_MS: Final = 120_000
@@ -64,14 +63,14 @@ def run_replay_checks(
     last_failure_s: int | None,
     scanned_ms: int,
     now_ms: int,
-    routes: Iterable[Route | None] = (),
+    routes: Collection[Route | None] = (),
     *,
     is_partial: bool = False,
 ) -> list[PreReplayCheck]:
     """Run the safety checks that are shown before dead letters are replayed.
 
     `sources` maps each original queue to the number of messages that would be sent back to it. `is_partial` is true if
-    only part of the dead-letter queue was scanned.
+    only part of the dead-letter queue was scanned. Pass `routes` if `sources` comes from the headers alone.
     """
     targets = [(name, count) for name, count in Counter(sources).most_common() if name]
     metrics = _read_target_queue_metrics(
@@ -87,17 +86,12 @@ def run_replay_checks(
             PreReplayCheck("unknown", f"Warren did not check {format_quantity(len(others), 'other target queue')}.")
         )
     if unknown := sources.get("", 0):
-        exchanges = sorted({route.exchange.decode(errors="replace") for route in routes if route and not route.queue})
-        subject = f"Warren can’t tell where {format_quantity(unknown, 'message')} came from."
-        if exchanges:
-            names = format_truncated_list([name or "(default)" for name in exchanges[:_NAMED]], len(exchanges))
-            checks.append(
-                PreReplayCheck(
-                    "notice", f"{subject} Warren will replay to the original exchange: ", names, ".", needs_routing=True
-                )
-            )
+        messages = format_quantity(unknown, "message")
+        if routes:
+            text = f"The headers of {messages} don’t name a source queue. The replay dialog shows the target."
         else:
-            checks.append(PreReplayCheck("notice", f"{subject} You choose the target when you replay."))
+            text = f"Warren can’t tell where {messages} came from. You choose the target when you replay."
+        checks.append(PreReplayCheck("notice", text, needs_routing=bool(routes)))
     return checks
 
 
@@ -113,21 +107,14 @@ def check_for_duplicate_deliveries(targets: Mapping[str, int], count: int) -> li
     return [PreReplayCheck("warning", text)]
 
 
-def count_messages_by_target_queue(origins: Iterable[tuple[Route | None, int]], router: Router) -> Counter[str]:
-    """Count how many messages each queue would receive from a replay.
+def count_messages_by_target_queue(origins: Iterable[tuple[Route | None, int]], sources: SourceFinder) -> Counter[str]:
+    """Count how many messages each queue would receive from a replay to the source queues.
 
     Messages with an unknown target are counted under "".
     """
     targets: Counter[str] = Counter()
     for route, count in origins:
-        queues = {route.queue} if route else set()
-        if route and not route.queue:
-            exchange, key = route.exchange.decode(errors="replace"), route.routing_key.decode(errors="replace")
-            queues = {
-                name
-                for name, _ in router.find_possible_destinations(exchange, build_literal_routing_key(key), StepBudget())
-            }
-        targets.update(dict.fromkeys(queues or {""}, count))
+        targets[sources.find_source_queue(convert_route_to_origin(route))] += count
     return targets
 
 
