@@ -74,7 +74,8 @@ GATE = (
 
 # The folders of each stage. The stage `pages` runs all other folders, so a new folder can't be missed.
 FOLDERS = {
-    "messages": "messages scans",
+    "messages": "libraries messages scans",
+    "apps": "apps",
     "replays": "confirmations content dead_letters jobs message_pages replays",
     "polling": "collect hosted lag probe rabbitmq readiness series states",
     "operations": "api definitions operations policies shovels topology",
@@ -87,6 +88,9 @@ FOLDERS = {
 }
 # The quick tests that don't depend on the version run again, to see a broker with more plugins and default statistics.
 _REMAINING = "slow or any_broker"
+# Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
+# which only one process can do at a time.
+_WORKERS = {"charts": 2, "apps": 0}
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
 _CONTRACT = (
@@ -113,8 +117,7 @@ RELEASE = (
         Stage(
             name,
             f"Slow tests in {', '.join(folders.split())}",
-            # Drawing charts keeps a core busy, whereas other slow tests mostly wait.
-            _pytest(*folders.split(), markers=_REMAINING, workers=2 if name == "charts" else 3),
+            _pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)),
             (OLDEST, NEWEST),
             _ALL_EXAMPLES,
         )

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.support.dashboard_server import free_port
-from tests.support.downloads import file_lock
+from tests.support.npm import install_npm_packages
 
 _SOURCE = Path(__file__).with_name("provider")
 SECRET = "a secret: with/odd+characters%"
@@ -55,7 +52,7 @@ class Provider:
         self.configure(accounts={key: value for key, value in self._state["accounts"].items() if key != subject})
 
     def start(self) -> None:
-        _install_npm_packages()
+        install_npm_packages(_SOURCE)
         command = ["node", str(_SOURCE / "provider.mjs"), str(self.port), str(self._file)]
         log = self._file.with_suffix(".log")
         with log.open("w") as errors:
@@ -67,14 +64,3 @@ class Provider:
             self._process.kill()
             self._process.communicate()
             self._process = None
-
-
-def _install_npm_packages() -> None:
-    if shutil.which("npm") is None:
-        pytest.fail("The single sign-on tests require Node.js and npm. `make test` installs them.", pytrace=False)
-    (_SOURCE / ".cache").mkdir(exist_ok=True)
-    installed, wanted = _SOURCE / "node_modules" / "installed.json", (_SOURCE / "package-lock.json").read_bytes()
-    with file_lock(_SOURCE / ".cache" / "install.lock"):
-        if not installed.exists() or installed.read_bytes() != wanted:
-            subprocess.run(["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=_SOURCE, check=True)
-            installed.write_bytes(wanted)

@@ -1,0 +1,5 @@
+"""Small real applications, one for each client library that can run here.
+
+Each connects to `APP_BROKER` and publishes five orders to two subscribers. `billing` always succeeds. `shipping` fails
+until the file `FIXED` exists in `APP_DIRECTORY`. Each handler call adds a line to the file `calls` there.
+"""

@@ -1,0 +1,39 @@
+"""A Celery worker for one subscriber: `python -m tests.apps.celery_app shipping`."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from celery import Celery
+from kombu import Exchange, Queue
+
+from tests.apps.handlers import NAMES, handle
+
+app = Celery(broker=os.environ["APP_BROKER"])
+orders = Exchange("orders", "topic")
+dead_letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "shipping.dlq"}
+queues = [Queue("shipping", orders, "#", queue_arguments=dead_letters), Queue("billing", orders, "#")]
+# By default, Celery acks a failed task, so nothing is dead-lettered.
+app.conf.update(
+    task_queues=queues, task_default_queue="shipping", task_acks_late=True, task_acks_on_failure_or_timeout=False
+)
+
+
+# Celery would send its own retry to the exchange, and so to both subscribers.
+@app.task(
+    name="shop.process",
+    autoretry_for=(Exception,),
+    retry_kwargs={"countdown": 0, "queue": Queue("shipping", no_declare=True)},
+)
+def process(order: int, customer: str) -> None:
+    handle(sys.argv[1], order, customer)
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "shipping":
+        for order, customer in enumerate(NAMES):
+            process.apply_async(
+                (order, customer), exchange="orders", routing_key="created", declare=[*queues, Queue("shipping.dlq")]
+            )
+    app.worker_main(["worker", "--concurrency=1", "--queues", sys.argv[1], "--hostname", sys.argv[1]])

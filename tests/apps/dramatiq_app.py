@@ -1,0 +1,22 @@
+"""A Dramatiq worker. It retries twice at once, because the default retries take days."""
+
+from __future__ import annotations
+
+import os
+import threading
+
+import dramatiq
+from dramatiq.brokers.rabbitmq import RabbitmqBroker
+
+from tests.apps.handlers import NAMES, handle
+
+if __name__ == "__main__":
+    broker = RabbitmqBroker(url=os.environ["APP_BROKER"])
+    dramatiq.set_broker(broker)
+    # Dramatiq has no exchanges, so the publisher sends each order to both actors.
+    for name in ("shipping", "billing"):
+        actor = dramatiq.actor(handle, actor_name=name, queue_name=name, max_retries=2, min_backoff=10, max_backoff=20)
+        for order, customer in enumerate(NAMES):
+            actor.send(name, order, customer)
+    dramatiq.Worker(broker).start()
+    threading.Event().wait()

@@ -1,0 +1,29 @@
+"""The handler that the Python applications share."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pydantic
+
+NAMES = ("Ada Lovelace", "Zoë O'Neil", "Grace", "Alan Turing", "Edsger")
+
+
+class CustomerError(Exception):
+    pass
+
+
+class Parcel(pydantic.BaseModel):
+    weight: int
+
+
+def handle(subscriber: str, order: int, customer: str) -> None:
+    directory = Path(os.environ["APP_DIRECTORY"])
+    fails = subscriber == "shipping" and not (directory / "FIXED").exists()
+    with (directory / "calls").open("a") as calls:
+        calls.write(f"{subscriber} {'failed' if fails else 'handled'} {order}\n")
+    if fails and order % 2:
+        raise CustomerError(f"Customer {customer} not found")
+    if fails:
+        Parcel.model_validate({"weight": "heavy"})

@@ -1,0 +1,22 @@
+"""Installs the locked npm packages of a test program."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support.downloads import file_lock
+
+
+def install_npm_packages(folder: Path) -> None:
+    if shutil.which("npm") is None:
+        pytest.fail("These tests require Node.js and npm. `make test` installs them.", pytrace=False)
+    (folder / ".cache").mkdir(exist_ok=True)
+    installed, wanted = folder / "node_modules" / "installed.json", (folder / "package-lock.json").read_bytes()
+    with file_lock(folder / ".cache" / "install.lock"):
+        if not installed.exists() or installed.read_bytes() != wanted:
+            subprocess.run(["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=folder, check=True)
+            installed.write_bytes(wanted)
