@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections import Counter
 from dataclasses import replace
 
@@ -11,15 +10,19 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.messages import peeking
-from brokers.messages.reader import Reader
-from brokers.messages.replay import queue_pass, run
+from brokers.messages.facts import fetch_queue_record
+from brokers.messages.replay import run
 from brokers.messages.replay.dry_run import dry_run_replay
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.unacked import HOW_TO_FREE
+from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.errors import BrokerError
+from brokers.registry import services
 from brokers.registry.models import Broker
+from brokers.registry.services import BrokerInput
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from tests.messages.test_replay_failures import running, wait_for_job
-from tests.support.letters import enqueue_replay, register_test_broker
+from tests.support.letters import enqueue_replay, register_test_broker, replay
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(400)]
@@ -47,12 +50,15 @@ def declare_queues(node, vhost):
             channel.tx_commit()
 
 
+def is_listening(cluster, node):
+    return any(listener["port"] == node.amqp_port for listener in cluster.api("GET", "overview")["listeners"])
+
+
 def waits_for(text):
     return lambda job: text in job.progress.get("waits_for", "")
 
 
 def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
-    monkeypatch.setattr(queue_pass, "IDLE_WITHIN_S", 0.0)
     monkeypatch.setattr(run, "_LONGEST_REST_S", 1.0)
     cluster = local_cluster.start(3, prometheus=False)
     vhost, second = cluster.make_vhost(), local_cluster.nodes[1]
@@ -64,20 +70,9 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
     def ready(queue):
         return channel.queue_declare(queue, passive=True).method.message_count
 
-    # A consumer is canceled for a moment while its acks are sent. If its node dies just then, RabbitMQ keeps its
-    # messages unacked (a limit described in docs/design/messages.md), so the kill waits for that moment to pass.
-    resubscribing, resubscribe = threading.Lock(), Reader._send_acks_and_resubscribe
-
-    def resubscribe_uninterrupted(*arguments):
-        with resubscribing:
-            resubscribe(*arguments)
-
-    monkeypatch.setattr(Reader, "_send_acks_and_resubscribe", resubscribe_uninterrupted)
-
     def kill_near_the_end(message):
         if message.position == 2400:
-            with resubscribing:
-                local_cluster.kill(2)
+            local_cluster.kill(2)
 
     job = enqueue_replay(row, vhost, target=to_work, rate=40, first=250)
     with running(job) as done:
@@ -113,3 +108,58 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
     arrived = Counter(channel.basic_get("work", auto_ack=True)[2] for _ in range(ready("work")))
     assert max(arrived.values()) == 1
     assert len(arrived) >= ended.counts["sent"] + 5
+
+
+def test_node_failure_while_a_consumer_is_canceled_interrupts_the_replay(local_cluster, monkeypatch):
+    monkeypatch.setattr(run, "_LONGEST_REST_S", 1.0)
+    cluster = local_cluster.start(3, prometheus=False)
+    vhost, nodes = cluster.make_vhost(), local_cluster.nodes
+    wait_until(lambda: is_listening(cluster, nodes[2]), 60, "node 3 accepts connections")
+    # The leader is on node 3, because the remedy restarts it and node 1 can't be restarted.
+    with replace(cluster, amqp=nodes[2].amqp).connect(vhost) as connection:
+        channel = connection.channel()
+        for name in ("dead", "work"):
+            channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
+        channel.tx_select()
+        bodies = [b"%s %d" % (b"odd" if number % 2 else b"even", number) for number in range(300)]
+        for body in bodies:
+            channel.basic_publish("", "dead", body, pika.BasicProperties(delivery_mode=2, message_id=body.decode()))
+        channel.tx_commit()
+    channel, cancel, sent_at_cancel = cluster.connect(vhost).channel(), Channel.cancel_consumer, []
+
+    def ready(queue):
+        return channel.queue_declare(queue, passive=True).method.message_count
+
+    def cancel_and_kill(self, tag):
+        cancel(self, tag)
+        if not sent_at_cancel:
+            sent_at_cancel.append(ready("work"))
+            local_cluster.kill(2)
+
+    monkeypatch.setattr(Channel, "cancel_consumer", cancel_and_kill)
+    row = services.add_broker(
+        BrokerInput(
+            name="shop",
+            management_url=cluster.management,
+            username=cluster.username,
+            password=cluster.password,
+            amqp_urls=[f"amqp://127.0.0.1:{node.amqp_port}" for node in (nodes[1], nodes[0])],
+        )
+    )
+    wait_until(lambda: fetch_queue_record(row, vhost, "dead").messages_ready == 300, 30, "the queue has statistics")
+    to_work = Target("queue", queue="work")
+    job = replay(row, vhost, target=to_work, rate=20, select=MessageSelection(text="odd"))
+    # The consumer was not canceled while messages were still being sent.
+    assert sent_at_cancel == [150]
+    assert (job.state, HOW_TO_FREE in job.sentence, ready("dead")) == ("failed", True, 0), job.sentence
+
+    local_cluster.restart(2)
+    wait_until(lambda: is_listening(cluster, nodes[1]), 60, "node 2 accepts connections")
+    assert fetch_queue_record(row, vhost, "dead").leader == nodes[2].node
+    local_cluster.kill(3)
+    local_cluster.restart(3)
+    channel = cluster.connect(vhost).channel()
+    wait_until(lambda: ready("dead") == 300, 60, "the stuck messages are ready again")
+    assert replay(row, vhost, target=to_work).state == "done"
+    arrived = [channel.basic_get("work", auto_ack=True)[2] for _ in range(ready("work"))]
+    assert (sorted(arrived), ready("dead")) == (sorted(bodies), 0)
