@@ -32,6 +32,8 @@ _ASSUMED_HEADROOM: Final = 100 << 20
 # The shares of the headroom. A node keeps memory for a while after a peek, and a replay must still read as far.
 PEEK_SHARE: Final = 1 / 3
 REPLAY_SHARE: Final = 0.6
+# The share for reading a quorum queue as far as an earlier read, which keeps its order. That reuses the same memory.
+ORDER_SHARE: Final = 0.9
 # A read stops once only this share of its initial headroom is left, whoever used the rest.
 _LAST_SHARE: Final = 0.2
 # The memory per unacked message, apart from its content. Measured: 8 KiB and 1 KiB.
@@ -47,6 +49,7 @@ _WATCH_S: Final = 1.0
 _STALE_S: Final = 30.0
 
 ARCHIVE_ADVICE: Final = "To reach the other messages, move them to the archive first, which needs little broker memory."
+REORDERED: Final = "The messages that were read may now be behind others that an earlier read requeued."
 
 
 class MemoryLimit(Enum):
@@ -157,6 +160,10 @@ class SharedMemoryBudget(MemoryBudget):
         is_low = any(node.current < node.initial * _LAST_SHARE for node in self._headroom.values())
         return MemoryLimit.LOW if is_low else None
 
+    def extend_to_keep_order(self) -> None:
+        """Allow the read to continue through the messages that an earlier read requeued."""
+        self._share = ORDER_SHARE
+
     def release(self) -> None:
         """Give up the reservation, and delete those that have expired."""
         if self._row.size:
@@ -212,8 +219,8 @@ def fetch_nodes(broker: Broker) -> list[Node]:
         return Management(clients.acting.endpoint, client=clients.acting).list_nodes()
 
 
-def count_messages_that_fit(broker: Broker, info: QueueInfo, wanted: int) -> int:
+def count_messages_that_fit(broker: Broker, info: QueueInfo, wanted: int, share: float = PEEK_SHARE) -> int:
     """Estimate how many of `wanted` messages a peek could hold now, without reserving memory."""
-    budget = SharedMemoryBudget(broker, info, PEEK_SHARE)
+    budget = SharedMemoryBudget(broker, info, share)
     each = budget.estimate_cost(1, info.mean_size or 0)
     return wanted if wanted * each <= MINIMUM else min(wanted, max(1, budget.fetch_allowance()[0] // each))

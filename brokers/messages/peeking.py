@@ -16,7 +16,7 @@ from brokers import clock
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.errors import MessagesError
 from brokers.messages.identity import COUNT_HEADERS, hash_message
-from brokers.messages.memory_budget import PEEK_SHARE, MemoryLimit
+from brokers.messages.memory_budget import ORDER_SHARE, PEEK_SHARE, REORDERED, MemoryLimit, count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
     HELD_AT_MOST_S,
@@ -126,6 +126,10 @@ def plan_peek(
     if Note.CONSUMERS in plan.notes:
         info = fetch_live_counts(broker, vhost, queue, info)
         plan = plan_of(info.facts)
+    requeued = min(queue_lock.load_queue_hold(broker, vhost, queue).returned, info.record.messages or 0)
+    is_too_slow = plan.guard is CrashProtection.ONE_AT_A_TIME and requeued > ONE_BY_ONE_AT_MOST
+    if is_too_slow or count_messages_that_fit(broker, info, requeued, ORDER_SHARE) < requeued:
+        plan = replace(plan, changes=replace(plan.changes, order=False))
     return info.facts, plan
 
 
@@ -284,6 +288,7 @@ class _PeekRun:
         self.by_whom = by_whom
         self.max_bytes = most
         self.hold = hold
+        self.budget = hold.open_memory_budget(info, PEEK_SHARE)
         # The number of messages to show. Any others are read only to preserve their order.
         self.to_show = 0
         self.held_count = 0
@@ -307,6 +312,10 @@ class _PeekRun:
         began = clock.monotonic()
         try:
             self._read_messages(reader, began)
+            if reader.memory_limit and (unread := before - self.held_count - self.report.taken) > 0:
+                self.budget.extend_to_keep_order()
+                reader.request_more_messages(unread)
+                self._read_messages(reader, began)
         finally:
             if self.connection.error is None:
                 reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE)
@@ -318,20 +327,29 @@ class _PeekRun:
             if head_count is not None and not self.report.taken:
                 head_count += self.report.plan.changes.delivery_count
             self.hold.record_requeued_messages(max(self.held_count, before - self.report.taken), head_count, left)
+        self._report_limits(reader.memory_limit)
+
+    def _report_limits(self, memory_limit: MemoryLimit | None) -> None:
+        report = self.report
+        if memory_limit and report.count < self.to_show:
+            report.memory_limit = memory_limit
+            report.fewer = memory_limit.describe("The peek", report.count, report.facts.ready)
+        if not report.order_kept:
+            report.plan = replace(report.plan, changes=report.side_effects)
+            report.fewer = report.fewer and f"{report.fewer} {REORDERED}"
 
     def _create_reader(self, max_count: int) -> Reader:
         plan, queue = self.report.plan, self.queue.encode()
         one_by_one = plan.guard is CrashProtection.ONE_AT_A_TIME and plan.give_back is RequeueMethod.NACK
-        budget = self.hold.open_memory_budget(self.info, PEEK_SHARE)
         if one_by_one and not self.info.facts.single_active_consumer:
-            return BasicGetReader(self.connection, queue, max_count, budget)
+            return BasicGetReader(self.connection, queue, max_count, self.budget)
         return Reader(
             self.connection,
             queue,
             max_count,
             compute_prefetch(plan, self.info),
             parks=self.info.facts.is_unsafe_to_cancel_consumer,
-            budget=budget,
+            budget=self.budget,
         )
 
     def _read_messages(self, reader: Reader, began: float) -> None:
@@ -347,10 +365,6 @@ class _PeekRun:
                 self._stop_reading(reader, f"The peek reached its time limit of {HELD_AT_MOST_S} s.")
             elif self.max_bytes is not None and self.bytes > self.max_bytes:
                 self._stop_reading(reader, f"The peek reached its size limit at {self.bytes >> 20} MiB.")
-        report = self.report
-        if reader.memory_limit and report.count < self.to_show:
-            report.memory_limit = reader.memory_limit
-            report.fewer = reader.memory_limit.describe("The peek", report.count, report.facts.ready)
 
     def _handle_delivery(self, reader: Reader, consumer: ConsumerChannel, message: Delivery) -> None:
         times = archive_storage.read_delivery_count(message)

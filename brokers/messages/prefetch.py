@@ -65,8 +65,21 @@ class PrefetchPlanner:
     def _cost_per_message(self) -> int:
         return self._budget.estimate_cost(1, max(int(self._recent_size), self._budget.mean_size or 0))
 
+    @property
+    def _hidden_size(self) -> float:
+        """How many bytes the queue has beyond what the recent messages suggest. They belong to larger messages."""
+        mean, total = self._budget.mean_size, self._budget.total_size
+        if not (self._seen and mean and total) or self._recent_size > mean / 2:
+            return 0
+        return total * (1 - self._recent_size / mean)
+
     def _limit_to_share(self, count: int) -> int:
-        each = self._cost_per_message
-        if count * each <= MINIMUM:
+        budget, each = self._budget, self._cost_per_message
+        hidden = budget.estimate_cost(0, int(self._hidden_size))
+        if count == 1 or max(count * each, hidden) <= MINIMUM:
             return count
-        return max(1, min(count, int(max(MINIMUM, self._budget.fetch_allowance()[0] * _SHARE)) // each))
+        allowance = budget.fetch_allowance()[0]
+        if hidden > allowance:
+            # The large messages could all arrive together.
+            count = min(count, max(_SAMPLE, allowance // budget.estimate_cost(1, _UNSEEN_SIZE)))
+        return max(1, min(count, int(max(MINIMUM, allowance * _SHARE)) // each))

@@ -6,9 +6,10 @@ from urllib.parse import quote
 import pytest
 
 from brokers.messages import memory_budget
+from brokers.messages.facts import fetch_queue_record
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import InboxLetter
-from brokers.messages.peeking import peek_queue
+from brokers.messages.peeking import peek_queue, plan_peek
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.structs import Node
 from dashboard.accounts.models import Role
@@ -115,3 +116,17 @@ def test_alarm_releases_a_waiting_replay_and_the_queue_can_still_be_drained(own_
     archived = replay(row, vhost, target=Target("inbox"))
     assert (archived.state, archived.counts["to_inbox"] + archived.counts["held"]) == ("done", left)
     assert archived.counts["held"] <= done[0].counts["in_doubt"]
+
+
+def test_quorum_queue_keeps_its_order_unless_warren_warns(any_broker, vhost, headroom):
+    row = register_test_broker(any_broker)
+    for queue, free, is_kept in [("kept", 15 << 20, True), ("changed", 5 << 20, False)]:
+        fill_queue(any_broker, vhost, queue, "quorum", [512] * COUNT)
+        wait_until(lambda name=queue: fetch_queue_record(row, vhost, name).messages == COUNT, 30, "statistics")
+        headroom[0] = 1 << 30
+        assert peek_queue(row, vhost, queue, COUNT, raise_limit=True).count == COUNT
+        headroom[0] = free
+        assert plan_peek(row, vhost, queue, 10, raise_limit=True)[1].changes.order is is_kept
+        assert peek_queue(row, vhost, queue, 10, raise_limit=True).plan.changes.order is is_kept
+        positions = consume_positions(any_broker, vhost, queue, COUNT)
+        assert (positions if is_kept else sorted(positions)) == list(range(COUNT))

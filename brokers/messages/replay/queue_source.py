@@ -10,7 +10,7 @@ from brokers import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, has_message_id, hash_message
-from brokers.messages.memory_budget import REPLAY_SHARE, MemoryLimit
+from brokers.messages.memory_budget import REORDERED, REPLAY_SHARE, MemoryLimit
 from brokers.messages.models import InboxLetter
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
@@ -62,6 +62,7 @@ class QueueSource:
         self.read_count = self.kept = self.gone = self.stored = 0
         self._broker, self._vhost, self._by_whom = broker, vhost, by_whom
         self._highest_count = 0
+        self._requeued_before = min(hold.requeued_count, info.record.messages or hold.requeued_count)
         self._progressed_at = clock.monotonic()
         self._cut_short_by: MemoryLimit | None = None
         self._reader: Reader | None = None
@@ -149,8 +150,9 @@ class QueueSource:
             raise self._build_memory_error(self._cut_short_by)
 
     def _build_memory_error(self, limit: MemoryLimit) -> ReplayError:
-        ready = self.info.facts.ready or 0
-        return ReplayError(limit.describe("Warren", self.read_count, ready if ready >= self.read_count else None))
+        ready = self.info.record.messages or 0
+        sentence = limit.describe("Warren", self.read_count, ready if ready >= self.read_count else None)
+        return ReplayError(f"{sentence} {REORDERED}" if self.read_count < self._requeued_before else sentence)
 
     def read(self) -> Sequence[SourceMessage]:
         """Return the messages that have arrived since the last call. Raises BrokerError."""
@@ -297,6 +299,7 @@ class QueueSource:
         reader, end = self.reader, clock.monotonic() + _REORDERING_S
         if not reader.held_count or self.read_count >= self.hold.requeued_count:
             return
+        self.hold.open_memory_budget(self.info, REPLAY_SHARE).extend_to_keep_order()
         reader.request_more_messages(max(0, self.hold.requeued_count - self.read_count - reader.left))
         while self.read_count < self.hold.requeued_count and not reader.exhausted and clock.monotonic() < end:
             self.hold.renew_if_due()

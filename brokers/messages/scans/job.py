@@ -15,7 +15,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import MessagesError
-from brokers.messages.memory_budget import ARCHIVE_ADVICE
+from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
 from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
 from brokers.messages.scans import SCAN, store
@@ -171,7 +171,8 @@ def _explain_why_scan_is_incomplete(report: PeekReport, writer: store.MessageWri
     if writer.is_full:
         return f"A scan stores at most {store.MAX_SCAN_BYTES >> 20} MiB of compressed messages."
     if report.memory_limit:
-        return f"The scan stopped because {report.memory_limit.value}. {ARCHIVE_ADVICE}"
+        reordered = "" if report.order_kept else f" {REORDERED}"
+        return f"The scan stopped because {report.memory_limit.value}.{reordered} {ARCHIVE_ADVICE}"
     if report.fewer:
         return report.fewer.replace("The peek", "The scan")
     if report.count == ready or (ready or 0) < report.count < limit:

@@ -13,6 +13,7 @@ from django.db.models import QuerySet
 from brokers.messages import archive_storage
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.groups import Group
+from brokers.messages.memory_budget import REORDERED
 from brokers.messages.models import InboxLetter
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.scan import FailureGroupCounter, GroupStats, PeekFilter, Scan
@@ -64,7 +65,6 @@ class MessagesPage:
     taken: int = 0
     fewer: str = ""
     is_memory_limited: bool = False
-    is_reordered: bool = False
     of_inbox: bool = False
     read: int = 0
     text: str = ""
@@ -112,9 +112,8 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
         groups=(),
         letters=_add_previews_of_differing_fields(views, contents),
         taken=looked.taken,
-        fewer=looked.fewer,
+        fewer=looked.fewer or ("" if looked.order_kept else REORDERED),
         is_memory_limited=looked.memory_limit is not None,
-        is_reordered=not looked.order_kept,
         read=looked.count,
         text=which.text,
         skipped=which.skip,
