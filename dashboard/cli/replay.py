@@ -80,7 +80,9 @@ def _wait_for_replay(client: Client, replay_id: int, wait: int | None) -> Json:
             print_to_stderr(note)
             last_note, noted_at = note, clock.monotonic()
     ended_at = clock.monotonic()
-    while is_outcome_pending(replay.get("outcome", ""), clock.monotonic() - ended_at, wait):
+    while is_outcome_pending(
+        replay.get("outcome", ""), clock.monotonic() - ended_at, wait, is_watching=replay.get("watching", False)
+    ):
         replay = next(statuses)
     return replay
 

@@ -23,7 +23,7 @@ REPLAY_COUNTS: Final = (
 )
 _ENDINGS: Final = {"failed": "failed", "cancelled": "was canceled", "paused": "is not finished"}
 # Without --wait, a command still reports the messages that a running consumer rejects at once.
-_IMMEDIATE_FAILURES_S: Final = 2.5
+_IMMEDIATE_FAILURES_S: Final = 1.5
 _UNDELIVERED: Final = {
     "in_doubt": "in doubt: sent but not confirmed.",
     "unroutable": "not delivered: unroutable, or rejected by the broker.",
@@ -80,11 +80,11 @@ def describe_failed_replay(replay_id: int, state: str, reason: str, counts: Mapp
     return lines
 
 
-def is_outcome_pending(outcome: str, waited_s: float, wait: int | None) -> bool:
+def is_outcome_pending(outcome: str, waited_s: float, wait: int | None, *, is_watching: bool) -> bool:
     """Return whether a command should keep waiting after its replay has ended. `wait` is the value of --wait."""
     if wait is None:
         return outcome == "processing" and waited_s < _IMMEDIATE_FAILURES_S
-    return outcome in {"waiting", "processing"} and waited_s < wait
+    return is_watching and outcome in {"waiting", "processing", "unknown"} and waited_s < wait
 
 
 def has_wait_failed(outcome: str, wait: int | None) -> bool:

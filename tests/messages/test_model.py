@@ -187,7 +187,7 @@ def model(monkeypatch):
         monkeypatch.setattr(module, "wait_for_io", wait)
     for module in (archive_pass, queue_pass):
         monkeypatch.setattr(module, "require_no_resource_alarm", lambda _: None)
-    monkeypatch.setattr(replay_pass, "fetch_routes", lambda *_: Routes(Topology({}, {}, ())))
+    monkeypatch.setattr(replay_pass, "fetch_routes", lambda *_, **__: Routes(Topology({}, {}, ())))
     monkeypatch.setattr(replay_pass, "_has_impersonator_tag", lambda _: False)
     monkeypatch.setattr(run, "_sleep_interruptibly", lambda running, _: running.raise_if_stop_requested())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)

@@ -1,11 +1,14 @@
 """The pure logic that judges and paces a replay."""
 
+from types import SimpleNamespace
+
 from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.jobs.models import Job
 from brokers.messages.replay import disk_write
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
+from brokers.messages.replay.watch.check import check_targets
 from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
 from brokers.messages.replay.watch.state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
 from brokers.rabbitmq.structs import Queue
@@ -26,6 +29,7 @@ def build_watch(acks=450, verified_ms=301_000, **fields):
     ("state", "counts", "watch", "outcome", "headline"),
     [
         ("done", {"sent": 450}, build_watch(), "succeeded", "450 sent, none failed again in 5 min"),
+        ("done", {"sent": 460}, build_watch(), "unknown", "460 sent, result unknown"),
         ("done", {"sent": 450}, Watch(), "unknown", "450 sent, result unknown"),
         ("done", {"sent": 450}, build_watch(acks=449), "unknown", "450 sent, result unknown"),
         ("done", {"sent": 450}, build_watch(verified_ms=1500), "unknown", "450 sent, result unknown"),
@@ -114,3 +118,18 @@ def test_good_start_does_not_hide_later_failures():
 def test_only_a_slow_replay_of_fresh_classic_messages_waits_for_the_disk(monkeypatch, record, sent, rate, waits):
     monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 10.0)
     assert disk_write.DiskWriteWait(record, 1000, 1000, Queue).is_waiting(sent, rate) is waits
+
+
+def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
+    watch = Watch({"work": WatchedTarget(sent=35)}, retry_queues={"retry": 100}, retry_delay_ms=600_000)
+
+    def is_drained(work, retry_depth):
+        check_targets(watch, SimpleNamespace(fetch_sample={"work": work, "retry": QueueSample(retry_depth)}.get))
+        return watch.drained_ms is not None
+
+    assert not is_drained(QueueSample(0, 1, total=35), 0)
+    acked = QueueSample(0, 1, total=0, acks=35)
+    assert not is_drained(acked, 90)
+    clock.advance(601)
+    assert not is_drained(acked, 135)
+    assert is_drained(acked, 90)

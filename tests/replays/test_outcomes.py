@@ -4,7 +4,7 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.spec import Target
+from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.replay.watch import failures
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.store import find_latest_scan
@@ -132,3 +132,12 @@ def test_test_batch_reports_its_failures(shop, watched_broker, vhost):
         wait_for_headline(job, "1 of 3 failed again")
     assert job.state == "waiting"
     assert "1 of them failed again" in job.sentence
+
+
+def test_failures_that_another_job_removed_first_are_not_forgotten(shop, watched_broker, vhost):
+    expire_numbers(shop, 30)
+    with Application(shop, lambda _: True):
+        job = replay(watched_broker, vhost, target=SOURCE, first=5)
+        shop.wait("dead", 30)
+        replay(watched_broker, vhost, target=Target("nowhere"), select=MessageSelection(reason="rejected"))
+        wait_for_headline(job, "Up to 5 of 5 failed again")

@@ -6,6 +6,8 @@ import pytest
 from brokers.jobs.services import resume_job
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch import monitor
+from brokers.messages.replay.watch.queues import QueueMeter
+from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from tests.messages.test_replay_failures import running
 from tests.support.letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 from tests.support.outcomes import Application, check_result, expire_numbers
@@ -82,4 +84,28 @@ def test_replay_pauses_if_nothing_consumes_the_target(shop, watched_broker, vhos
     expire_numbers(shop, 700)
     job = replay(watched_broker, vhost, **PROTECTED)
     assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 500, 200)
-    assert "isn’t processing" in job.sentence
+    assert "haven’t been acked" in job.sentence
+
+
+def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, vhost, monkeypatch):
+    monkeypatch.setattr(monitor, "MAX_STALL_S", 15.0)
+    shop.channel.queue_declare("lossy", durable=True)
+    expire_numbers(shop, 2000)
+    with Application(shop, lambda _: True, queue="lossy", prefetch=10) as application:
+        job = replay(watched_broker, vhost, **PROTECTED | {"target": Target("queue", queue="lossy")})
+    assert (job.state, application.rejected, shop.count("dead")) == ("paused", 500, 1500)
+
+
+def test_failed_measurement_does_not_disable_protection(shop, watched_broker, vhost, monkeypatch):
+    fetch_sample = QueueMeter.fetch_sample
+
+    def fail_once(*_):
+        monkeypatch.setattr(QueueMeter, "fetch_sample", fetch_sample)
+        raise build_reply_timeout_error("the broker", 10)
+
+    monkeypatch.setattr(QueueMeter, "fetch_sample", fail_once)
+    expire_numbers(shop, 2000)
+    with Application(shop, lambda _: True) as application:
+        job = replay(watched_broker, vhost, **PROTECTED)
+        shop.wait("dead", 2000)
+    assert (job.state, job.counts["in_doubt"], 0 < application.rejected <= 500) == ("paused", 0, True)

@@ -44,6 +44,6 @@ class DiskWriteWait:
             self._check_at = now + _CHECK_S
             record = self._fetch_record()
             # A growing queue never goes idle.
-            is_futile = now >= self._ends_at or (record.messages_ready or 0) > self._ready
+            is_futile = now >= self._ends_at or (record.messages or 0) > self._ready
             self._is_done = is_futile or record.idle_since not in {None, self._idle_since}
         return not self._is_done

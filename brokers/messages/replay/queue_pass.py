@@ -99,7 +99,7 @@ class QueueReplayAttempt(ReplayAttempt):
                 if self._has_read and not spec.select.selects_all and source.would_exhaust_delivery_limit:
                     raise ReplayError(
                         f"Each pass requeues the other messages in {spec.queue}, and they have only one redelivery "
-                        "left. Start the replay again without a rate limit, so that it needs only one pass."
+                        "left. Start the replay again without a rate limit or protection, so that it needs one pass."
                     )
                 self._has_read = True
                 return self._replay_locked_queue(source, reading, publishing)

@@ -81,7 +81,7 @@ class ReplayAttempt:
         This can take seconds, so call it before reading any messages.
         """
         if self.spec.target.requires_publishing:
-            self._routes = fetch_routes(self.target, self.target_vhost)
+            self._routes = fetch_routes(self.target, self.target_vhost, is_required=self.spec.is_protected)
             self._sources = load_source_finder(self.source, self.spec, self._routes.topology)
 
     def describe_disappeared_messages(self) -> str:

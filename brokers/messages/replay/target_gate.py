@@ -14,7 +14,7 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.page import ReplayMessage
 from brokers.messages.replay.routes import Route, Routes, describe_full_queue, describe_unavailable_queue
 from brokers.messages.replay.target_probe import FreeSpace, TargetQueueInspector
-from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, fetch_topology
 
@@ -27,15 +27,17 @@ _RECHECK_DOWN_S, _RECHECK_FULL_S = 2.0, 0.05
 AFTER_NACK = "RabbitMQ rejected an earlier message on this route. The rejected message may still have reached a queue."
 
 
-def fetch_routes(broker: Broker, vhost: str) -> Routes:
+def fetch_routes(broker: Broker, vhost: str, *, is_required: bool = False) -> Routes:
     """Fetch a vhost's exchanges and bindings, to work out which queues each message will reach.
 
     If the request fails, return an empty routing table. The replay can still run, but must treat every nacked message
-    as possibly delivered.
+    as possibly delivered. If `is_required` is true, a temporary failure raises UnreachableError instead.
     """
     try:
         return Routes(fetch_topology(broker, vhost))
     except BrokerError as error:
+        if is_required and isinstance(error, UnreachableError):
+            raise
         logger.info("Could not read the routes of %s on %s: %s", vhost, broker.name, error.sentence)
         return Routes(Topology({}, {}, ()))
 

@@ -135,7 +135,12 @@ class Command(SharedCommand):
 
 def _wait_for_outcome(job: Job, wait: int | None) -> ReplayResult:
     spec, ended_at = parse_replay_spec(job.params), clock.monotonic()
-    while is_outcome_pending((result := get_replay_result(job, spec)).outcome, clock.monotonic() - ended_at, wait):
+    while is_outcome_pending(
+        (result := get_replay_result(job, spec)).outcome,
+        clock.monotonic() - ended_at,
+        wait,
+        is_watching=job.follow_up_ms is not None,
+    ):
         clock.sleep(_LOOK_S)
         job.refresh_from_db()
     return result

@@ -144,14 +144,14 @@ def _describe_sent_messages(job: Job) -> ReplayResult:
         return ReplayResult(Outcome.PROCESSING, f"{sent}, not yet processed", "Waiting for the consumers’ acks.")
     if is_watching and watch.verified_ms < (watch.drained_ms or 0):
         return ReplayResult(Outcome.PROCESSING, f"{sent}, checking for failures", "The dead-letter queue is in use.")
-    if reason := _find_missing_evidence(watch):
+    if reason := _find_missing_evidence(watch, job.counts.get("sent", 0)):
         return ReplayResult(Outcome.UNKNOWN, f"{sent}, result unknown", f"{reason} Check the application.")
     watched = formats.format_duration(max(1000, watch.verified_ms - watch.sent_ms) / 1000)
     detail = "The consumers have worked through the messages, and none has reached a dead-letter queue."
     return ReplayResult(Outcome.SUCCEEDED, f"{sent}, none failed again in {watched}", detail)
 
 
-def _find_missing_evidence(watch: Watch) -> str:
+def _find_missing_evidence(watch: Watch, sent: int) -> str:
     """Return why Warren can't say that the messages were processed, or an empty string if it can."""
     if watch.blind_spot or not watch.targets:
         return watch.blind_spot or "Warren did not watch these messages."
@@ -162,9 +162,10 @@ def _find_missing_evidence(watch: Watch) -> str:
             watch.error
             or "Warren can’t count new failures, because other clients remove messages from the dead-letter queue."
         )
-    if any(target.acks < target.sent for target in watch.targets.values()):
+    if any(target.acks < target.sent or target.has_auto_acks for target in watch.targets.values()):
         return (
             "The messages have left the queue, but RabbitMQ reports no ack for some. They may have been dropped, "
             "or consumed with automatic acks or another protocol."
         )
-    return ""
+    is_complete = sum(target.sent for target in watch.targets.values()) >= sent
+    return "" if is_complete else "Warren saw no failures, but couldn’t follow the messages that were interrupted."

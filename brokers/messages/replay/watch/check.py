@@ -24,10 +24,18 @@ def check_targets(watch: Watch, meter: QueueMeter) -> None:
             target.update_drained(sample, watch.failed + watch.suspected, watch.sent_ms, now_ms)
         elif not target.is_drained:
             target.is_drained, watch.blind_spot = True, "A target queue was deleted."
-    if watch.drained_ms is None:
-        lags = count_retrying_messages(watch, meter)
-        may_retry = watch.retrying or (lags and now_ms - watch.sent_ms < STATS_LAG_MS)
-        if not may_retry and all(target.is_drained for target in watch.targets.values()):
+    busy = [target for target in watch.targets.values() if not target.is_drained]
+    if any(target.acks + watch.max_failures < target.sent for target in busy):
+        # Late statistics can make a queue look empty for a moment.
+        watch.consumed_ms = watch.drained_ms = None
+    if watch.drained_ms is not None:
+        return
+    lags = count_retrying_messages(watch, meter)
+    if not busy:
+        watch.consumed_ms = watch.consumed_ms or now_ms
+        # A retry queue that hasn't grown can still hold replayed messages in place of older ones.
+        delay_ms = max(watch.retry_delay_ms if watch.retry_depth else 0, STATS_LAG_MS if lags else 0)
+        if not watch.retrying and now_ms - watch.consumed_ms >= delay_ms:
             watch.drained_ms = now_ms
 
 
@@ -38,6 +46,7 @@ def count_retrying_messages(watch: Watch, meter: QueueMeter) -> bool:
     """
     samples = [(meter.fetch_sample(name), before) for name, before in watch.retry_queues.items()]
     watch.retrying = sum(max(0, sample.ready + sample.unacked - before) for sample, before in samples if sample)
+    watch.retry_depth = sum(sample.ready + sample.unacked for sample, _ in samples if sample)
     return any(sample.consumers or not sample.is_live for sample, _ in samples if sample)
 
 

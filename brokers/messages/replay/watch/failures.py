@@ -10,6 +10,7 @@ from brokers.libraries import may_drop_headers
 from brokers.messages import peeking
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.replay.dead_lettered_again import read_replay_id
+from brokers.messages.replay.watch.queues import count_removed_repeat_failures
 from brokers.messages.replay.watch.state import FailureQueue
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import ForbiddenError
@@ -44,11 +45,14 @@ class FailureCounter:
         elif not token and 0 <= behind < self.queue.unread:
             self.suspected += may_drop_headers(message.properties, message.body)
 
-    def save(self, at_ms: int) -> None:
+    def save(self, broker_id: int, vhost: str, name: str, at_ms: int) -> None:
         """Record the result on the queue. Arrivals that have left it unread remain suspected."""
         queue = self.queue
+        since_ms = max(queue.since_ms, queue.verified_ms)
+        removed = count_removed_repeat_failures(broker_id, vhost, name, since_ms, self.token)
+        unexplained = queue.unread - self.suspected - max(0, self.failed - queue.failed)
         queue.failed = max(queue.failed, self.failed)
-        queue.suspected += self.suspected + max(0, queue.unread - self.depth)
+        queue.suspected += self.suspected + max(0, queue.unread - self.depth, min(unexplained, removed))
         queue.level = queue.read_level = self.level
         queue.verified_ms = at_ms
 
@@ -80,4 +84,4 @@ def read_failure_queue(broker: Broker, vhost: str, name: str, counter: FailureCo
     queue.peeks, queue.peeked_ms = queue.peeks + 1, clock.now_ms()
     queue.is_readable = counter.position == counter.depth
     if queue.is_readable:
-        counter.save(began_ms)
+        counter.save(broker.pk, vhost, name, began_ms)

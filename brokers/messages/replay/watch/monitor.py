@@ -15,10 +15,10 @@ from brokers.messages.replay.page import ReplayMessage
 from brokers.messages.replay.routes import Route
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages
-from brokers.messages.replay.watch.protection import FailureWindow, TargetFlow
+from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages, find_retry_and_failure_queues
-from brokers.messages.replay.watch.state import FailureQueue, WatchedTarget, load_watch, serialize_watch
-from brokers.rabbitmq.errors import BrokerError
+from brokers.messages.replay.watch.state import QUIET_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
+from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.routing_keys import BudgetSpentError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
@@ -28,10 +28,12 @@ logger = logging.getLogger(__name__)
 MAX_QUEUES = 100
 # A replay that can't send for this long pauses, to release the messages and the worker that it holds.
 MAX_STALL_S = 300.0
-_EXPLAIN_STALL_S = 3.0
+_EXPLAIN_STALL_S = 7.0
 # Queues are measured often while the consumers are fast, and rarely while they are slow.
 _MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.5
 _FAST = 50
+# A retry may still succeed, and retry queues also hold ordinary delayed messages.
+_RETRY_WEIGHT = 1 / 3
 _UNMEASURED = "Warren could not query a target queue or its dead-letter queue."
 
 
@@ -62,7 +64,7 @@ class ReplayMonitor:
         self._sent = 0
         self._fails_late = False
         self._acks_before: dict[str, int] = {}
-        self._failures_before = self._unread_before = 0
+        self._failures_before = self._unread_before = self._retrying_before = 0
         self._unrelated_per_s = 0.0
         self._peeked_at = self._allowed_at = self._measure_at = clock.monotonic()
         self._interval_s = _MIN_INTERVAL_S
@@ -80,7 +82,7 @@ class ReplayMonitor:
             # Leave out everything that happened before the replay was resumed.
             self._measure()
             self._acks_before = {name: target.acks for name, target in self._watch.targets.items()}
-            self._failures_before = self._watch.max_failures + self._watch.retrying
+            self._failures_before, self._retrying_before = self._watch.max_failures, self._watch.retrying
             self._unread_before = self._watch.unread
 
     def end_pass(self) -> None:
@@ -90,18 +92,23 @@ class ReplayMonitor:
             self._running.save_progress(progress=serialize_watch(self._watch))
 
     def add_targets(self, messages: Sequence[ReplayMessage]) -> None:
-        """Measure the queues that these messages are the first to reach. Call this before publishing them."""
+        """Measure the queues that these messages are the first to reach. Call this before publishing them.
+
+        Raises UnreachableError if a protected replay must try again.
+        """
         routes = {message.route for message in messages} - self._routes
         if not routes:
             return
-        self._routes |= routes
         try:
             for name in sorted({queue.name for route in routes if route for queue in route.queues}):
                 self._add_target(name)
         except (BrokerError, BudgetSpentError) as error:
+            if self._spec.is_protected and isinstance(error, UnreachableError):
+                raise
             logger.info("Replay %s can't watch its targets: %s", self._running.job.pk, error)
             self._watch.blind_spot = _UNMEASURED
             self._meter.close()
+        self._routes |= routes
         self._watch.sent_ms = clock.now_ms()
         self._running.persist_progress(serialize_watch(self._watch), follow_up=bool(self._watch.targets))
 
@@ -150,7 +157,9 @@ class ReplayMonitor:
             return
         running, watch = self._running, self._watch
         if clock.monotonic() - self._allowed_at > MAX_STALL_S:
-            running.pause("Paused because the target isn’t processing the messages. Check its consumers, then resume.")
+            running.pause(
+                "Paused because the sent messages haven’t been acked. Check the target’s backlog and consumers."
+            )
         before, elapsed_s = watch.max_failures, clock.monotonic() - self._peeked_at
         with closing(self._meter):
             check_failure_queues(watch, self._meter, self._spec.token, running.job.pk)
@@ -163,7 +172,8 @@ class ReplayMonitor:
         self._window.forget_unrelated(self._count_failures())
         running.save_progress(counts={"came_back": watch.failed}, progress=serialize_watch(watch))
         if self._has_too_many_failures():
-            running.pause("Paused because too many messages are failing. Fix the consumer, then resume.")
+            cause = "are failing" if 2 * self._count_failures(0) > self._count_failures() else "are waiting for a retry"
+            running.pause(f"Paused because too many messages {cause}. Check the consumer, then resume.")
 
     def _add_target(self, name: str) -> None:
         watch, meter = self._watch, self._meter
@@ -177,14 +187,16 @@ class ReplayMonitor:
         if len({name, *retry, *failure, *watch.targets, *watch.retry_queues, *watch.failure_queues}) > MAX_QUEUES:
             watch.blind_spot = f"Warren watches at most {MAX_QUEUES} queues per replay."
             return
-        if sample := meter.fetch_sample(name):
-            watch.targets[name] = WatchedTarget(sample.acks, sample.redeliveries, sample.consumers)
         for queue in retry - watch.retry_queues.keys() - watch.failure_queues.keys():
             if delayed := meter.fetch_sample(queue):
                 watch.retry_queues[queue] = delayed.ready + delayed.unacked
+                ttl_ms = self._topology.dead_letter_settings_by_queue[queue].ttl_ms or QUIET_MS
+                watch.retry_delay_ms = max(watch.retry_delay_ms, min(ttl_ms, clock.HOUR_MS))
         for queue in failure - watch.failure_queues.keys():
             if counts := meter.fetch_live_counts(queue):
                 watch.failure_queues[queue] = FailureQueue(clock.now_ms(), counts[0], counts[0])
+        if sample := meter.fetch_sample(name):
+            watch.targets[name] = WatchedTarget(sample.acks, sample.redeliveries, sample.consumers, sample.auto_acks)
         if sample is None or failure - watch.failure_queues.keys():
             watch.blind_spot = _UNMEASURED
 
@@ -218,14 +230,16 @@ class ReplayMonitor:
             # Failures aren't counted per target, so each target bears its share.
             share = flow.sent / self._sent
             limits.append(
-                flow.count_allowed_by_successes(int(self._count_failures() * share), now, fails_late=self._fails_late)
+                flow.count_allowed_by_successes(int(self._count_failures(1) * share), now, fails_late=self._fails_late)
             )
         return min(limits)
 
-    def _count_failures(self) -> int:
+    def _count_failures(self, retry_weight: float = _RETRY_WEIGHT) -> int:
         watch = self._watch
-        unrelated = min(watch.unread, int(self._unrelated_per_s * (clock.monotonic() - self._peeked_at)))
-        return max(0, watch.max_failures + watch.retrying - self._failures_before - unrelated)
+        # The estimate is capped, so that a burst of unrelated failures can't hide later ones from the next peek.
+        unrelated = min(watch.unread, TRIAL, int(self._unrelated_per_s * (clock.monotonic() - self._peeked_at)))
+        retrying = int(retry_weight * max(0, watch.retrying - self._retrying_before))
+        return max(0, watch.max_failures - self._failures_before - unrelated) + retrying
 
     def _has_too_many_failures(self) -> bool:
         # A message that fans out counts once, so that healthy subscribers don't hide a broken one.
@@ -234,5 +248,5 @@ class ReplayMonitor:
 
     def _describe_stall(self, queue: str) -> str:
         if self._watch.targets[queue].consumers:
-            return f"RabbitMQ hasn’t reported that the consumers of {queue} have processed the messages sent so far."
+            return f"RabbitMQ hasn’t yet reported acks for the messages sent to {queue}."
         return f"Queue {queue} has no consumers for the messages sent so far."

@@ -12,7 +12,9 @@ from brokers.messages.unacked import STATS_LAG_S
 
 # This many messages may be sent before any is known to be processed. Each success then allows `_GROWTH` more.
 TRIAL: Final = 500
-_GROWTH: Final = 4
+_GROWTH: Final = 9
+# Each message that vanished without an ack cancels this many successes.
+_LOSS_WEIGHT: Final = 100 // FAILURE_PERCENT - 1
 # A message counts as a success only after this time, because its failure takes a moment to show.
 _SETTLE_S: Final = 1.0
 _MIN_FAILURES: Final = 10
@@ -28,6 +30,7 @@ class TargetFlow:
     sent: int = 0
     delivered: int = 0
     processed: int = 0
+    acks: int = 0
     prefetch: int | None = None
     # Each mark has a time, the number sent by then, and the number of acks that clears those messages.
     _marks: deque[tuple[float, int, int]] = field(default_factory=deque)
@@ -35,7 +38,7 @@ class TargetFlow:
 
     def record_sample(self, sample: QueueSample, acks: int, now: float) -> None:
         """Update the estimates. `acks` counts the queue's acks since this flow's first message."""
-        self.prefetch, marks = sample.prefetch, self._marks
+        self.prefetch, self.acks, marks = sample.prefetch, acks, self._marks
         if not marks or marks[-1][1] < self.sent:
             marks.append((now, self.sent, max(self.sent, acks + sample.ready + sample.unacked)))
         left_queue = self.sent - sample.ready if sample.is_live else 0
@@ -64,11 +67,9 @@ class TargetFlow:
 
     def count_allowed_by_successes(self, failures: int, now: float, *, fails_late: bool = False) -> int:
         """Return how many more messages the successes justify. `fails_late`: only the statistics show failures."""
-        return (
-            TRIAL
-            + _GROWTH * max(0, self._get_processed_at(now - (STATS_LAG_S if fails_late else _SETTLE_S)) - failures)
-            - self.sent
-        )
+        settled = self._get_processed_at(now - (STATS_LAG_S if fails_late else _SETTLE_S))
+        lost = max(0, self._get_processed_at(now - STATS_LAG_S) - self.acks - failures)
+        return TRIAL + _GROWTH * max(0, min(settled - failures, self.acks) - _LOSS_WEIGHT * lost) - self.sent
 
     def _get_processed_at(self, moment: float) -> int:
         return next((processed for at, processed in reversed(self._history) if at <= moment), 0)

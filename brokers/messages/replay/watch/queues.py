@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import math
 
+from django.db.models import Q
+
 from brokers import clock
+from brokers.jobs.models import Job
 from brokers.libraries import find_retry_queues
 from brokers.messages import facts
 from brokers.messages.models import InboxLetter, LedgerPage
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.ledger import MessageOutcome, iter_logged_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.channel import Channel
@@ -23,6 +26,7 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 
 _STATS_CACHE_S = 1.0
+_RETRY_S = 30.0
 _REMOVED = (MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE)
 
 
@@ -54,6 +58,16 @@ def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int
     return removed
 
 
+def count_removed_repeat_failures(broker_id: int, vhost: str, queue: str, since_ms: int, token: str) -> int:
+    """Count the previously replayed messages that jobs other than the replay `token` have removed from a queue."""
+    jobs = Job.objects.filter(source=build_queue_lock_key(broker_id, vhost, queue)).exclude(ended_ms__lt=since_ms)
+    return sum(
+        line.entry.replays > 0
+        for job_id in jobs.exclude(params__token=token).values_list("pk", flat=True)
+        for line in iter_logged_messages(job_id, _REMOVED, Q(written_ms__gte=since_ms))
+    )
+
+
 class QueueMeter:
     """Measures a vhost's queues without reading messages. Its methods raise BrokerError.
 
@@ -65,12 +79,12 @@ class QueueMeter:
         self._name = f"Warren: replay {job_id}, watching"
         self._connection: Connection | None = None
         self._channel: Channel | None = None
-        self._refused: set[str] = set()
+        self._retry_at: dict[str, float] = {}
         self._stats: dict[str, tuple[float, Queue]] = {}
 
     def fetch_live_counts(self, queue: str) -> tuple[int, int] | None:
         """Return the numbers of ready messages and consumers, or None if the queue is missing or access is refused."""
-        if queue in self._refused:
+        if clock.monotonic() < self._retry_at.get(queue, 0.0):
             return None
         if self._connection is None:
             self._connection = connect(get_amqp_address(self.broker, self.vhost), self._name)
@@ -80,7 +94,7 @@ class QueueMeter:
             return self._channel.fetch_queue_counts(queue.encode())
         except (ForbiddenError, NotFoundError):
             # RabbitMQ logs each refusal.
-            self._refused.add(queue)
+            self._retry_at[queue] = clock.monotonic() + _RETRY_S
             return None
 
     def fetch_sample(self, queue: str) -> QueueSample | None:
@@ -95,12 +109,14 @@ class QueueMeter:
         live = self.fetch_live_counts(queue)
         ready, consumers = live or (record.messages_ready or 0, record.consumers or 0)
         limits = [(one.prefetch_count or 0) if one.ack_required else 0 for one in record.consumer_details or ()]
+        auto_acks = (record.stats.deliver_no_ack or 0) + (record.stats.get_no_ack or 0)
         return QueueSample(
             ready,
             consumers,
             unacked=record.messages_unacknowledged or 0,
             total=record.messages,
-            acks=record.stats.ack or 0,
+            acks=(record.stats.ack or 0) + auto_acks,
+            auto_acks=auto_acks,
             redeliveries=record.stats.redeliver or 0,
             prefetch=sum(limits) if live and len(limits) >= consumers and all(limits) else None,
             is_live=live is not None,

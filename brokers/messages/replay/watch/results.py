@@ -48,5 +48,5 @@ def classify_arrivals_in_scan(scan: Scan) -> None:
         for messages in store.iter_message_chunks(scan):
             for message in messages:
                 counter.add(message.letter)
-        counter.save(scan.scanned_ms)
+        counter.save(*place, scan.scanned_ms)
         save_watch(job, watch, job.follow_up_ms)

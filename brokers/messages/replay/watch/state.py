@@ -32,6 +32,8 @@ class QueueSample:
     redeliveries: int = 0
     prefetch: int | None = None
     is_live: bool = True
+    # The part of `acks` that was automatic, and so says nothing about processing.
+    auto_acks: int = 0
 
 
 class WatchedTarget(msgspec.Struct):
@@ -40,6 +42,8 @@ class WatchedTarget(msgspec.Struct):
     ack_counter: int = 0
     redelivery_counter: int = 0
     consumers: int = 0
+    auto_acks_before: int = 0
+    has_auto_acks: bool = False
     sent: int = 0
     acks: int = 0
     redelivered_ms: int = 0
@@ -55,6 +59,7 @@ class WatchedTarget(msgspec.Struct):
             if sample.redeliveries > self.redelivery_counter:
                 self.redelivered_ms = now_ms
             self.ack_counter, self.redelivery_counter = sample.acks, sample.redeliveries
+        self.has_auto_acks = self.has_auto_acks or sample.auto_acks > self.auto_acks_before
         self.consumers = sample.consumers
         self.has_delivered = self.has_delivered or bool(sample.consumers or self.acks) or sample.ready < self.sent
 
@@ -63,7 +68,7 @@ class WatchedTarget(msgspec.Struct):
         is_current = now_ms - sent_ms >= STATS_LAG_MS
         if is_current and self.acks_to_drain is None and sample.total is not None:
             self.acks_to_drain = self.acks + sample.total
-        is_empty = not sample.ready and not sample.unacked
+        is_empty = not sample.ready and not sample.total and (sample.is_live or sample.total is not None)
         # A message in a requeue loop stays in the queue, however many others are acked.
         is_looping = now_ms - self.redelivered_ms < STATS_LAG_MS
         is_passed = self.acks_to_drain is not None and self.acks + failed >= max(self.acks_to_drain, self.sent)
@@ -113,7 +118,11 @@ class Watch(msgspec.Struct):
     # The depth of each retry queue before the replay.
     retry_queues: dict[str, int] = {}
     retrying: int = 0
+    retry_depth: int = 0
+    retry_delay_ms: int = 0
     sent_ms: int = 0
+    # When the messages had left the targets, and when they had also left the retry queues.
+    consumed_ms: int | None = None
     drained_ms: int | None = None
     # Why some messages can't be followed, and why the last check failed. Neither names a queue or a host.
     blind_spot: str = ""
@@ -148,7 +157,7 @@ class Watch(msgspec.Struct):
 
     def record_sent(self, counts: Mapping[str, int], now_ms: int) -> None:
         """Record that more messages have reached the targets."""
-        self.sent_ms, self.drained_ms = now_ms, None
+        self.sent_ms, self.consumed_ms, self.drained_ms = now_ms, None, None
         for name, count in counts.items():
             if target := self.targets.get(name):
                 target.sent, target.acks_to_drain, target.is_drained = target.sent + count, None, False
