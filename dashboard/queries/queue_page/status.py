@@ -169,7 +169,7 @@ def _build_stalled_queue_status(
 def _build_stranded_status(queue: VisibleQueue) -> tuple[StatusMessage, str]:
     unacked = format_quantity(queue.get_metric("unacked"), "unacked message")
     text = f"RabbitMQ is keeping {unacked} for a consumer that is no longer subscribed. {HOW_TO_FREE}"
-    return StatusMessage("stalled", "warning", "Messages are stuck", "page.stuck.0"), text
+    return StatusMessage("stalled", "critical", "Messages are stuck", "page.stuck.0"), text
 
 
 def _build_problem_status_message(row: ProblemRow) -> StatusMessage:
