@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -13,6 +13,8 @@ from brokers.rabbitmq.amqp.properties import (
     NONE,
 )
 from brokers.rabbitmq.deaths import Origin
+
+_split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 class UnreplayableError(ValueError):
@@ -115,6 +117,8 @@ class Library:
     reset_headers: bytes = b""
     # Undoes the library's other changes to a failed message. Returns None if there are none.
     restore: Callable[[Message], Payload | None] | None = None
+    # A message that only waits for its next attempt has the same marks as a failed one.
+    marks_retries: bool = False
     # The library republishes a failed message without its headers.
     drops_headers: bool = False
     # The library rejects a message that has a header of any type other than string.
@@ -130,10 +134,20 @@ class Library:
     shared_delays: str = ""
 
 
-def build_queue_origin(queue: str) -> Origin | None:
+def build_queue_origin(queue: str, routing_key: bytes | None = None) -> Origin | None:
     """Return the origin of a message that failed in `queue`, or None if no queue can have that name."""
     name = queue.encode(errors="replace")
-    return Origin(b"", (name,), name.decode(), "") if 0 < len(name) < 256 and b"\0" not in name else None
+    if not 0 < len(name) < 256 or b"\0" in name:
+        return None
+    key = name if routing_key is None or len(routing_key) > 255 else routing_key
+    return Origin(b"", (key,), name.decode(), "", has_exchange=key == name)
+
+
+def remove_json_fields(body: bytes, parent: str, names: Collection[str]) -> bytes:
+    """Remove fields from the object `parent` in a JSON body. All other values keep every byte."""
+    fields = _split_object(body)
+    kept = {name: value for name, value in _split_object(fields[parent]).items() if name not in names}
+    return msgspec.json.encode({**fields, parent: kept})
 
 
 def parse_json(data: bytes) -> Any:

@@ -38,6 +38,7 @@ from brokers.rabbitmq.deaths import DEATHS, ORIGIN_HEADERS
 # If a message has the headers of several libraries, the first one counts.
 LIBRARIES: Final = (
     masstransit.LIBRARY,
+    masstransit.REDELIVERED,
     nservicebus.LIBRARY,
     rebus.LIBRARY,
     wolverine.LIBRARY,

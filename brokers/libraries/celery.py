@@ -27,7 +27,7 @@ def is_control_or_event_queue(name: str) -> bool:
 
 
 def _reset_retries(message: Message) -> Payload | None:
-    if b"task" not in message.headers or message.get_text(b"retries") == "0":
+    if not message.headers.keys() >= {b"task", b"lang"} or message.get_text(b"retries") == "0":
         return None
     return Payload(edit_properties(message.properties, set_headers={b"retries": Field("I", 0)}), message.body)
 
@@ -36,6 +36,8 @@ LIBRARY: Final = Library(
     "Celery",
     marker_headers=(b"retries",),
     type_headers=(b"task",),
+    other_headers=(b"lang",),
+    marks_retries=True,
     restore=_reset_retries,
     retry_queues=r"celery_delayed_\d+",
     shared_delays=r"celery_delayed_(\d+|delivery)",

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-import msgspec
-
 from brokers.libraries.base import (
     Failure,
     Library,
@@ -17,11 +15,10 @@ from brokers.libraries.base import (
     Payload,
     get_object,
     get_text,
+    remove_json_fields,
 )
 
 _RETRY_OPTIONS: Final = frozenset({"retries", "traceback", "requeue_timestamp"})
-# Values stay encoded, so that the task's arguments keep every byte.
-_split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 def is_delay_queue(name: str, arguments: Mapping[str, Any]) -> bool:
@@ -41,15 +38,14 @@ def _read_failure(message: Message) -> Failure | None:
 def _reset_retries(message: Message) -> Payload | None:
     if "actor_name" not in message.document or _RETRY_OPTIONS.isdisjoint(get_object(message.document, "options")):
         return None
-    task = _split_object(message.body)
-    options = {name: value for name, value in _split_object(task["options"]).items() if name not in _RETRY_OPTIONS}
-    return Payload(message.properties, msgspec.json.encode({**task, "options": options}))
+    return Payload(message.properties, remove_json_fields(message.body, "options", _RETRY_OPTIONS))
 
 
 LIBRARY: Final = Library(
     "Dramatiq",
     first_fields=("queue_name", "actor_name"),
     read_failure=_read_failure,
+    marks_retries=True,
     restore=_reset_retries,
     error_queue_suffixes=(".XQ",),
     retry_queues=r"{queue}\.DQ",

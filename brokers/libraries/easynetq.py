@@ -29,8 +29,7 @@ from brokers.rabbitmq.deaths import Origin
 _TAGS: Final = dict(enumerate("VtBbsIilfdDTSSAFx", 1))
 _BYTE_TYPES: Final = (14, 17)
 _WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
-# A JSON object, as `Base64ErrorMessageSerializer` writes it.
-_BASE64_OBJECT: Final = re.compile(r"e[wy3][A-Za-z0-9+/]+={0,2}")
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/]+={0,2}")
 
 
 def _is_error(message: Message) -> bool:
@@ -47,7 +46,8 @@ def _read_failure_time(message: Message) -> int | None:
 
 
 def _read_origin(message: Message) -> Origin | None:
-    return build_queue_origin(get_text(message.document, "Queue")) if _is_error(message) else None
+    key = get_text(message.document, "RoutingKey").encode()
+    return build_queue_origin(get_text(message.document, "Queue"), key) if _is_error(message) else None
 
 
 def _unwrap(message: Message) -> Payload | None:
@@ -60,10 +60,17 @@ def _unwrap(message: Message) -> Payload | None:
         _WORD_START.sub("_", name).lower(): value for name, value in saved.items() if saved.get(f"{name}Present", True)
     }
     present["headers"] = {name: value for name, value in get_object(saved, "Headers").items() if name != "$type"}
-    body = text.encode()
-    if len(text) % 4 == 0 and _BASE64_OBJECT.fullmatch(text) and parse_json(base64.b64decode(text)) is not None:
-        body = base64.b64decode(text)
-    return Payload(build_properties(present, _convert_header), body)
+    return Payload(build_properties(present, _convert_header), _decode_body(text, get_text(saved, "ContentType")))
+
+
+def _decode_body(text: str, content_type: str) -> bytes:
+    """Decode a wrapped body. The wrapper doesn't say whether `Base64ErrorMessageSerializer` wrote it."""
+    if len(text) % 4 or not _BASE64.fullmatch(text) or parse_json(text.encode()) is not None:
+        return text.encode()
+    body = base64.b64decode(text)
+    if content_type.startswith("text/") or not isinstance(parse_json(body), dict | list):
+        raise ValueError("The body may or may not be in base64.")
+    return body
 
 
 def _convert_header(saved: Any) -> Field:

@@ -79,8 +79,8 @@ def find_origin(message: Message, *, with_history: bool = True) -> Origin | None
         return own
     if by_broker.queue == own.queue:
         return by_broker
-    is_outdated = is_history and (own.queue or not own.exchange)
-    return by_broker if _is_rejection(by_broker.queue, by_broker.reason) and not is_outdated else own
+    # A replay removes the library's record, so that record is newer than the history.
+    return by_broker if _is_rejection(by_broker.queue, by_broker.reason) and not is_history else own
 
 
 @lru_cache(maxsize=1024)
@@ -121,6 +121,18 @@ def may_drop_headers(properties: bytes, body: bytes) -> bool:
     message = catalog.read_message(properties, body)
     known = [library for library in message.libraries if library is not generic.LIBRARY]
     return any(library.drops_headers for library in known) or not (known or DEATH in message.headers)
+
+
+def exclude_received_reports(message: Message, origin: Origin | None) -> Message:
+    """Leave out the libraries whose failure report was itself consumed and rejected, for example by an alerter."""
+    if origin is None or not _is_rejection(origin.queue, origin.reason):
+        return message
+
+    def is_from_elsewhere(library: Library) -> bool:
+        own = library.read_origin(message) if library.read_origin and not library.marks_retries else None
+        return own is not None and own.queue not in {"", origin.queue}
+
+    return replace(message, libraries=tuple(one for one in message.libraries if not is_from_elsewhere(one)))
 
 
 def restore_message(message: Message) -> Payload:

@@ -49,7 +49,7 @@ def parse_error_value(value: object) -> tuple[str, str]:
 
 
 def _read_origin(message: Message) -> Origin | None:
-    return build_queue_origin(message.get_text(_QUEUE))
+    return build_queue_origin(message.get_text(_QUEUE), message.routing_key)
 
 
 LIBRARY: Final = Library(

@@ -53,6 +53,6 @@ def build_properties(saved: dict[str, Any], convert: Callable[[Any], Field] = co
     headers = tuple(
         (name.encode(), convert(value))
         for name, value in get_object(saved, "headers").items()
-        if name.encode() not in DEATH_HEADERS
+        if name.encode() not in DEATH_HEADERS and name not in {"CC", "BCC"}
     )
     return encode_properties(Properties(headers=headers or None, **values))

@@ -42,8 +42,8 @@ class MappedValues(NamedTuple):
             exception=own.exception or found.exception, message=own.message, trace=own.trace, evidence=own.evidence
         )
 
-    def apply_to_origin(self, found: Origin | None) -> Origin | None:
-        own = build_queue_origin(self.source_queue)
+    def apply_to_origin(self, found: Origin | None, routing_key: bytes) -> Origin | None:
+        own = build_queue_origin(self.source_queue, found.routing_key if found else routing_key)
         return replace(found, queue=own.queue) if own and found and found.died else own or found
 
 

@@ -8,16 +8,26 @@ from urllib.parse import unquote
 from brokers.libraries.base import (
     Library,
     Message,
+    Payload,
     build_queue_origin,
+    get_object,
+    remove_json_fields,
 )
 from brokers.rabbitmq.deaths import Origin
 
 _ADDRESS: Final = b"MT-Fault-InputAddress"
+_REDELIVERIES: Final = "MT-Redelivery-Count"
 
 
 def _read_origin(message: Message) -> Origin | None:
     # rabbitmq://host/vhost/queue?durable=true
     return build_queue_origin(unquote(message.get_text(_ADDRESS).partition("?")[0].rpartition("/")[2]))
+
+
+def _reset_redeliveries(message: Message) -> Payload | None:
+    if "messageType" not in message.document or _REDELIVERIES not in get_object(message.document, "headers"):
+        return None
+    return Payload(message.properties, remove_json_fields(message.body, "headers", {_REDELIVERIES}))
 
 
 LIBRARY: Final = Library(
@@ -30,6 +40,14 @@ LIBRARY: Final = Library(
     failure_time_headers=(b"MT-Fault-Timestamp",),
     read_origin=_read_origin,
     # MT-Fault-Address and MT-Host-Info come from the sender.
-    reset_headers=rb"MT-(Reason|Redelivery-Count|Fault-(?!Address$).+|Host-(?!Info$).+)",
+    reset_headers=rb"MT-(Reason|Fault-(?!Address$).+|Host-(?!Info$).+)",
     error_queue_suffixes=("_error", "_skipped"),
+)
+# MassTransit reads the count from the JSON envelope, if there is one. Only these messages need their body parsed.
+REDELIVERED: Final = Library(
+    "MassTransit",
+    marker_headers=(_REDELIVERIES.encode(),),
+    marks_retries=True,
+    restore=_reset_redeliveries,
+    reset_headers=_REDELIVERIES.encode(),
 )

@@ -28,7 +28,9 @@ LIBRARY: Final = Library(
     type_headers=(b"NServiceBus.EnclosedMessageTypes",),
     failure_time_headers=(b"NServiceBus.TimeOfFailure",),
     read_origin=_read_origin,
-    reset_headers=rb"NServiceBus\.(FailedQ|TimeOfFailure|ExceptionInfo\..+|Retries|Retries\.Timestamp)",
+    reset_headers=(
+        rb"NServiceBus\.(FailedQ|TimeOfFailure|ExceptionInfo\..+|Retries.*|Timeout\.Expire)|ServiceControl\.EditOf"
+    ),
     retry_queues=r"nsb\.(v2\.)?delay-level-\d+",
     shared_delays=r"nsb\.(v2\.)?delay-(level-\d+|delivery)",
 )

@@ -49,7 +49,10 @@ def _read_failure(message: Message) -> Failure | None:
 def _read_origin(message: Message) -> Origin | None:
     state = _read_state(message)
     # Applications also forward messages that didn't fail.
-    return build_queue_origin(_get_string(state, b"originalQueue")) if find_field(state, b"error") else None
+    if not find_field(state, b"error"):
+        return None
+    key = _get_string(state, b"originalRoutingKey").encode() or message.routing_key
+    return build_queue_origin(_get_string(state, b"originalQueue"), key)
 
 
 def _reset_recovery(message: Message) -> Payload | None:
@@ -66,5 +69,6 @@ LIBRARY: Final = Library(
     marker_headers=(_HEADER,),
     read_failure=_read_failure,
     read_origin=_read_origin,
+    marks_retries=True,
     restore=_reset_recovery,
 )

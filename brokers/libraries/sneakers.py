@@ -21,6 +21,7 @@ from brokers.libraries.base import (
 )
 from brokers.libraries.json_properties import build_properties
 from brokers.libraries.times import parse_time
+from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.deaths import Origin
 
 _HEADER: Final = b"retry_info"
@@ -31,7 +32,8 @@ def _read_report(message: Message) -> dict[str, Any]:
         return message.document if message.document.keys() >= {"num_attempts", "failed_at", "payload"} else {}
     report = parse_json(message.get_bytes(_HEADER))
     # After several failures, the newest report comes first.
-    return get_object(report[0] if isinstance(report, list) and report else report)
+    newest = get_object(report[0] if isinstance(report, list) and report else report)
+    return newest if newest.keys() >= {"num_attempts", "failed_at"} or "error_class" in newest else {}
 
 
 def _read_saved_properties(report: dict[str, Any]) -> dict[str, Any]:
@@ -78,7 +80,8 @@ def _unwrap(message: Message) -> Payload | None:
     saved = _read_saved_properties(report)
     if "timestamp" in saved:
         saved = saved | {"timestamp": parse_time(str(saved["timestamp"]))}
-    return Payload(build_properties(saved) if saved else message.properties, body)
+    properties = build_properties(saved) if saved else message.properties
+    return Payload(edit_properties(properties, drop_headers=(_HEADER,)), body)
 
 
 LIBRARY: Final = Library(
@@ -88,7 +91,6 @@ LIBRARY: Final = Library(
     read_failure=_read_failure,
     read_failure_time=_read_failure_time,
     read_origin=_read_origin,
-    reset_headers=_HEADER,
     restore=_unwrap,
     error_queue_suffixes=("-error",),
     retry_queues="{queue}-retry",

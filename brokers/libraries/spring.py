@@ -34,6 +34,6 @@ LIBRARY: Final = Library(
     send_time_headers=(b"timestamp", b"amqp_timestamp"),
     other_headers=(_EXCHANGE,),
     read_origin=_read_origin,
-    reset_headers=rb"x-exception-(message|stacktrace)|x-original-(exchange|routingKey)",
+    reset_headers=rb"x-exception-(message|stacktrace)|x-original-(exchange|routingKey)|retry-count",
     error_queue_suffixes=(".dlq", ".parkingLot"),
 )

@@ -167,6 +167,7 @@ LIBRARY: Final = Library(
     read_failure=_read_failure,
     read_failure_time=_read_failure_time,
     read_origin=_read_origin,
+    marks_retries=True,
     restore=_remove_failure_stamps,
     retry_queues=r"delay_.*_{queue}_\d+_retry",
     delay_queues=r"delay_.*_\d+_delay",

@@ -6,7 +6,7 @@ they publish the original bytes.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -23,7 +23,7 @@ from brokers.libraries import find_origin, read_message
 from brokers.libraries.catalog import TYPE_HEADERS
 from brokers.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
 from brokers.messages.groups import Group, compute_group
-from brokers.messages.groups.former_keys import compute_former_key
+from brokers.messages.groups.former_keys import compute_former_key, find_equivalent_former_key
 from brokers.messages.text_search import build_search_variants
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
@@ -167,6 +167,15 @@ class Content:
             key=self.group_key,
         )
 
+    def is_in_groups(self, keys: Container[str]) -> bool:
+        """Return whether one of these group keys selects the message. Programs store keys from earlier releases."""
+        if self.group_key in keys:
+            return True
+        if self.mapped_values != NOT_MAPPED:
+            return False
+        former = find_equivalent_former_key(self._unmasked_failure_group, *self._get_parts_for_grouping())
+        return bool(former) and former in keys
+
     def list_former_group_keys(self) -> set[str]:
         """Return the message's group keys without its queue's failure mapping, and under earlier grouping versions."""
         parts = self._get_parts_for_grouping()
@@ -193,7 +202,7 @@ class Content:
 
     def _find_origin(self, raw: RawMessage) -> Origin | None:
         return self.mapped_values.apply_to_origin(
-            find_origin(read_message(raw.properties, raw.body, None, raw.exchange, raw.routing_key))
+            find_origin(read_message(raw.properties, raw.body, None, raw.exchange, raw.routing_key)), raw.routing_key
         )
 
     def iter_body_fields(self) -> Iterator[tuple[str, str]]:

@@ -73,6 +73,7 @@ class Origin:
     - `queue` and `reason` say where and why the message was first dead-lettered. They are empty if unknown.
     - `certain` is false if the origin was guessed, for example from the oldest `x-death` entry.
     - `died` is false if the message was moved to another queue without being dead-lettered.
+    - `has_exchange` is false if the routing key is not for `exchange`, so that only `queue` leads back.
     """
 
     exchange: bytes
@@ -81,11 +82,17 @@ class Origin:
     reason: str
     certain: bool = True
     died: bool = True
+    has_exchange: bool = True
 
     @property
     def routing_key(self) -> bytes:
         """The routing key that the message was originally published with."""
         return self.routing_keys[0]
+
+    @property
+    def route(self) -> tuple[bytes, bytes]:
+        """The exchange and routing key that send the message back."""
+        return (self.exchange, self.routing_key) if self.has_exchange else (b"", self.queue.encode())
 
 
 def parse_deaths(headers: Table | None) -> tuple[Death, ...]:

@@ -14,10 +14,12 @@ from brokers.messages.failure_time import read_failure_time
 from brokers.messages.groups import compute_group
 from brokers.messages.groups.former_keys import compute_former_key
 from brokers.messages.replay.outgoing import REPLAYS, MessagePreparer, Outgoing
+from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import Edit, Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Decimal, Field
 from brokers.rabbitmq.amqp.properties import NONE, decode_headers
+from brokers.topology.reading import Topology
 from tests.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
 from tests.messages.strategies import seeded
 from tests.messages.test_groups import DIED, group_of
@@ -61,7 +63,8 @@ RELEASED_KEYS = {
 
 
 def prepare(properties: bytes, body: bytes, edit: Edit | None = None) -> Outgoing:
-    preparer = MessagePreparer(Target("queue", queue="work"), "token", hold_after=3, impersonates=False, edit=edit)
+    target, sources = Target("queue", queue="work"), SourceFinder("work.dlq", Topology({}, {}, ()))
+    preparer = MessagePreparer(target, "token", hold_after=3, impersonates=False, edit=edit, sources=sources)
     return preparer.prepare(Delivery(1, False, b"", b"dead", properties, body), "1")
 
 

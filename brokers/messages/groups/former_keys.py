@@ -11,6 +11,7 @@ from brokers.libraries import Failure, catalog, generic, symfony
 from brokers.libraries.base import Message, get_text, parse_json
 from brokers.libraries.traces import LONGEST, parse_exception_line
 from brokers.messages.groups.grouping import (
+    Group,
     build_failure_group,
     clean_type_name,
     find_invalid_json,
@@ -36,6 +37,20 @@ _LARGEST_BODY: Final = 65_536
 
 def compute_former_key(properties: bytes, body: bytes, decoded: object = None) -> str:
     """Return a message's group key under version 2. Never raises."""
+    return _compute_former_group(properties, body, decoded).key
+
+
+def find_equivalent_former_key(current: Group, properties: bytes, body: bytes, decoded: object = None) -> str:
+    """Return a message's key under version 2, or "" if that key could now stand for a different failure.
+
+    A key without an error or without the source queue is still given to messages that really lack one.
+    """
+    former = _compute_former_group(properties, body, decoded)
+    is_same_source = former.source_queue == current.source_queue or catalog.is_delay_queue(former.source_queue)
+    return former.key if former.evidence and is_same_source else ""
+
+
+def _compute_former_group(properties: bytes, body: bytes, decoded: object) -> Group:
     message = catalog.read_message(properties, body, decoded)
     failure = _read_headers(message) or find_invalid_json(message) or _read_body(message)
     queue, reason = _read_first_death(message)
@@ -49,9 +64,10 @@ def compute_former_key(properties: bytes, body: bytes, decoded: object = None) -
         queue or failure.source or address.split("@", 1)[0],
         normalize_exception_text(failure.message[:LONGEST]),
     )
+    evidence = ("error",) if failure.exception or text else ()
     return build_failure_group(
-        source, reason, clean_type_name(kind or failure.message_type), failure.exception, text, ()
-    ).key
+        source, reason, clean_type_name(kind or failure.message_type), failure.exception, text, evidence
+    )
 
 
 def _read_first_death(message: Message) -> tuple[str, str]:

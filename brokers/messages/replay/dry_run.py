@@ -192,10 +192,14 @@ class Route(Protocol):
     def queue(self) -> str: ...
     @property
     def masked_key(self) -> bytes | None: ...
+    @property
+    def has_exchange(self) -> bool: ...
 
 
 def convert_route_to_origin(route: Route | None) -> Origin | None:
-    return None if route is None else Origin(route.exchange, (route.routing_key,), route.queue, "")
+    if route is None:
+        return None
+    return Origin(route.exchange, (route.routing_key,), route.queue, "", has_exchange=route.has_exchange)
 
 
 @dataclass(frozen=True, slots=True)

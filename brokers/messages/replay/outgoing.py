@@ -6,6 +6,7 @@
 - `expiration` is removed if the message was dead-lettered.
 - `user_id` is removed unless the publishing user has the impersonator tag.
 - What a client library changed when the message failed is undone, unless the target is another dead-letter queue.
+  A work queue's backlog keeps its retry counters.
 
 Everything else is kept byte for byte.
 """
@@ -20,7 +21,7 @@ from typing import Final
 from brokers.libraries import UnreplayableError, find_origin, read_message, records_origin, restore_message
 from brokers.libraries.base import Message, Payload
 from brokers.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
-from brokers.libraries.failures import ResetHeaders
+from brokers.libraries.failures import ResetHeaders, exclude_received_reports
 from brokers.messages.content import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
 from brokers.messages.replay.sources import SourceFinder
@@ -219,13 +220,17 @@ class MessagePreparer:
         exchange, key, why_held = resolve_destination(self._target, origin, delivery.routing_key, self._sources)
         is_to_source = (exchange, key) == (b"", self._sources.find_source_queue(origin).encode())
         restores = not (why_held or self.deletes) and (is_to_source or not self._sources.is_parking(exchange, key))
+        if is_to_source or self._target.kind == "origin":
+            message = exclude_received_reports(message, origin)
+        if self._edit is None and not self._sources.has_failed(origin):
+            message.libraries = tuple(library for library in message.libraries if not library.marks_retries)
         try:
             payload = restore_message(message) if restores else payload
         except UnreplayableError as error:
             why_held = str(error)
         # A wrapped message has the key and the count from its earlier replays inside the wrapper.
         raw = get_raw_headers(payload.properties, _READ) | get_raw_headers(delivery.properties, _READ)
-        first_route = (origin.exchange, origin.routing_key) if origin else route
+        first_route = origin.route if origin else route
         plan = self._plan_by_origin(
             tuple(raw.items()),
             origin,
@@ -299,7 +304,7 @@ def resolve_destination(
         return b"", queue.encode(), "" if queue else UNKNOWN_SOURCE
     if origin is None:
         return b"", b"", "The headers don't record where the message came from. Choose a target queue or exchange."
-    return origin.exchange, origin.routing_key, ""
+    return *origin.route, ""
 
 
 def read_deduplication_key(properties: bytes) -> bytes:

@@ -85,7 +85,7 @@ class ReplayFilter:
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
         if any((chosen.headers, chosen.routing_key, *by_death)) and not self._matches_headers(content):
             return False
-        return not chosen.groups or (group_key or content.group_key) in chosen.groups
+        return not chosen.groups or (group_key in chosen.groups if group_key else content.is_in_groups(chosen.groups))
 
     def _match_digest(self, message: Delivery) -> bool:
         digest = hash_message(message)

@@ -32,6 +32,12 @@ class SourceFinder:
             return self._find_by_route(b"", b"")
         return origin.queue or self._find_by_route(origin.exchange, origin.routing_key)
 
+    def has_failed(self, origin: Origin | None) -> bool:
+        """Return whether a message is a dead letter, as opposed to part of a work queue's backlog."""
+        if origin is not None and origin.died and origin.queue != self._queue:
+            return True
+        return _is_dead_letter_queue(self._topology, self._queue)
+
     def _search_topology(self, exchange: bytes, key: bytes) -> str:
         topology = self._topology
         if exchange and not key and exchange.decode(errors="replace") not in topology.router:
@@ -69,12 +75,15 @@ class SourceFinder:
         """Return whether publishing here only stores a message elsewhere, so that it should keep its failure."""
         topology = self._target_topology
         names = _find_receivers(topology, exchange, key)
-        return bool(names) and all(
-            is_named_like_dead_letter_queue(name)
-            or derive_work_queue_name(name) in topology.queues
-            or name in topology.dead_letter_routes.dead_letter_queues
-            for name in names
-        )
+        return bool(names) and all(name == self._queue or _is_dead_letter_queue(topology, name) for name in names)
+
+
+def _is_dead_letter_queue(topology: Topology, name: str) -> bool:
+    return (
+        is_named_like_dead_letter_queue(name)
+        or derive_work_queue_name(name) in topology.queues
+        or name in topology.dead_letter_routes.dead_letter_queues
+    )
 
 
 def _find_receivers(topology: Topology, exchange: bytes, key: bytes) -> set[str]:

@@ -68,7 +68,7 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
     shown_route = _build_route(content.origin)
     if route is not None and route != shown_route:
         masked_key = shown_route.routing_key if shown_route else MASK.encode()
-        route = Route(route.exchange, route.routing_key, route.queue, masked_key)
+        route = Route(route.exchange, route.routing_key, route.queue, masked_key, route.has_exchange)
     fields = chain(
         _iter_metadata_fields(masked, shown_route),
         ((f"body.{path}", text) for path, text in content.iter_body_fields()),
@@ -140,7 +140,7 @@ def _is_indexable_field_name(name: str) -> bool:
 
 
 def _build_route(origin: Origin | None) -> Route | None:
-    return Route(origin.exchange, origin.routing_key, origin.queue) if origin else None
+    return Route(origin.exchange, origin.routing_key, origin.queue, None, origin.has_exchange) if origin else None
 
 
 def _read_replay_count(properties: bytes) -> int:

@@ -30,6 +30,7 @@ class Route(msgspec.Struct, frozen=True, array_like=True):
     queue: str
     # The routing key for display, if masking changes it.
     masked_key: bytes | None = None
+    has_exchange: bool = True
 
 
 class GroupSummary(msgspec.Struct, frozen=True):

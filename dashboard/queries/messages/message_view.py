@@ -185,7 +185,7 @@ def highlight_json(text: str) -> SafeString:
 
 def _build_history_events(properties: Properties, origin: Origin | None) -> Iterator[MessageEvent]:
     headers = restore_death_header(properties.headers)
-    if origin is not None:
+    if origin is not None and origin.has_exchange:
         sure = "from the oldest x-death entry" if origin.queue and origin.reason else "from the message headers"
         where = _decode_text(origin.exchange) or "the default exchange"
         published = parse_header_timestamp(properties.timestamp)
