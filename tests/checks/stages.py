@@ -146,6 +146,16 @@ RELEASE = (
     Stage(
         "overload", "States and alerts beside busy loops", _pytest("soak/test_busy_machine.py", workers=0), (OLDEST,)
     ),
+    *(
+        Stage(
+            f"memory-{kind}-{version}",
+            "Reads of 300,000 messages on a node with little free memory",
+            _pytest(f"soak/test_broker_memory.py::test_no_read_raises_the_memory_alarm[{kind}]", workers=0),
+            (version,),
+        )
+        for version in (OLDEST, NEWEST)
+        for kind in ("classic", "quorum")
+    ),
     Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
     *(
         Stage(

@@ -156,11 +156,13 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         )
 
     peek = peeking.peek_queue(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add_to_forecast)
-    counted = peek.facts
+    counted, why = peek.facts, peek.fewer
+    if peek.memory_limit and spec.select.selects_all:
+        why = "The broker’s free memory limits only the dry run. The job itself can read every message."
     held = count_messages_held_by_consumers(
         broker, spec.vhost, spec.queue, info.record, counted.ready, counted.consumers
     )
-    report = replace(forecast.build_report(total, *where), held_by_consumers=held, stopped_early=peek.fewer)
+    report = replace(forecast.build_report(total, *where), held_by_consumers=held, stopped_early=why)
     if not taken:
         return report
     return replace(report, examined=report.examined + taken, stay=(*report.stay, HeldBackCount(_IN_INBOX, taken)))
