@@ -9,6 +9,7 @@ from django.db.models import Q
 from brokers import clock
 from brokers.jobs.models import Job
 from brokers.libraries import find_retry_queues
+from brokers.libraries.catalog import derive_work_queue_name
 from brokers.messages import facts
 from brokers.messages.models import InboxLetter, LedgerPage
 from brokers.messages.replay.ledger import MessageOutcome, iter_logged_messages
@@ -17,7 +18,6 @@ from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.dead_letter_routes import DeadLetterRouter
-from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.routing_keys import StepBudget
 from brokers.rabbitmq.structs import Queue
@@ -42,7 +42,7 @@ def find_retry_and_failure_queues(topology: Topology, target: str) -> tuple[set[
     named = {name for name in topology.queues if name.startswith(target) and not name[len(target) :][:1].isalnum()}
     retry = ((reached | named) & routes.waiting) | set(find_retry_queues(target, topology.queues))
     final = {name for name, sources in routes.dead_letter_queues.items() if target in sources.names}
-    final |= reached | set(filter(is_named_like_dead_letter_queue, named))
+    final |= reached | {name for name in named if derive_work_queue_name(name) == target}
     return retry - {target}, final - retry - {target}
 
 
