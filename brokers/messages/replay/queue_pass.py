@@ -105,6 +105,7 @@ class QueueReplayAttempt(ReplayAttempt):
                 return self._replay_locked_queue(source, reading, publishing)
         except BrokerError:
             self._broke_at = clock.monotonic()
+            running.persist_progress({"lost_connection": True})
             raise
         finally:
             if self._missing and source is not None:
@@ -159,7 +160,7 @@ class QueueReplayAttempt(ReplayAttempt):
             raise QueueBusyError(
                 f"{spec.queue} is not delivering messages. Another consumer may have exclusive access."
             )
-        if not broke_lately and not mover.has_reached_time_limit:
+        if not (broke_lately or mover.has_reached_time_limit or source.reader.memory_limit):
             # Messages held by a broken connection have been requeued and read by now.
             self._record_that_broker_received_acks()
         if mover.has_reached_time_limit or at_once <= mover.taken < to_send:
@@ -173,17 +174,16 @@ class QueueReplayAttempt(ReplayAttempt):
         newly_held = max(0, self._update_unacked_count(source, reading) - running.progress.get("held_at_start", 0))
         if newly_held and self._may_have_stranded_messages(source):
             raise ReplayError(
-                f"A node failed, and RabbitMQ still counts {newly_held:,} of the queue’s messages as unacked by "
-                f"Warren’s lost connection. They are not lost. {unacked.HOW_TO_FREE} Then replay them again."
+                f"Warren lost its connection, and RabbitMQ still counts {newly_held:,} of the queue’s messages as "
+                f"unacked. They are not lost. {unacked.HOW_TO_FREE} Then replay them again."
             )
         return self._record_disappeared_messages(
             source, to_come - mover.examined - newly_held if mover.taken < at_once else 0
         )
 
     def _may_have_stranded_messages(self, source: QueueSource) -> bool:
-        """Return whether unacked messages would belong to a connection that this replay has lost."""
-        had_consumers = self.running.progress.get("consumers_at_start")
-        return self._broke_at > self._began_at and source.info.facts.queue_type == "quorum" and not had_consumers
+        """Return whether unacked messages may belong to a connection that this replay has lost."""
+        return "lost_connection" in self.running.progress and source.info.facts.queue_type == "quorum"
 
     def _count_initial_unacked_messages(self, source: QueueSource, ready: int) -> int:
         info = source.info
@@ -270,14 +270,14 @@ class QueueReplayAttempt(ReplayAttempt):
     def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection) -> None:
         """Measure the queue before reading it. The first pass also fixes how many messages the replay covers."""
         running, spec = self.running, self.spec
-        live, consumers = peeking.fetch_queue_counts(reading, source.queue)
+        live, _ = peeking.fetch_queue_counts(reading, source.queue)
         ready = (source.info.facts.ready or 0) if live is None else live
         if "there" not in running.progress:
             is_counted = spec.select.selects_all or spec.select.count is not None
             total = min(ready, spec.first or ready, spec.select.count or ready) if is_counted else ready
             held = self._count_initial_unacked_messages(source, ready)
             start = {"total": total, "there": ready, "counted_ms": clock.now_ms()}
-            running.persist_progress(start | {"held_at_start": held, "consumers_at_start": consumers})
+            running.persist_progress(start | {"held_at_start": held})
         if self._throttle.disk_write is None:
             fetch_record = partial(facts.fetch_queue_record, self.source, spec.vhost, spec.queue)
             limits = running.progress["total"], spec.first, 0 if running.job.confirmed else spec.canary
