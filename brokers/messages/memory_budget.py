@@ -75,11 +75,11 @@ class MemoryBudget:
 
     mean_size: int | None = None
     total_size: int | None = None
-    _overhead = _CLASSIC_OVERHEAD
+    is_quorum = False
 
     def estimate_cost(self, count: int, size: int) -> int:
         """Return the broker memory needed to deliver, hold and requeue `count` messages with `size` bytes in total."""
-        return count * self._overhead + 2 * size
+        return count * (_QUORUM_OVERHEAD if self.is_quorum else _CLASSIC_OVERHEAD) + 2 * size
 
     def fetch_allowance(self) -> tuple[int, MemoryLimit]:
         """Return how many bytes this read could reserve, and what limits them."""
@@ -111,8 +111,7 @@ class SharedMemoryBudget(MemoryBudget):
     def __init__(self, broker: Broker, info: QueueInfo, share: float) -> None:
         record = info.record
         self.mean_size, self.total_size = info.mean_size, record.message_bytes_ready or None
-        if info.facts.queue_type == "quorum":
-            self._overhead = _QUORUM_OVERHEAD
+        self.is_quorum = info.facts.queue_type == "quorum"
         self._broker, self._share = broker, share
         self._row = MemoryReservation(
             cluster=info.overview.cluster_name or "",

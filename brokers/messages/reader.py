@@ -30,8 +30,8 @@ from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 WINDOW = 1000
 # After this long without a delivery, check whether the queue is empty.
 _SILENCE_S = 0.5
-_COMES_WITHIN_S = 3.0
-_DROPPED_WITHIN_S = 1.0
+_COMES_WITHIN_S = 10.0
+_DROPPED_WITHIN_S = 3.0
 # A paused consumer's urgent acks wait at most this long, or until this many are due.
 _ACK_WITHIN_S, _ACK_BATCH = 5.0, 200
 
@@ -211,7 +211,6 @@ class Reader:
     def drain_deliveries(self) -> list[tuple[ConsumerChannel, list[Delivery]]]:
         """Stop requesting messages, and return those that were delivered but not yet read."""
         try:
-            self._wait_for_in_flight_delivery()
             self.stop()
         except BrokerError:
             if self.connection.error is None:
@@ -337,26 +336,27 @@ class Reader:
             self._asking = None
             return 0, 0
 
-    def _wait_for_in_flight_delivery(self) -> None:
-        """Wait for a message that may already be on its way, so that the consumer can be canceled safely.
+    def _wait_for_in_flight_deliveries(self, consumer: ConsumerChannel) -> None:
+        """Wait until a consumer's prefetch is used up or the queue is empty.
 
-        With a prefetch count of 1, RabbitMQ sends the next message right after each ack. Canceling before that message
-        arrives would requeue it, which counts against its delivery limit.
+        A quorum queue requeues deliveries that are on their way to a canceled consumer. That counts against their
+        delivery limit, and can move them to the tail.
         """
-        consumer = self._consumers[-1] if self._consumers else None
-        if consumer is None or consumer.tag is None or consumer.window > 1:
-            return
-        end = clock.monotonic() + _COMES_WITHIN_S
-        while consumer.came == consumer.acknowledged and not consumer.channel.deliveries and clock.monotonic() < end:
-            none_left = not self._fetch_counts()[0]
-            self.connection.process_events(_SILENCE_S if none_left else 0.02)
-            if none_left:
+        channel, seen, heard_at = consumer.channel, consumer.unacknowledged, clock.monotonic()
+        while consumer.unacknowledged < consumer.window and not channel.cancelled and channel.error is None:
+            self.connection.process_events(0.02)
+            if consumer.unacknowledged > seen:
+                seen, heard_at = consumer.unacknowledged, clock.monotonic()
+            silent_s = clock.monotonic() - heard_at
+            if silent_s > _COMES_WITHIN_S or (silent_s > _SILENCE_S and not self._fetch_counts()[0]):
                 return
 
     def _stop_consumer(self, consumer: ConsumerChannel) -> None:
         """Stop further deliveries to a consumer. Messages that it has already received can still be read."""
         if consumer.tag is None:
             return
+        if self._budget.is_quorum or consumer.window == 1:
+            self._wait_for_in_flight_deliveries(consumer)
         consumer.parked, consumer.tag = consumer.tag, None
         if not self._parks:
             self._cancel_consumer_and_send_acks(consumer)
