@@ -31,6 +31,7 @@ class ExportReport:
     taken: int = 0
     fewer: str = ""
     is_memory_limited: bool = False
+    order_kept: bool = True
 
 
 def export_messages(
@@ -59,7 +60,9 @@ def export_messages(
             raise
         return _archive_and_export_messages(broker, vhost, queue, max_count, spool, by_whom)
     if not take or not report.must_take:
-        return ExportReport(report.count, report.taken, report.fewer, report.memory_limit is not None)
+        return ExportReport(
+            report.count, report.taken, report.fewer, report.memory_limit is not None, report.order_kept
+        )
     rest = _archive_and_export_messages(broker, vhost, queue, max_count - report.count, spool, by_whom)
     return ExportReport(report.count + rest.read, report.taken + rest.taken, rest.fewer)
 

@@ -109,6 +109,11 @@ class PeekReport:
     memory_limit: MemoryLimit | None = None
 
     @property
+    def warning(self) -> str:
+        """Why the peek is incomplete or changed the queue's order, or an empty string."""
+        return self.fewer or ("" if self.order_kept else REORDERED)
+
+    @property
     def side_effects(self) -> PeekSideEffects:
         """The side effects that the peek had on the messages, such as higher delivery counts."""
         return replace(self.plan.changes, order=self.plan.changes.order and self.order_kept)

@@ -26,15 +26,18 @@ class PrefetchPlanner:
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
         self._seen = 0
-        self._recent_size = 0.0
+        self._recent_size = self._recent_body_size = 0.0
         self._planned_cost = 0
         self._planned_at = clock.monotonic()
         # Whether the last prefetch is only meant to find out how large the messages are.
         self.is_sampling = False
 
-    def record_deliveries(self, count: int, size: int) -> None:
+    def record_deliveries(self, count: int, size: int, body_size: int) -> None:
+        """Record `count` messages with `size` bytes in total, of which `body_size` are in their bodies."""
         self._seen += count
-        self._recent_size += (size / count - self._recent_size) * min(1, count / min(self._seen, _RECENT))
+        weight = min(1, count / min(self._seen, _RECENT))
+        self._recent_size += (size / count - self._recent_size) * weight
+        self._recent_body_size += (body_size / count - self._recent_body_size) * weight
 
     def reserve_prefetch(self, wanted: int, in_use: int) -> int:
         """Reserve memory for up to `wanted` messages in addition to `in_use` bytes, and return how many fit.
@@ -69,9 +72,7 @@ class PrefetchPlanner:
     def _hidden_size(self) -> float:
         """How many bytes the queue has beyond what the recent messages suggest. They belong to larger messages."""
         mean, total = self._budget.mean_size, self._budget.total_size
-        if not (self._seen and mean and total) or self._recent_size > mean / 2:
-            return 0
-        return total * (1 - self._recent_size / mean)
+        return total * max(0, 1 - self._recent_body_size / mean) if self._seen and mean and total else 0
 
     def _limit_to_share(self, count: int) -> int:
         budget, each = self._budget, self._cost_per_message

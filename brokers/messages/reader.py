@@ -32,6 +32,8 @@ WINDOW = 1000
 _SILENCE_S = 0.5
 _COMES_WITHIN_S = 10.0
 _DROPPED_WITHIN_S = 3.0
+# The channels that are left for counting messages.
+_SPARE_CHANNELS = 4
 # A paused consumer's urgent acks wait at most this long, or until this many are due.
 _ACK_WITHIN_S, _ACK_BATCH = 5.0, 200
 
@@ -271,14 +273,26 @@ class Reader:
         consumer.size += size
         consumer.came += len(came)
         self.left -= len(came)
-        self._planner.record_deliveries(len(came), size)
+        self._planner.record_deliveries(len(came), size, sum([len(message.body) for message in came]))
 
     def _reserve_prefetch(self, wanted: int) -> int:
         """Return how many of `wanted` more messages fit in the budget. Stop reading if none ever will."""
-        window = self._planner.reserve_prefetch(wanted, self._unacked_cost)
+        has_channel = self._make_room_for_channel()
+        window = self._planner.reserve_prefetch(wanted, self._unacked_cost) if has_channel else 0
         if not window and all(consumer.is_settled for consumer in self._consumers):
-            self.memory_limit, self.left = self._budget.fetch_allowance()[1], 0
+            self.memory_limit = self._budget.fetch_allowance()[1] if has_channel else MemoryLimit.CHANNELS
+            self.left = 0
         return window
+
+    def _make_room_for_channel(self) -> bool:
+        """Return whether another channel may be opened. Near the broker's limit, close the empty channels first."""
+        if self.connection.count_free_channels() > _SPARE_CHANNELS:
+            return True
+        for consumer in self._consumers[:-1]:
+            if not consumer.unacknowledged:
+                consumer.channel.close()
+        is_empty = not any(consumer.unacknowledged for consumer in self._consumers)
+        return is_empty or self.connection.count_free_channels() > _SPARE_CHANNELS
 
     def _open_channel(self) -> None:
         if self._is_waiting_for_acks and not all(consumer.is_settled for consumer in self._consumers):

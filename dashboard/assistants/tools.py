@@ -184,7 +184,7 @@ def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> st
         raise ToolCallError(str(error)) from error
     reader = load_content_reader(queue)
     examples = {message.position: reader.read(message.letter) for message in scan.letters}
-    lines = [f"Messages read: {scan.looked.count}. {scan.looked.fewer}"]
+    lines = [f"Messages read: {scan.looked.count}. {scan.looked.warning}"]
     if scan.looked.count > scan.looked.taken and _is_delivery_limit_affected_by_peek(scan.looked.plan):
         used = 1 + max((message.delivery_count or 0 for message in scan.letters), default=0)
         left = max(0, (scan.looked.facts.delivery_limit or 0) - used)

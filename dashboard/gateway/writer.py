@@ -109,9 +109,9 @@ class WriteHandler:
             peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count)
             encoding, truncate = str(fields.get("encoding", "auto")), _parse_int(fields.get("truncate"))
             response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
-            if peeked.fewer:
+            if peeked.warning:
                 # RabbitMQ's response format has no place for this.
-                response["Warren-Incomplete"] = peeked.fewer.replace("’", "'")
+                response["Warren-Warning"] = peeked.warning.replace("’", "'")
             return response
         if reader.has_masking_rules:
             raise ActionRefusedError(_CONSUMES_MASKED)

@@ -89,9 +89,21 @@ def test_budget_follows_the_memory_that_others_use(open_budget, nodes, clock):
 def test_prefetch_shrinks_with_larger_messages_but_never_blocks_a_drain(open_budget):
     planner = PrefetchPlanner(open_budget("x"))
     assert (planner.reserve_prefetch(1000, 0), planner.is_sampling) == (10, True)
-    planner.record_deliveries(10, 5000)
+    planner.record_deliveries(10, 5000, 5000)
     assert (planner.reserve_prefetch(1000, 0), planner.should_replace(1000, 1000)) == (1000, False)
-    planner.record_deliveries(50, 50 * MIB)
+    planner.record_deliveries(50, 50 * MIB, 50 * MIB)
     assert (planner.should_replace(1000, 1000), planner.reserve_prefetch(1000, 0)) == (True, 24)
-    planner.record_deliveries(50, 50 * 128 * MIB)
+    planner.record_deliveries(50, 6400 * MIB, 6400 * MIB)
     assert [planner.reserve_prefetch(1000, in_use) for in_use in (0, 1)] == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("body", "headers", "large", "prefetch"), [(4096, 0, 600, 99), (512, 1000, 600, 99), (512, 1000, 0, 1000)]
+)
+def test_prefetch_stays_small_while_large_messages_are_still_to_come(open_budget, body, headers, large, prefetch):
+    budget = open_budget("x")
+    budget.total_size = 300_000 * body + large * MIB
+    budget.mean_size = budget.total_size // 300_000
+    planner = PrefetchPlanner(budget)
+    planner.record_deliveries(10, 10 * (body + headers), 10 * body)
+    assert planner.reserve_prefetch(1000, 0) == prefetch

@@ -5,11 +5,15 @@ from urllib.parse import quote
 
 import pytest
 
-from brokers.messages import memory_budget
+from brokers.jobs import services as jobs
+from brokers.messages import memory_budget, peeking
 from brokers.messages.facts import fetch_queue_record
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import InboxLetter
 from brokers.messages.peeking import peek_queue, plan_peek
+from brokers.messages.prefetch import PrefetchPlanner
+from brokers.messages.replay import arrivals
+from brokers.messages.replay.doubt_log import TargetSearchResult
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.structs import Node
 from dashboard.accounts.models import Role
@@ -21,6 +25,7 @@ from tests.messages.test_replay_failures import running, wait_for_job
 from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue
 from tests.support.builders import make_user
 from tests.support.letters import enqueue_replay, register_test_broker, replay
+from tests.support.own_broker import run_own_broker
 from tests.support.pages import Page, signed_in
 from tests.support.scans import scan_queue
 from tests.support.waiting import wait_until
@@ -77,7 +82,7 @@ def test_api_and_gateway_report_the_limit(any_broker, row, vhost):
         return gateway.call("POST", f"queues/{place}/dead/get", json.dumps(body))
 
     peeked = get(COUNT, "ack_requeue_true")
-    assert f"after reading {len(peeked.json())} of 3,000" in peeked.headers["Warren-Incomplete"]
+    assert f"after reading {len(peeked.json())} of 3,000" in peeked.headers["Warren-Warning"]
     assert "Nothing was read" in get(COUNT, "ack_requeue_false").json()["reason"]
     assert len(get(50, "ack_requeue_false").json()) == 50
     assert consume_positions(any_broker, vhost, "dead", COUNT - 50) == list(range(50, COUNT))
@@ -130,3 +135,43 @@ def test_quorum_queue_keeps_its_order_unless_warren_warns(any_broker, vhost, hea
         assert peek_queue(row, vhost, queue, 10, raise_limit=True).plan.changes.order is is_kept
         positions = consume_positions(any_broker, vhost, queue, COUNT)
         assert (positions if is_kept else sorted(positions)) == list(range(COUNT))
+
+
+def test_waiting_job_without_a_filter_releases_its_prefetch_during_an_alarm(any_broker, vhost, monkeypatch):
+    nodes = [Node(name=any_broker.api("GET", "overview")["node"], mem_used=1, mem_limit=1 << 30)]
+    monkeypatch.setattr(memory_budget, "fetch_nodes", lambda _: nodes)
+    fill_queue(any_broker, vhost, "dead", "classic", [500_000] * 30)
+    fill_queue(any_broker, vhost, "work", "classic", [10])
+    job = enqueue_replay(register_test_broker(any_broker), vhost, target=TO_WORK, rate=0.1)
+    with any_broker.connect(vhost) as connection, running(job) as done:
+        channel = connection.channel()
+
+        def ready(queue="dead"):
+            return channel.queue_declare(queue, passive=True).method.message_count
+
+        try:
+            wait_until(lambda: ready() <= 20, 30, "the job has prefetched messages")
+            nodes[0] = Node(name=nodes[0].name, mem_used=2, mem_limit=1, mem_alarm=True)
+            wait_until(lambda: ready() > 20, 30, "the messages are requeued")
+            wait_until(lambda: ready("work") >= 3, 60, "the job continues")
+        finally:
+            jobs.cancel_job(job.pk)
+    assert done[0].state != "failed", done[0].sentence
+
+
+def test_partial_target_search_is_not_reported_as_not_found(row, vhost):
+    assert arrivals._find_reason_to_skip_search(row, vhost, ("dead",)) is TargetSearchResult.TOO_LONG
+    assert arrivals._search_queue("dead", [], "token", row, vhost) == ([], TargetSearchResult.TOO_LONG)
+
+
+@pytest.mark.faults
+def test_channel_limit_ends_a_peek_but_not_a_drain(any_broker, tmp_path, monkeypatch):
+    monkeypatch.setattr(peeking, "WINDOW", 10)
+    monkeypatch.setattr(PrefetchPlanner, "should_replace", lambda *_: True)
+    with run_own_broker(any_broker.version, tmp_path / "node", config="channel_max = 16") as broker:
+        vhost, row = broker.make_vhost(), register_test_broker(broker)
+        fill_queue(broker, vhost, "dead", "classic", [10] * 500)
+        assert "channel limit" in peek_queue(row, vhost, "dead", 500).fewer
+        job = replay(row, vhost, target=Target("inbox"))
+    assert job.state == "done", job.sentence
+    assert [int(bytes(message.body)) for message in InboxLetter.objects.order_by("pk")] == list(range(500))

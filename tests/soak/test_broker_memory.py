@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import pairwise
 from urllib.parse import quote
 
 import pytest
@@ -39,7 +40,7 @@ QUEUES = {
     "mixed": [512] * 1_500 + [512 << 10] * 1_200 + [512] * 50_000,
 }
 NO_MATCH = {"select": MessageSelection(text="no such text"), "target": Target("queue", queue="work")}
-DRAINED = 1_500
+DRAINED, ARCHIVED = 1_500, choose_size(50_000, full=200_000)
 
 
 # Each read returns how far it got, and what Warren reported.
@@ -67,6 +68,16 @@ def filtered_replay(row, vhost, queue):
     job = replay(row, vhost, queue, **NO_MATCH)
     assert (job.state, ARCHIVE_ADVICE in job.sentence) == ("failed", True), job.sentence
     return int(job.sentence.split("after reading ")[1].split()[0].replace(",", "")), job.sentence
+
+
+def different_reads(row, vhost, queue):
+    return {"small": scan, "large": export, "mixed": filtered_replay}[queue](row, vhost, queue)
+
+
+def archive(row, vhost, queue):
+    job = replay(row, vhost, queue, target=Target("inbox"), first=ARCHIVED)
+    assert (job.state, job.counts["to_inbox"]) == ("done", ARCHIVED), job.sentence
+    return ARCHIVED, job.sentence
 
 
 def delete(row, vhost, queue):
@@ -129,13 +140,15 @@ def test_no_read_raises_the_memory_alarm(own_broker, kind, record_property):
     wait_until(is_at_rest, 120, "all messages are ready again")
 
     print(f"Reported as reordered: {sorted(reordered)}")
-    assert "small" not in reordered
+    assert reordered <= ({"large", "mixed"} if kind == "quorum" else set())
     memory.set_limit(base + 10 * HEADROOM)
     for queue in QUEUES.keys() - reordered:
-        expected = list(range(furthest[queue] + 100))
-        is_in_order = consume_positions(broker, vhost, queue, len(expected)) == expected
-        assert is_in_order, queue
+        positions = consume_positions(broker, vhost, queue, furthest[queue] + 100)
+        jumps = [(before, after) for before, after in pairwise([-1, *positions]) if after != before + 1]
+        assert (len(positions), jumps[:20]) == (furthest[queue] + 100, []), f"{queue}: {jumps[:20]}"
 
     base = memory.wait_until_steady()
     memory.set_limit(base + HEADROOM)
+    measure(different_reads, *QUEUES)
     measure(delete, *QUEUES)
+    measure(archive, "small")

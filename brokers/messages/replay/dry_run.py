@@ -15,6 +15,7 @@ from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.identity import hash_message
+from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.queue_limits import (
     describe_overflow,
@@ -156,9 +157,10 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         )
 
     peek = peeking.peek_queue(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add_to_forecast)
-    counted, why = peek.facts, peek.fewer
+    counted, why = peek.facts, peek.warning
     if peek.memory_limit and spec.select.selects_all:
-        why = "The broker’s free memory limits only the dry run. The job itself can read every message."
+        why = "The broker’s free memory limited the dry run. The job needs memory only for messages that stay."
+        why += "" if peek.order_kept else f" {REORDERED}"
     held = count_messages_held_by_consumers(
         broker, spec.vhost, spec.queue, info.record, counted.ready, counted.consumers
     )

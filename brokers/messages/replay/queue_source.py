@@ -144,6 +144,11 @@ class QueueSource:
                 ErrorKind.REFUSED_REQUEST, f"{self._broker.name} has a memory alarm.", "Free up memory on the node."
             )
 
+    @property
+    def has_reordered(self) -> bool:
+        """Whether `finish` requeued messages without reaching all those that an earlier read had requeued."""
+        return bool(self.kept) and self.read_count < self._requeued_before
+
     def require_complete_read(self) -> None:
         """Raise ReplayError if the memory budget ended the read early. Call this after `finish`."""
         if self._cut_short_by:

@@ -9,6 +9,7 @@ from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError
+from brokers.messages.memory_budget import REORDERED
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.archive_pass import ArchiveReplayAttempt
@@ -118,6 +119,7 @@ def _build_result_notes(running: RunningJob, spec: Spec) -> list[str]:
     notes = [
         _describe_messages_not_found(running, spec),
         describe_unacked_messages(running.counts.get("held_by_consumers", 0)),
+        REORDERED if running.progress.get("reordered") else "",
     ]
     if running.progress.get("nacked"):
         notes.append("RabbitMQ rejected messages that may still have reached a queue.")

@@ -29,6 +29,7 @@ from brokers.rabbitmq.network_errors import translate_network_error
 from brokers.rabbitmq.token_cache import TokenCache
 
 _HEARTBEAT_S = 60
+_CHANNEL_MAX = 65535
 _EXCLUSIVE = b"\x04"
 _ABILITIES = (
     "publisher_confirms",
@@ -68,6 +69,7 @@ class Connection(FrameTransport):
         # Set once the connection is open, if its token must be renewed.
         self._tokens: TokenCache | None = None
         self._token = ""
+        self._channel_max = _CHANNEL_MAX
 
     def __enter__(self) -> Connection:
         return self
@@ -103,9 +105,20 @@ class Connection(FrameTransport):
 
     def channel(self) -> Channel:
         number = max(self.takers, default=0) + 1
-        channel = self.takers[number] = Channel(self, number)
+        closed = self._list_closed_channels() if number > self._channel_max else []
+        channel = Channel(self, closed[0].number if closed else number)
+        # Keep the total of `count_deliveries`.
+        channel.received = closed[0].received if closed else 0
+        self.takers[channel.number] = channel
         channel.call(f.CHANNEL_OPEN, b"\x00", f.CHANNEL_OPEN_OK)
         return channel
+
+    def count_free_channels(self) -> int:
+        """Return how many more channels the broker allows on this connection."""
+        return self._channel_max - len(self.takers) + len(self._list_closed_channels())
+
+    def _list_closed_channels(self) -> list[Channel]:
+        return [each for each in self.takers.values() if isinstance(each, Channel) and each.error is not None]
 
     def count_deliveries(self) -> int:
         """Return how many messages have been received on all channels."""
@@ -153,6 +166,7 @@ class Connection(FrameTransport):
                 raise build_login_refused_error(self._address, login, error.sentence) from error
             raise
         channels, frame_max, heartbeat = struct.unpack(">HIH", limits)
+        self._channel_max = channels or _CHANNEL_MAX
         self.frame_max = min(frame_max or FRAME_MAX, FRAME_MAX)
         beats = min(heartbeat, _HEARTBEAT_S) if heartbeat else _HEARTBEAT_S
         self.write(f.build_method_frame(0, f.CONNECTION_TUNE_OK, struct.pack(">HIH", channels, self.frame_max, beats)))

@@ -13,6 +13,7 @@ from django.core.management.base import CommandError
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import Content
 from brokers.messages.json_lines import LineError, read_lines
+from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError
 from brokers.messages.publish import PublishOutcome, PublishStatus
@@ -112,6 +113,8 @@ class Command(SharedCommand):
         if report.fewer:
             hint = " Use --archive to do that and print them." if report.is_memory_limited else ""
             self.write_note_to_stderr(f"Not all messages were read. {report.fewer}{hint}")
+        elif not report.order_kept:
+            self.write_note_to_stderr(REORDERED)
         if report.fewer or (report.taken and not take and not options["archive"]):
             raise SystemExit(1)
 

@@ -13,7 +13,6 @@ from django.db.models import QuerySet
 from brokers.messages import archive_storage
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.groups import Group
-from brokers.messages.memory_budget import REORDERED
 from brokers.messages.models import InboxLetter
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.scan import FailureGroupCounter, GroupStats, PeekFilter, Scan
@@ -112,7 +111,7 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
         groups=(),
         letters=_add_previews_of_differing_fields(views, contents),
         taken=looked.taken,
-        fewer=looked.fewer or ("" if looked.order_kept else REORDERED),
+        fewer=looked.warning,
         is_memory_limited=looked.memory_limit is not None,
         read=looked.count,
         text=which.text,
