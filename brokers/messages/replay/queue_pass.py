@@ -255,6 +255,8 @@ class QueueReplayAttempt(ReplayAttempt):
             # A busy broker can take longer to requeue messages than Warren waits.
             left = max(left, source.kept)
         source.record_requeued_count(left)
+        if source.has_reordered:
+            self.running.save_progress(progress={"reordered": True})
         self.running.save_progress(counts={"left": left})
         reported = source.info.record.messages
         if reported is not None and reported <= source.read_count and left <= source.kept:
