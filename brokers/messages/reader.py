@@ -77,6 +77,10 @@ class ConsumerChannel:
         """Whether the caller has acknowledged or kept every delivered message."""
         return len(self.due) + len(self.held) >= self.unacknowledged
 
+    def would_defer(self, count: int) -> bool:
+        """Return whether `count` more acks would have to wait, because they would invite unwanted deliveries."""
+        return self.parked is not None or self.acknowledged + len(self.due) + count > self.wanted - self.window
+
 
 class Reader:
     """Reads up to `max_count` messages from the head of a queue.

@@ -205,7 +205,7 @@ class QueueSource:
                 consumers.setdefault(id(incoming.consumer), (incoming.consumer, []))[1].append(incoming.letter.tag)
         for consumer, tags in consumers.values():
             # After a crash, a sent message is recognized by its ID. Without one, it would be in doubt.
-            can_wait = consumer.parked is not None and all(has_message_id(incoming.letter) for incoming in messages)
+            can_wait = consumer.would_defer(len(tags)) and all(has_message_id(each.letter) for each in messages)
             self.reader.acknowledge(consumer, tags, is_urgent=not can_wait)
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
