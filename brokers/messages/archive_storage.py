@@ -16,9 +16,9 @@ from brokers.messages.identity import compute_digest_ignoring_dead_lettering, ha
 from brokers.messages.models import InboxLetter, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import get_delivery_count
+from brokers.rabbitmq.deaths import DEATH_HEADERS, get_delivery_count
 from brokers.registry.models import Broker
 
 # The maximum total size of the messages loaded from the archive at once.
@@ -76,8 +76,15 @@ def store_messages(
 
 def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
     """Return a digest that is the same for a message in a scan of `queue` and in that queue's safety queue."""
-    # A scan stores only the start of a large body.
-    return compute_digest_ignoring_dead_lettering(message.properties, message.body[:MAX_BYTES], queue)
+    try:
+        headers = decode_headers(message.properties) or ()
+        own = {name: value for name, value in headers if name not in DEATH_HEADERS | {b"CC", b"BCC"}}
+        properties = edit_properties(message.properties, drop_headers=frozenset(own))
+    except CodecError:
+        return b""
+    # RabbitMQ 3.10 sorts the headers when it dead-letters a message, and a scan stores only the start of a large body.
+    content = repr(sorted(own.items())).encode() + message.body[:MAX_BYTES]
+    return compute_digest_ignoring_dead_lettering(properties, content, queue)
 
 
 def load_message_batch(messages: QuerySet[InboxLetter], max_count: int) -> list[InboxLetter]:
