@@ -105,6 +105,9 @@ class ModelConnection:
         self.channels.append(made)
         return made
 
+    def count_free_channels(self):
+        return 2047 - len(self.channels)
+
     def count_deliveries(self):
         raise AssertionError("Only a protected replay counts deliveries.")
 
