@@ -56,7 +56,7 @@ class FailureGroups(Page[shapes.FailureGroupItem]):
     """One page of groups of failed messages."""
 
     updating_scans: int = Field(
-        description="Scans that are left out while Warren applies new masking rules or schemas."
+        description="Scans that are left out while Warren applies new masking or decoding settings."
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
+from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Callable
 from typing import Final
 
@@ -106,13 +106,16 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     )
     parser.add_argument("--pause-on-failures", action="store_true", help="pause if too many messages fail again")
     parser.add_argument(
-        "--max-backlog", type=int, metavar="N", help="keep at most N replayed messages waiting in a target queue"
+        "--max-backlog",
+        type=_parse_positive,
+        metavar="N",
+        help="keep at most N replayed messages waiting in a target queue",
     )
     parser.add_argument(
         "--wait",
-        type=int,
+        type=_parse_positive,
         metavar="SECONDS",
-        help="wait this long for consumers to process the messages, and exit with 1 unless they did",
+        help="after sending, wait this long for consumers to process the messages, and exit with 1 unless they did",
     )
     parser.add_argument("--dry-run", action="store_true", help="only print the planned destinations, as JSON")
     parser.add_argument(
@@ -185,3 +188,9 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "rules": _add_rules_arguments,
     "definitions": _add_definitions_arguments,
 }
+
+
+def _parse_positive(text: str) -> int:
+    if not text.isdecimal() or not 0 < int(text) <= 10**9:
+        raise ArgumentTypeError("enter a whole number from 1 to 1000000000")
+    return int(text)

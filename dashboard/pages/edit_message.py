@@ -109,7 +109,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 def _summarize_message(original: OriginalMessage, content: Content) -> list[tuple[str, str]]:
     """Return labeled values that identify the message and its source queue, with masking applied."""
-    facts = [("Archived from" if original.is_archived else "Source queue", original.queue)]
+    facts = [("Archived from" if original.is_archived else "Queue", original.queue)]
     names = {
         label: get_text_property(content.masked_message.properties, name) for name, label in _NAMING_PROPERTIES.items()
     }

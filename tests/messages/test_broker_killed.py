@@ -65,12 +65,12 @@ def test_messages_are_not_resent_after_a_broker_crash(own_broker, kind):
     # Messages without an ID that were already sent are not confused with those that the crash cut off.
     groups = group_unconfirmed_messages(Replay(ended, parse_replay_spec(ended.params), None, hides_target=False))
     assert {(group.cause, group.decision) for group in groups} <= {
-        ("redelivered", "arrived"),
+        ("redelivered", "again"),
         ("broker_restart", "again"),
         # The node may not have reported its uptime yet.
         ("connection_lost", "again"),
     }
-    assert sum(len(group.lines) for group in groups if group.decision == "arrived") <= len(at_target & in_queue)
+    assert sum(len(group.lines) for group in groups if group.cause == "redelivered") <= len(at_target & in_queue)
 
 
 def test_messages_restored_by_a_broker_crash_are_not_replayed_twice(own_broker):

@@ -1,5 +1,7 @@
 """A replay's outcome agrees with what the consumer's handler did."""
 
+from datetime import UTC
+
 import pika
 import pytest
 
@@ -8,7 +10,12 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.replay.watch import failures
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.store import find_latest_scan
+from dashboard.accounts.models import Role
+from dashboard.accounts.rights import load_rights
 from dashboard.queries.messages.recent_replays import list_unsuccessful_replays
+from dashboard.queries.replays.params import Show
+from dashboard.queries.replays.replay_list import build_replay_list
+from tests.support.builders import make_user
 from tests.support.letters import Shop, register_test_broker, replay, run_job_inline
 from tests.support.outcomes import Application, check_result, expire_numbers, wait_for_headline
 
@@ -136,8 +143,11 @@ def test_test_batch_reports_its_failures(shop, watched_broker, vhost):
 
 def test_failures_that_another_job_removed_first_are_not_forgotten(shop, watched_broker, vhost):
     expire_numbers(shop, 30)
-    with Application(shop, lambda _: True):
-        job = replay(watched_broker, vhost, target=SOURCE, first=5)
-        shop.wait("dead", 30)
-        replay(watched_broker, vhost, target=Target("nowhere"), select=MessageSelection(reason="rejected"))
-        wait_for_headline(job, "Up to 5 of 5 failed again")
+    with Application(shop, lambda number: number >= 5):
+        good, bad = (replay(watched_broker, vhost, target=SOURCE, first=5) for _ in range(2))
+        shop.wait("dead", 25)
+        replay(watched_broker, vhost, target=Target("inbox"), select=MessageSelection(reason="rejected"))
+        wait_for_headline(bad, "5 of 5 failed again")
+        wait_for_headline(good, "5 sent, none failed again")
+    rights = load_rights(make_user("mara", Role.VIEWER))
+    assert [row.replay.job for row in build_replay_list(rights, UTC, Show.FAILED).rows] == [bad]

@@ -33,7 +33,9 @@ class ScanOutdatedError(store.ScanUnavailableError):
     """The masking rules or schemas have changed, so the scan must be reanalyzed before it is shown."""
 
     def __init__(self) -> None:
-        super().__init__("Warren is applying new masking rules or schemas to this scan. Try again in a few seconds.")
+        super().__init__(
+            "Warren is applying new masking or decoding settings to this scan. Try again in a few seconds."
+        )
 
 
 def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
@@ -63,7 +65,7 @@ def refresh_scan(scan: Scan) -> Scan:
             and "scan" in last.params
             and clock.now_ms() - last.created_ms < _RETRY_MS
         ):
-            raise store.ScanUnavailableError("Warren could not apply new masking rules or schemas to this scan.")
+            raise store.ScanUnavailableError("Warren could not apply new masking or decoding settings to this scan.")
         with suppress(jobs.BusyError):
             _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
         raise ScanOutdatedError

@@ -121,11 +121,11 @@ def get_scan_progress(job: Job) -> ScanProgress:
     ):
         return ScanProgress(job, "The scan can’t start because no jobs worker is running.")
     if counts.get("total"):
-        verb = "Applying new masking rules or schemas" if is_update else "Grouping messages"
+        verb = "Applying new masking or decoding settings" if is_update else "Grouping messages"
         text = f"{verb}: {counts['analyzed']:,} of {counts['total']:,}"
         return ScanProgress(job, text, 100 * counts["analyzed"] // counts["total"])
     if is_update:
-        return ScanProgress(job, "Applying new masking rules or schemas…")
+        return ScanProgress(job, "Applying new masking or decoding settings…")
     if counts.get("read"):
         return ScanProgress(job, f"Reading the queue: {counts['read']:,} messages so far")
     return ScanProgress(job, "Starting the scan…")

@@ -120,9 +120,17 @@ class ReplayPage:
     def cause(self) -> str:
         """Why the job stopped or fell short, if its status message adds to the headline."""
         message = self.replay.status_message
-        if self.replay.job.state in {JobState.DONE, JobState.CANCELLED}:
+        if self.replay.job.state == JobState.DONE or self.result.outcome is Outcome.CANCELED:
             return message.partition(". ")[2]
         return message
+
+    @property
+    def watch_status(self) -> str:
+        job = self.replay.job
+        error = load_watch(job.progress).error
+        if error and error not in self.result.detail:
+            return f"{error} Later failures are not included."
+        return "Warren is still watching for failures." if job.follow_up_ms and not error else ""
 
     @property
     def next_step(self) -> tuple[str, str] | None:
@@ -242,7 +250,7 @@ class ReplayPage:
         """Return the data for live updates of the page."""
         job = self.replay.job
         notices = self.replay.stall_reason, self.no_worker, self.replay.status_message
-        result = self.result.outcome, self.result.detail, job.follow_up_ms is None
+        result = self.result.outcome, self.result.detail, self.watch_status
         shape = hash_static_content(
             job.state, job.asked, notices, result, job.counts, sorted(self.progress.outcomes.items())
         )
@@ -403,6 +411,7 @@ def _build_live_progress_values(replay: Replay, progress: ReplayProgress, steps:
         else Cell(text=formats.format_count(waiting), zero=not waiting)
     )
     cells["page.headline"] = Cell(text=replay.result.headline)
+    cells["page.detail"] = Cell(text=replay.result.detail)
     cells["page.share"] = Cell(text="" if share is None else formats.format_percent(share))
     cells["page.says"] = Cell(text=progress.describe_progress())
     cells["page.stays"] = Cell(text=describe_remaining_messages(replay, progress))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import datetime as dt
 from dataclasses import dataclass
 
+from django.db.models import Q
+
 from brokers.jobs.models import LIVE, JobState
 from dashboard import formats
 from dashboard.accounts.rights import Rights
@@ -16,7 +18,7 @@ from dashboard.queries.replays.words import get_state_badge
 PAGE_SIZE = 50
 
 
-_STATES: dict[Show, tuple[str, ...]] = {Show.ALL: (), Show.LIVE: LIVE, Show.FAILED: (JobState.FAILED,)}
+_FILTERS = {Show.LIVE: Q(state__in=LIVE), Show.FAILED: Q(state=JobState.FAILED) | Q(counts__came_back__gt=0)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,8 @@ class ReplayRow:
     @property
     def sent_count_text(self) -> str:
         """The number of delivered messages, with the total if it is known."""
+        if not self.replay.spec.target.requires_publishing:
+            return ""
         total, sent = self.replay.job.counts.get("total"), formats.format_count(self.replay.get_message_count("sent"))
         return (
             f"{sent} of {formats.format_count(total)}"
@@ -94,7 +98,7 @@ def build_replay_list(
     vhost: str = "",
 ) -> ReplayList:
     """Return a page of the replays that the user can see, newest first, optionally for one broker or vhost."""
-    ids = list_visible_replay_ids(rights, states=_STATES[show], broker_id=broker_id, vhost=vhost)
+    ids = list_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost)
     listed = load_replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
     rows = tuple(
         ReplayRow(replay, _list_warning_badges(replay), formats.to_datetime(replay.job.created_ms, zone))
@@ -117,7 +121,7 @@ def _list_warning_badges(replay: Replay) -> tuple[tuple[str, str], ...]:
     return tuple(
         (icon, f"{formats.format_count(replay.get_message_count(name))} {word}")
         for name, icon, word in words
-        if replay.get_message_count(name) and word not in get_state_badge(replay)[0]
+        if replay.get_message_count(name)
     )
 
 
@@ -125,7 +129,7 @@ def _build_live_row_values(row: ReplayRow) -> Cells:
     job = row.replay.job
     word, icon, _ = get_state_badge(row.replay)
     total = job.counts.get("total")
-    has_total = isinstance(total, int) and total and row.replay.spec.select.selects_all
+    has_total = isinstance(total, int) and total and job.is_live and row.replay.spec.select.selects_all
     return {
         f"{row.key}.state": Cell(text=word, state=icon),
         f"{row.key}.sent": Cell(

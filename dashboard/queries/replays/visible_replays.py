@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache, partial
 
+from django.db.models import Q
+
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.replay.replay_job import describe_target
@@ -116,13 +118,13 @@ class Replay:
 
 
 def list_visible_replay_ids(
-    rights: Rights, *, states: Iterable[str] = (), broker_id: int | None = None, vhost: str = ""
+    rights: Rights, *, states: Iterable[str] = (), which: Q | None = None, broker_id: int | None = None, vhost: str = ""
 ) -> list[int]:
     """Return the IDs of the replays that a user can see, newest first.
 
     Pass `broker_id` or `vhost` to include only the replays that read from that broker or vhost.
     """
-    jobs = Job.objects.filter(kind=REPLAY)
+    jobs = Job.objects.filter(which or Q(), kind=REPLAY)
     if states:
         jobs = jobs.filter(state__in=list(states))
     if broker_id is not None:

@@ -79,6 +79,7 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
     ]:
         begun = f"{formats.isolate_bidi_text('; '.join(titles))}. {begun}"
     if not job.is_live:
+        begun += ". The message was edited" if replay.spec.is_edited else ""
         return f"{begun}. The messages came from the archive." if replay.spec.inbox else f"{begun}."
     kind: str = replay.spec.target.kind
     queue = formats.isolate_bidi_text(replay.spec.queue)

@@ -46,13 +46,11 @@ class FailureCounter:
             self.suspected += may_drop_headers(message.properties, message.body)
 
     def save(self, broker_id: int, vhost: str, name: str, at_ms: int) -> None:
-        """Record the result on the queue. Arrivals that have left it unread remain suspected."""
+        """Record the result on the queue. Arrivals that were purged or consumed unread remain suspected."""
         queue = self.queue
-        since_ms = max(queue.since_ms, queue.verified_ms)
-        removed = count_removed_repeat_failures(broker_id, vhost, name, since_ms, self.token)
-        unexplained = queue.unread - self.suspected - max(0, self.failed - queue.failed)
-        queue.failed = max(queue.failed, self.failed)
-        queue.suspected += self.suspected + max(0, queue.unread - self.depth, min(unexplained, removed))
+        removed = count_removed_repeat_failures(broker_id, vhost, name, queue.since_ms, self.token)
+        queue.failed = max(queue.failed, self.failed + removed)
+        queue.suspected += self.suspected + max(0, min(queue.unread - self.depth, queue.level - self.level))
         queue.level = queue.read_level = self.level
         queue.verified_ms = at_ms
 

@@ -59,13 +59,18 @@ def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int
 
 
 def count_removed_repeat_failures(broker_id: int, vhost: str, queue: str, since_ms: int, token: str) -> int:
-    """Count the previously replayed messages that jobs other than the replay `token` have removed from a queue."""
+    """Count the messages of the replay `token` that failed again, and that other jobs have removed from a queue."""
     jobs = Job.objects.filter(source=build_queue_lock_key(broker_id, vhost, queue)).exclude(ended_ms__lt=since_ms)
-    return sum(
-        line.entry.replays > 0
+    # A message keeps its deduplication key through all replays.
+    removed = {
+        (line.entry.key, line.entry.replays - 1)
         for job_id in jobs.exclude(params__token=token).values_list("pk", flat=True)
         for line in iter_logged_messages(job_id, _REMOVED, Q(written_ms__gte=since_ms))
-    )
+        if line.entry.replays
+    }
+    own = Job.objects.filter(params__token=token).first() if removed else None
+    sent = iter_logged_messages(own.pk, {MessageOutcome.SENT}) if own else ()
+    return sum((line.entry.key, line.entry.replays) in removed for line in sent)
 
 
 class QueueMeter:
