@@ -108,10 +108,17 @@ def test_alarm_releases_a_waiting_replay_and_the_queue_can_still_be_drained(own_
     vhost, row, memory = broker.make_vhost(), register_test_broker(broker), NodeMemory(broker, own_broker.folder)
     fill_queue(broker, vhost, "dead", "classic", [512] * COUNT)
     fill_queue(broker, vhost, "work", "classic", [10])
-    job = enqueue_replay(row, vhost, target=TO_WORK, rate=1, select=MessageSelection(text="7 "))
-    with running(job) as done:
-        wait_for_job(job, lambda found: found.counts.get("sent", 0) >= 3)
+    fill_queue(broker, vhost, "other", "classic", [20_000] * 300)
+    # A replay that has skipped many messages ends. One that has only prefetched them waits for the alarm to clear.
+    job = enqueue_replay(row, vhost, target=TO_WORK, rate=0.5, select=MessageSelection(text="97 "))
+    plain = enqueue_replay(row, vhost, "other", target=TO_WORK, rate=1)
+    with running(job) as done, running(plain):
+        wait_for_job(job, lambda found: found.counts.get("sent", 0) >= 6)
+        wait_until(lambda: (fetch_queue_record(row, vhost, "other").messages_unacknowledged or 0) > 200, 40, "prefetch")
         memory.set_limit(1 << 20)
+        wait_for_job(plain, lambda found: "is low on memory" in found.progress.get("waits_for", ""))
+        wait_until(lambda: fetch_queue_record(row, vhost, "other").messages_unacknowledged == 0, 30, "the requeue")
+        jobs.cancel_job(plain.pk)
     assert (done[0].state, "has a memory alarm" in done[0].sentence) == ("failed", True), done[0].sentence
     assert memory.count_alarms() == 1
     wait_until(lambda: memory.fetch_node()["mem_alarm"], 30, "the node reports the alarm")
