@@ -101,5 +101,6 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
     api = shop_dashboard.api(shop_dashboard.token())
     entries = api.get(f"{shop_dashboard.url}/api/v1/audit", params={"vhost": vhost}, timeout=60).json()["items"]
     actions = [entry["action"] for entry in reversed(entries) if entry["vhost"] == vhost]
-    assert actions == ["letters.scan", "letters.replay", "letters.delete", "letters.edit"]
+    unprotect = ["letters.pause_replay", "letters.disable_replay_protection", "letters.resume_replay"]
+    assert actions == ["letters.scan", "letters.replay", *unprotect, "letters.delete", "letters.edit"]
     shop.close()
