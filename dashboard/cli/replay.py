@@ -59,9 +59,9 @@ def run(client: Client, options: Namespace) -> int:
         print_to_stderr(f"Replay {replay_id} continues in Warren. To check or cancel it, use {url}")
         raise
     outcome = replay.get("outcome", "unknown")
-    print_json({name: replay["counts"][name] for name in REPLAY_COUNTS} | {"outcome": outcome}, indent=None)
     if "outcome_summary" in replay:
         print_to_stderr(replay["outcome_summary"])
+    print_json({name: replay["counts"][name] for name in REPLAY_COUNTS} | {"outcome": outcome}, indent=None)
     lines = describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     for line in lines:
         print_to_stderr(line)

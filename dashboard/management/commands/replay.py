@@ -124,8 +124,8 @@ class Command(SharedCommand):
 
     def _print_result(self, job: Job, result: ReplayResult, wait: int | None) -> None:
         counts = {name: job.counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS}
-        self.stdout.write(json.dumps(counts | {"outcome": result.outcome}))
         self.write_note_to_stderr(result.summary)
+        self.stdout.write(json.dumps(counts | {"outcome": result.outcome}))
         lines = describe_failed_replay(job.pk, job.state, job.sentence, counts, _build_replay_url(job))
         for line in lines:
             self.write_note_to_stderr(line)
