@@ -46,7 +46,10 @@ def _by_command(scene: Scene):
             file.flush()
             return command("import", scene.broker.name, file.name, "--vhost", scene.vhost, *options)[1]
 
-    shown = int(re.search(r"--expected-messages (\d+)", run())[1])
+    output = run()
+    hint = re.search(r"--expected-messages (\d+)", output)
+    assert hint, f"The command didn't ask to confirm a count, and {scene.count()} messages are left:\n{output}"
+    shown = int(hint[1])
     return shown, lambda: run("--expected-messages", shown)
 
 
