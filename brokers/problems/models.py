@@ -18,6 +18,7 @@ class Source(models.TextChoices):
     ALERT = "alert", "Alert"
     ADVICE = "advice", "Advice"
     PERMISSIONS = "permissions", "Permissions"
+    CLIENTS = "clients", "Clients"
 
 
 # These sources need requests to the broker, so a background check stores their results.
@@ -39,6 +40,9 @@ class Occurrence(models.Model):
     # Only for CHECKED_SOURCES. `links` are pairs of a label and a URL, starting with the fix.
     detail = models.TextField(blank=True, default="")
     links = models.JSONField(default=list, blank=True)
+    advice = models.TextField(blank=True, default="", db_default="")
+    # The vhost and name of each affected queue, for a problem that isn't on a queue. Their owners are notified.
+    queues = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
     started_ms = models.BigIntegerField()
     # The fault already existed when Warren began to check for it.
     started_before = models.BooleanField(default=False)

@@ -27,6 +27,9 @@ class ProblemNotice:
     command: str = ""
     since_ms: int | None = None
     weight: float = 0.0
+    advice: str = ""
+    # The vhost and name of each affected queue. Their owners are notified.
+    queues: tuple[tuple[str, str], ...] = ()
 
 
 def build_problem_notice(

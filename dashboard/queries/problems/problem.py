@@ -88,6 +88,14 @@ class StoredProblem(NamedTuple):
     ended_ms: int | None
 
 
+class Incident(NamedTuple):
+    """The evident cause of several problems. `cause` is set if the cause is a problem too, such as a down node."""
+
+    key: str
+    title: str
+    cause: ProblemIdentity | None = None
+
+
 @dataclass(slots=True)
 class Problem:
     """A problem, which may have been detected by several health checks and alerts.
@@ -112,6 +120,16 @@ class Problem:
     # The problem began at `since_ms` or earlier.
     since_before: bool = False
     team: Team | None = None
+    incident: Incident | None = None
+
+    @property
+    def is_recommendation(self) -> bool:
+        """Whether the problem needs no action today. Recommendations never notify."""
+        if self.alerts:
+            return False
+        if self.source == Source.PERMISSIONS:
+            return not self.fault.code.endswith("_after_change")
+        return self.source == Source.ADVICE or (self.source != Source.ALERT and self.severity is Severity.NOTICE)
 
     @property
     def active(self) -> bool:
