@@ -73,6 +73,7 @@ class HealthAnalysis:
     - `filling`: the number of seconds until the queue is full, by queue ID.
     - `stuck`: the number of stuck consumers, by queue ID.
     - `held`: the IDs of queues that appear stalled or stuck only because Warren itself is reading their messages.
+    - `dead_letter_sources`: the IDs of the queues that recently fed a dead-letter queue, by that queue's ID.
     """
 
     nodes: tuple[NodeHealth, ...] = ()
@@ -84,6 +85,7 @@ class HealthAnalysis:
     filling: Mapping[int, float] = field(default_factory=dict)
     stuck: Mapping[int, int] = field(default_factory=dict)
     held: frozenset[int] = frozenset()
+    dead_letter_sources: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
 
 
 # Each broker's last analyzed snapshot and its analysis.
