@@ -36,7 +36,7 @@ from dashboard.base_path import API_ROOT
 from dashboard.queries.problems.filters import Filters, filter_by_owner
 from dashboard.queries.problems.open_problems import find_problem, list_open_problems
 from dashboard.queries.problems.page import build_problem_page, filter_problems
-from dashboard.queries.problems.problem import Problem, ProblemStatus
+from dashboard.queries.problems.problem import Incident, Problem, ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow, build_problem_rows
 
 router = Router(tags=["problems"])
@@ -53,6 +53,18 @@ class ProblemsQuery(PageQuery):
     status: ProblemStatus | None = Field(None, description="Defaults to unacknowledged and acknowledged problems.")
     owner: str = Field("", pattern=r"^(mine|none|[0-9]{0,18})$", description="A team ID, `mine` or `none`.")
     q: Text = Field("", max_length=255, description="Words in the title, object, vhost, broker or team.")
+    recommendation: bool | None = Field(
+        None, description="`false` lists only what needs action now, and `true` only recommendations. Defaults to both."
+    )
+    incident: Text = Field("", max_length=1000, description="An incident's key.")
+
+
+class IncidentItem(Schema):
+    """The evident cause of several problems, such as a down node."""
+
+    key: str = Field(description="Identifies the incident on its broker.")
+    title: str
+    cause: str | None = Field(description="The key of the problem that caused the others, if there is one.")
 
 
 class ProblemItem(Schema):
@@ -67,6 +79,8 @@ class ProblemItem(Schema):
     status: ProblemStatus
     title: str
     detail: str
+    recommendation: bool = Field(description="The problem needs no action today, and sends no notifications.")
+    incident: IncidentItem | None
     sources: list[Source]
     alert_ids: list[int]
     team_id: int | None
@@ -109,6 +123,10 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
     listed = filter_by_owner(
         filter_problems(user, problems, query.vhost, filters), query.owner, get_user_team_ids(user.user_id)
     )
+    if query.recommendation is not None:
+        listed = [problem for problem in listed if problem.is_recommendation == query.recommendation]
+    if query.incident:
+        listed = [problem for problem in listed if problem.incident and problem.incident.key == query.incident]
     rows = build_problem_rows(user, problems.facts, [(problem,) for problem in listed[query.page_slice]], now)
     return build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
 
@@ -176,6 +194,10 @@ def _get_problem_or_404(request: HttpRequest, broker_id: int, key: str) -> Probl
     return problem
 
 
+def _serialize_incident(incident: Incident) -> IncidentItem:
+    return IncidentItem(key=incident.key, title=incident.title, cause=incident.cause.key if incident.cause else None)
+
+
 def _serialize_problem(row: ProblemRow) -> ProblemItem:
     problem, acknowledgment = row.problem, row.acknowledgment
     fault, team = problem.fault, problem.team
@@ -189,6 +211,8 @@ def _serialize_problem(row: ProblemRow) -> ProblemItem:
         status=problem.status,
         title=row.title,
         detail=f"{row.detail} {row.command}".strip(),
+        recommendation=problem.is_recommendation,
+        incident=_serialize_incident(problem.incident) if problem.incident else None,
         sources=problem.sources,
         alert_ids=[alert.id for alert in problem.alerts],
         team_id=team.pk if team else None,

@@ -43,6 +43,12 @@ def _add_problems_arguments(parser: ArgumentParser) -> None:
         "--severity", choices=("critical", "warning", "unknown", "notice"), help="only problems with this severity"
     )
     parser.add_argument("--status", choices=_STATUSES, help="default: unacknowledged and acknowledged problems")
+    parser.add_argument(
+        "--recommendations",
+        choices=("include", "exclude", "only"),
+        default="include",
+        help="whether to list problems that need no action today (default: include)",
+    )
     parser.add_argument("--json", action="store_true", help="print the REST API's items")
 
 

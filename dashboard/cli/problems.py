@@ -15,6 +15,7 @@ def run(client: Client, options: Namespace) -> int:
         vhost=options.vhost,
         severity=options.severity,
         status=options.status,
+        recommendation={"only": "true", "exclude": "false"}.get(options.recommendations),
     )
     if options.json:
         print_json(problems)

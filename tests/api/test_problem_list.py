@@ -9,7 +9,7 @@ import pytest
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_rule
 from tests.api.test_alerts import api_for, send_json
-from tests.problems.support import fire_alert, queue_without_consumers, store_poll
+from tests.problems.support import fire_alert, queue_without_consumers, store_advice, store_poll
 
 pytestmark = pytest.mark.django_db
 
@@ -34,3 +34,10 @@ def test_problem_is_listed_acknowledged_and_silenced() -> None:
     assert (created["problem"], created["object"]) == ("Slow", "orders")
     assert [api.get(f"/problems{query}")["total"] for query in ("", "?status=silenced")] == [0, 1]
     send_json(api, "POST", f"{path}/acknowledge", {}, 409)
+
+
+def test_recommendations_are_listed_unless_filtered_out() -> None:
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    api = api_for(Role.VIEWER)
+    for query, expected in (("", [False, True]), ("?recommendation=false", [False]), ("?recommendation=true", [True])):
+        assert [item["recommendation"] for item in api.get(f"/problems{query}")["items"]] == expected

@@ -6,6 +6,8 @@ from typing import Any
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.clock import now_ms
+from brokers.problems.faults import ProblemIdentity
+from brokers.problems.models import Occurrence, Source
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
@@ -42,6 +44,19 @@ def fire_alert(rule: Rule, broker: Broker, vhost: str, name: str, **fields: Any)
         "severity": rule.severity,
     }
     return Alert.objects.create(rule=rule, broker=broker, kind=rule.kind, vhost=vhost, object=name, **defaults | fields)
+
+
+def store_advice(broker: Broker, vhost: str, name: str) -> Occurrence:
+    """Store a warning from the advice check."""
+    fault = ProblemIdentity(broker.pk, "queue", vhost, name, "advice.example")
+    return Occurrence.objects.create(
+        **fault._asdict(),
+        key=fault.key,
+        source=Source.ADVICE,
+        severity="warning",
+        title="Queue is not replicated",
+        started_ms=now_ms(),
+    )
 
 
 def list_problem_rows(rights: Rights = EVERYTHING, at_ms: int | None = None) -> tuple[ProblemRow, ...]:
