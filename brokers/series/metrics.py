@@ -78,6 +78,7 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
         *_STOCK,
         _ENTERED,
         *_FLOW,
+        _define_counter("auto_acked", "Messages delivered with automatic acknowledgment"),
         _define_gauge(
             "prefetch", "messages", "Total prefetch count of all consumers; unknown if any consumer has no limit"
         ),

@@ -27,11 +27,14 @@ from brokers.registry.connections import BrokerClients
 
 # The deadline for management API lists and for the requests that follow queue depths.
 SLOW_DEADLINE_S = 20.0
+_COUNTER_COLUMNS = ",".join(
+    f"message_stats.{name}" for name in ("publish", "deliver_get", "deliver_no_ack", "get_no_ack", "ack", "redeliver")
+)
 _COLUMNS = (
     "name,vhost,messages,messages_ready,messages_unacknowledged,consumers,consumer_capacity,message_bytes,memory,"
-    "message_stats.publish,message_stats.deliver_get,message_stats.ack,message_stats.redeliver"
+    f"{_COUNTER_COLUMNS}"
 )
-_RATE_COLUMNS = "name,vhost,message_stats.publish,message_stats.deliver_get,message_stats.ack,message_stats.redeliver"
+_RATE_COLUMNS = f"name,vhost,{_COUNTER_COLUMNS}"
 
 
 # These tiers are fetched in separate jobs after queue depths, so that a slow response can't delay the depths.

@@ -61,6 +61,7 @@ QUEUE_COUNTERS = {
         "rabbitmq_detailed_queue_get_ack_total",
         "rabbitmq_detailed_queue_get_total",
     ),
+    "auto_acked": ("rabbitmq_detailed_queue_messages_delivered_total", "rabbitmq_detailed_queue_get_total"),
     "acknowledged": ("rabbitmq_detailed_queue_messages_acked_total",),
     "redelivered": ("rabbitmq_detailed_queue_messages_redelivered_total",),
 }

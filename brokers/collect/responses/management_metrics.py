@@ -54,6 +54,9 @@ def extract_queue_metrics(queues: list[Queue] | None, *, counted: bool) -> Objec
         _to_float_array(queue.messages_ready for queue in queues),
         _to_float_array(queue.messages_unacknowledged for queue in queues),
     )
+    stats = [queue.stats for queue in queues]
+    counters = _extract_message_counters(stats, counted=counted)
+    auto_acked = _to_float_array((counts.deliver_no_ack or 0) + (counts.get_no_ack or 0) for counts in stats)
     return ObjectMetrics(
         [(queue.vhost, queue.name) for queue in queues],
         {
@@ -66,7 +69,8 @@ def extract_queue_metrics(queues: list[Queue] | None, *, counted: bool) -> Objec
             "capacity": _to_float_array(queue.consumer_capacity for queue in queues),
             "message_bytes": _to_float_array(queue.message_bytes for queue in queues),
             "memory": _to_float_array(queue.memory for queue in queues),
-            **_extract_message_counters([queue.stats for queue in queues], counted=counted),
+            **counters,
+            "auto_acked": np.where(np.isnan(counters["delivered"]), np.nan, auto_acked),
         },
     )
 
