@@ -5,6 +5,7 @@ Queues with identical definitions share one cached result.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import TypeVar
@@ -14,8 +15,10 @@ import msgspec
 from brokers.health.queue_capacity import LengthLimit, get_length_limit
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.slots import KnownObject
+from brokers.usage.names import normalize_client_name
 
 T = TypeVar("T")
+_ADDRESS = re.compile(r"@(\d+(\.\d+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)\Z")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,8 @@ class QueueTraits:
     delays: bool = False
     # The names of its stuck consumers.
     stuck: tuple[str, ...] = ()
+    # The applications that subscribe to it or last did: connection names without instance IDs, or `user@address`.
+    last_consumers: tuple[str, ...] = ()
 
 
 def get_queue_traits(queue: KnownObject) -> QueueTraits:
@@ -63,7 +68,17 @@ def _decode_traits(raw: bytes) -> QueueTraits:
         stream=detail.type == "stream",
         delays=detail.waits or detail.delays_in_worker,
         stuck=detail.stuck_consumers,
+        last_consumers=tuple(sorted({_get_application_name(client) for client in detail.last_clients})),
     )
+
+
+def _get_application_name(client: str) -> str:
+    return client if _ADDRESS.search(client) else normalize_client_name(client).rstrip("*-_.:#@/ ") or client
+
+
+def describe_application(name: str) -> str:
+    """Return one of `last_consumers` without its IP address, which not every member may see."""
+    return f"user {_ADDRESS.sub('', name)}" if _ADDRESS.search(name) else name
 
 
 def decode_object_detail(raw: bytes, kind: type[T]) -> T:

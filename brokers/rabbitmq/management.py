@@ -53,7 +53,7 @@ QUEUE_COLUMNS = (
 )
 _CONSUMER_COLUMNS = (
     "queue,consumer_tag,prefetch_count,ack_required,active,activity_status,"
-    "channel_details.name,channel_details.connection_name,channel_details.user"
+    "channel_details.name,channel_details.connection_name,channel_details.user,channel_details.peer_host"
 )
 _CHANNEL_COLUMNS = (
     "name,number,vhost,user,confirm,transactional,messages_unconfirmed,prefetch_count,consumer_count,"

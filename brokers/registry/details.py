@@ -62,6 +62,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     consumers_counted: bool | None = None
     # The client names or tags of consumers that have reached their prefetch limit and are not acking.
     stuck_consumers: tuple[str, ...] = ()
+    # The connection names (or else user@address) of its subscribers. They are kept after the last subscriber leaves.
+    last_clients: tuple[str, ...] = ()
 
     @property
     def is_dead_letter_queue(self) -> bool:

@@ -15,6 +15,7 @@ from brokers.registry.slots import ObjectName
 
 # Checking a channel takes one request, about 2 ms (measured).
 MOST_CHECKED = 50
+_MAX_CLIENTS, _MAX_NAME_LENGTH = 20, 120
 StuckConsumers = dict[ObjectName, list[tuple[Consumer, ChannelInfo]]]
 
 
@@ -66,6 +67,19 @@ def list_stuck_consumer_names(
     """
     names = (clients.get(channel.connection) or consumer.consumer_tag for consumer, channel in consumers)
     return tuple(sorted(name for name in names if not name.startswith("Warren: ")))
+
+
+def list_clients_by_queue(
+    consumers: Iterable[Consumer], clients: Mapping[str, str]
+) -> dict[ObjectName, tuple[str, ...]]:
+    """Return the connection names of each queue's subscribers, except Warren. An unnamed one is `user@address`."""
+    found: dict[ObjectName, set[str]] = {}
+    for consumer in consumers:
+        channel = consumer.channel
+        name = clients.get(channel.connection_name or "") or "@".join(filter(None, (channel.user, channel.peer_host)))
+        if name and not name.startswith("Warren: "):
+            found.setdefault(ObjectName(consumer.queue.vhost, consumer.queue.name), set()).add(name[:_MAX_NAME_LENGTH])
+    return {queue: tuple(sorted(names)[:_MAX_CLIENTS]) for queue, names in found.items()}
 
 
 def fetch_clients_by_connection(api: Management) -> dict[str, Client]:

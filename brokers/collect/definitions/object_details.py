@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import msgspec
 
-from brokers.collect.definitions.clients import list_stuck_consumer_names
+from brokers.collect.definitions.clients import list_clients_by_queue, list_stuck_consumer_names
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.collect.responses.channels import sum_prefetch_by_queue
 from brokers.collect.responses.protocols import detect_amqp091_only_queues
@@ -26,6 +26,7 @@ from brokers.series.metrics import Kind
 
 # Deterministic encoding makes equal details byte-identical, so only real changes are written.
 _encoder = msgspec.json.Encoder(order="deterministic")
+_decoder = msgspec.json.Decoder(QueueDetail)
 
 
 V = TypeVar("V", Policy, Exchange, Binding)
@@ -177,10 +178,12 @@ def _encode_queue_details(
     messages = _find_dead_letter_roles(declared, dying, remarks, version)
     limits = sum_prefetch_by_queue(declared.consumers or ())
     counted = detect_amqp091_only_queues(declared.consumers or ())
+    clients = list_clients_by_queue(declared.consumers or (), declared.client_names_by_connection)
     details = {}
     for name, draft in drafts.items():
+        stored = _decode_stored_detail(before.get(name))
         limit, consumers = limits.get(name, (None, None))
-        part = messages.get(name, _NONE) if messages is not None else _get_stored_dead_letter_role(before.get(name))
+        part = messages.get(name, _NONE) if messages is not None else _get_stored_dead_letter_role(stored)
         stuck = () if draft.delays_in_worker else declared.stuck.get(name, ())
         detail = msgspec.structs.replace(
             draft,
@@ -192,6 +195,7 @@ def _encode_queue_details(
             waits=part.waits,
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
+            last_clients=clients.get(name, stored.last_clients),
             consumers_counted=counted.get(name),
             stuck_consumers=list_stuck_consumer_names(stuck, declared.client_names_by_connection),
         )
@@ -318,13 +322,14 @@ def _find_dead_letter_roles(
     return parts
 
 
-def _get_stored_dead_letter_role(queue: KnownObject | None) -> _DeadLetterRole:
-    if queue is None:
-        return _NONE
+def _decode_stored_detail(queue: KnownObject | None) -> QueueDetail:
     try:
-        detail = msgspec.json.decode(queue.detail, type=QueueDetail)
+        return _decoder.decode(queue.detail if queue else b"{}")
     except msgspec.MsgspecError:
-        return _NONE
+        return QueueDetail()
+
+
+def _get_stored_dead_letter_role(detail: QueueDetail) -> _DeadLetterRole:
     return _DeadLetterRole(detail.all_source_queues, detail.waits, detail.letter_faults, detail.fed_by_publishers)
 
 
