@@ -31,7 +31,7 @@ from brokers.messages.vhost_policies import GUARD_NAME
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError, ResponseError
 from brokers.rabbitmq.structs import Policy
-from brokers.registry.models import Broker
+from brokers.registry.models import Broker, BrokerObject
 
 logger = logging.getLogger(__name__)
 
@@ -40,6 +40,7 @@ LEASE_MS = 90_000
 _RENEW_S = 15.0
 # How often read progress is saved.
 _TELL_S = 1.0
+_RECORD_EVERY_MS = 5_000
 _PATIENCE_S = 5.0
 _RESCUED = (
     "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
@@ -66,6 +67,7 @@ class QueueLock:
         self._lease = lease
         self._budget: SharedMemoryBudget | None = None
         self._renewed_at = clock.monotonic()
+        self._recorded_ms = 0
 
     @property
     def requeued_count(self) -> int:
@@ -95,7 +97,16 @@ class QueueLock:
     def try_renew(self, **changes: object) -> bool:
         """Renew the lock and save `changes` to its database row. Return False if another process has taken it."""
         self._renewed_at = clock.monotonic()
+        self._record_read()
         return self._lease.renew(**changes)
+
+    def _record_read(self) -> None:
+        """Record that Warren is reading the queue, so that its requeues aren't mistaken for failing consumers."""
+        now_ms, row = clock.now_ms(), self._row
+        if now_ms - self._recorded_ms >= _RECORD_EVERY_MS:
+            self._recorded_ms = now_ms
+            queue = BrokerObject.objects.filter(broker=self.broker, kind="queue", vhost=row.vhost, name=row.queue)
+            queue.update(last_read_ms=now_ms)
 
     def renew(self, **changes: object) -> None:
         """Renew the lock and save `changes` to its database row. Raises QueueBusyError if the lock was lost."""

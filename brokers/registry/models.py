@@ -77,6 +77,8 @@ class BrokerObject(models.Model):
     revision = models.PositiveBigIntegerField()
     first_seen_ms = models.BigIntegerField()
     gone_ms = models.BigIntegerField(null=True)
+    # When Warren itself last read this queue's messages. Setting it doesn't change `revision`.
+    last_read_ms = models.BigIntegerField(null=True)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
