@@ -25,7 +25,7 @@ class QueueRoles:
 
     - `letters` marks dead-letter queues.
     - `waits` marks delay queues.
-    - `defined` marks queues whose definition is known.
+    - `defined` marks queues whose definition and role are known.
     - `counted` marks queues whose consumers are all known to use AMQP 0-9-1.
     - `other` marks queues that are known to have a consumer using another protocol.
     - `vhosts` holds the vhost IDs, or -1 if unknown.
@@ -51,6 +51,7 @@ class _Definition(msgspec.Struct, frozen=True):
     dead_letter_override: bool | None = None
     delays_in_worker: bool = False
     waits: bool = False
+    role_unknown: bool = False
     consumers_counted: bool | None = None
     arguments: dict[str, Any] = {}
     effective_policy: dict[str, Any] = {}
@@ -115,7 +116,7 @@ def _decode_flags_and_ttl(detail: bytes) -> tuple[int, float]:
     is_detected = bool(definition.dead_letters_of) or definition.named_like_dlq
     messages = _MESSAGES if (is_detected if override is None else override) else 0
     consumers = {None: 0, True: _COUNTED, False: _OTHER}[definition.consumers_counted]
-    defined = _DEFINED if definition.type is not None else 0
+    defined = _DEFINED if definition.type is not None and not definition.role_unknown else 0
     flags = (
         messages
         | consumers

@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any
 
 from brokers.clock import DAY_MS
@@ -64,6 +65,7 @@ class DeadLetterRoutes:
     - `complete` is false if the topology was too large to analyze fully.
     - `faults` maps queue names to their dead-lettering problems.
     - `ordinary_queues` holds the queues that receive ordinary messages as well as dead letters.
+    - `targets` maps each queue to the first few queues that directly receive its dead letters.
     """
 
     dead_letter_queues: Mapping[str, SourceQueues]
@@ -71,6 +73,7 @@ class DeadLetterRoutes:
     complete: bool = True
     faults: Mapping[str, tuple[DeadLetterProblem, ...]] = field(default_factory=dict)
     ordinary_queues: Mapping[str, SourceQueues] = field(default_factory=dict)
+    targets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 def get_dead_letter_settings(
@@ -202,13 +205,18 @@ class _DeadLetterSearch:
         queues = self.ways.queues
         sources: dict[str, set[str]] = {}
         ordinary: set[str] = set()
+        targets: dict[str, tuple[str, ...]] = {}
         complete = True
         problems: Mapping[str, tuple[DeadLetterProblem, ...]] = {}
+        # Thousands of queues can share one set of targets.
+        list_names = cache(_list_first_queue_names)
         try:
             self._identify_delay_queues()
             left = sorted(queues, reverse=True)
             while left:
                 queue = queues[left.pop()]
+                if reached := self.ways.find_dead_letter_targets(queue):
+                    targets[queue.name] = list_names(reached)
                 if queue.name in self.certain:
                     continue
                 for target in self._find_final_destinations(queue):
@@ -225,7 +233,7 @@ class _DeadLetterSearch:
             complete = False
         by_target = {name: self._summarize_source_queues(names) for name, names in sources.items()}
         others = {name: by_target.pop(name) for name in ordinary}
-        return DeadLetterRoutes(by_target, frozenset(self.certain), complete, problems, others)
+        return DeadLetterRoutes(by_target, frozenset(self.certain), complete, problems, others, targets)
 
     def _find_dlqs_fed_by_publishers(self, sources: Mapping[str, set[str]]) -> set[str]:
         """Return the queues that receive both dead letters and normally published messages.
@@ -322,6 +330,10 @@ class _DeadLetterSearch:
     def _has_dead_letter_target(self, queue: DeadLetterSettings) -> bool:
         """Return whether a queue's dead letters reach another queue."""
         return any(name != queue.name for name, _ in self.ways.find_dead_letter_targets(queue))
+
+
+def _list_first_queue_names(steps: frozenset[Step]) -> tuple[str, ...]:
+    return tuple(sorted({name for name, _ in steps})[:NAMED])
 
 
 def _has_short_ttl(queue: DeadLetterSettings) -> bool:

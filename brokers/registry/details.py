@@ -38,6 +38,10 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     # The queues in this vhost that dead-letter to this queue: the first few by name, and the total count.
     dead_letters_of: tuple[str, ...] = ()
     dead_letter_sources: int = 0
+    # The first few queues that directly receive this queue's dead letters.
+    dead_letters_to: tuple[str, ...] = ()
+    # It may be a dead-letter queue or a delay queue, but the exchanges or bindings have never been readable.
+    role_unknown: bool = False
     # The dead-letter reasons that the source queues' definitions allow.
     dead_letter_reasons: tuple[Reason, ...] = ()
     # Problems with this queue's own dead-letter route, or with its role as a dead-letter queue.
