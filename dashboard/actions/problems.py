@@ -1,4 +1,4 @@
-"""Audited actions on detected problems: acknowledging and silencing one problem, or several similar ones in a vhost."""
+"""Audited actions on detected problems: acknowledging and silencing one or more problems of a broker."""
 
 from __future__ import annotations
 
@@ -37,10 +37,16 @@ def acknowledge_problems(actor: Actor, problems: Sequence[Problem], comment: str
     If `severity` is given, alerts with a higher severity are not acknowledged. If a problem is already acknowledged,
     its comment is replaced. Raises ActionRefusedError.
     """
+    for similar in _split_into_similar(problems):
+        own = similar[0].severity.value
+        _acknowledge_similar(actor, similar, comment, max(own, severity or own, key=RANKS.__getitem__))
+
+
+def _acknowledge_similar(actor: Actor, problems: Sequence[Problem], comment: str, severity: str) -> None:
     with _audit_problem_action(actor, "problem.acknowledge", problems, {"comment": comment}), transaction.atomic():
         if inactive := next((problem for problem in problems if not problem.active), None):
             raise ActionRefusedError(f"This problem is {inactive.status.value}, so it can’t be acknowledged.")
-        now, broker, severity = clock.now_ms(), problems[0].broker, severity or problems[0].severity.value
+        now, broker = clock.now_ms(), problems[0].broker
         values = {"acknowledged_ms": now, "acknowledged_by": actor.who[:150], "comment": comment}
         new = [build_problem_record(problem, now, after_gap=True) for problem in problems if problem.stored is None]
         Occurrence.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)
@@ -55,6 +61,11 @@ def acknowledge_problems(actor: Actor, problems: Sequence[Problem], comment: str
 
 def unacknowledge_problems(actor: Actor, problems: Sequence[Problem]) -> None:
     """Remove the acknowledgment, so that reminders and escalation resume."""
+    for similar in _split_into_similar(problems):
+        _unacknowledge_similar(actor, similar)
+
+
+def _unacknowledge_similar(actor: Actor, problems: Sequence[Problem]) -> None:
     values = {"acknowledged_ms": None, "acknowledged_by": "", "comment": ""}
     with _audit_problem_action(actor, "problem.unacknowledge", problems, {}), transaction.atomic():
         for ids in _split_into_batches([problem.stored.id for problem in problems if problem.stored]):
@@ -67,6 +78,8 @@ def unacknowledge_problems(actor: Actor, problems: Sequence[Problem]) -> None:
 def list_silence_scopes(problems: Sequence[Problem]) -> list[SilenceScope]:
     """Return the choices for how broadly these problems can be silenced, narrowest first."""
     fault = problems[0].fault
+    if any(problem.fault.vhost != fault.vhost for problem in problems):
+        return [SilenceScope.PROBLEM]
     has_object = len(problems) == 1 and fault.kind in {"queue", "exchange", "node"}
     widest = SilenceScope.VHOST if fault.vhost else SilenceScope.BROKER
     return [SilenceScope.PROBLEM, *([SilenceScope.OBJECT] if has_object else []), widest]
@@ -80,10 +93,17 @@ def silence_problems(
     A wider `scope` also silences all other problems of the same object (such as a queue), vhost or broker. Raises
     SilenceError and ActionRefusedError.
     """
-    first = problems[0]
     if scope not in (allowed := list_silence_scopes(problems)):
         raise silences.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
     silences.validate_silence(reason=reason, ends_ms=ends_ms)
+    parts = _split_into_similar(problems) if scope is SilenceScope.PROBLEM else [problems]
+    return [silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason)]
+
+
+def _create_silences(
+    actor: Actor, problems: Sequence[Problem], scope: SilenceScope, ends_ms: int, reason: str
+) -> list[Silence]:
+    first, allowed = problems[0], list_silence_scopes(problems)
     names_by_code: dict[str, list[str]] = {}
     for problem in problems:
         names = names_by_code.setdefault(problem.fault.code if scope is SilenceScope.PROBLEM else "", [])
@@ -128,6 +148,14 @@ def _audit_problem_action(
         subject=name if len(problems) == 1 else f"{len(problems):,} problems",
         intent={"problem": first.title, "keys": [problem.fault.key for problem in problems[:100]], **intent},
     )
+
+
+def _split_into_similar(problems: Sequence[Problem]) -> list[Sequence[Problem]]:
+    """Split problems into parts that can share a permission check, an audit entry and a silence."""
+    parts: dict[tuple[str, ...], list[Problem]] = {}
+    for problem in problems:
+        parts.setdefault((problem.fault.vhost, problem.fault.kind, problem.title, problem.severity), []).append(problem)
+    return list(parts.values())
 
 
 def _split_into_batches(items: Sequence[_T]) -> Iterator[Sequence[_T]]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from html import unescape
 from typing import Any, Final
 
@@ -34,9 +34,17 @@ from dashboard.actions import messages
 from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
+from dashboard.queries.problems.filters import group_similar_problems
 from dashboard.queries.problems.open_problems import list_open_problems
-from dashboard.queries.problems.page import PER_PAGE, build_top_problem_rows
-from dashboard.queries.problems.summary import describe_broker_reachability, format_problem_headline
+from dashboard.queries.problems.page import EXPANDED_MEMBERS, PER_PAGE
+from dashboard.queries.problems.problem import Problem
+from dashboard.queries.problems.rows import build_problem_rows
+from dashboard.queries.problems.summary import (
+    describe_broker_reachability,
+    format_problem_headline,
+    format_recommendation_headline,
+    format_severity_counts,
+)
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from dashboard.queries.queue_page.consumer_rows import list_stuck_consumers
 from dashboard.queries.queue_page.page import build_queue_page
@@ -65,18 +73,35 @@ _CODES: Final = {
 }
 
 
-def attention() -> str:
-    """List the open problems on all RabbitMQ brokers, most severe first. Start here when something is wrong."""
+def attention(recommendation: bool | None = None) -> str:
+    """List the open problems on all RabbitMQ brokers, most severe first. Start here when something is wrong.
+
+    Set `recommendation` to false for only what needs action now, or to true for only recommendations.
+    """
     asker = CALLER.get()
     now = clock.now_ms()
     problems = list_open_problems(asker.rights, None, None, now)
-    lines = [format_problem_headline(problems), describe_broker_reachability(problems.facts)]
-    listed = build_top_problem_rows(asker.rights, problems, PER_PAGE, now)
+    if recommendation is not None:
+        problems = problems.select(recommendations=recommendation)
+    if recommendation:
+        headline = format_recommendation_headline(problems.active)
+    else:
+        headline = (
+            f"{format_severity_counts(problems.active)}." if problems.active else format_problem_headline(problems)
+        )
+    lines = [headline, describe_broker_reachability(problems.facts)]
+    # An assistant can't expand an incident's row.
+    groups: list[Sequence[Problem]] = []
+    for group in group_similar_problems(problems.active)[:PER_PAGE]:
+        groups += [(problem,) for problem in group[:EXPANDED_MEMBERS]] if group[0].incident else [group]
+    listed = build_problem_rows(asker.rights, problems.facts, groups[:PER_PAGE], now)
     for row in listed:
         problem = row.problem
         place = " / ".join(filter(None, (problem.broker.name, problem.fault.vhost)))
         notes = [
             row.start_time_text and f"S{row.start_time_text[1:]}.",
+            "This is a recommendation." if problem.is_recommendation else "",
+            f"Incident: {problem.incident.title}." if problem.incident else "",
             f"Owner: {problem.team.name}." if problem.team else "",
             f"Acknowledged by {row.acknowledgment.by}." if row.acknowledgment else "",
         ]

@@ -131,7 +131,16 @@ def _build_problems_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_m
         _get_text_param(params, "page"),
         Filters.from_query_params(params),
     )
-    page = build_problem_list_page(rights, _parse_optional_broker_id(params), vhost, filters, number, now_ms)
+    page = build_problem_list_page(
+        rights,
+        _parse_optional_broker_id(params),
+        vhost,
+        filters,
+        number,
+        now_ms,
+        recommendations=bool(params.get("recommendations")),
+        expanded=_get_text_param(params, "expanded"),
+    )
     if page is None:
         raise build_broker_not_found_error()
     return page.build_live_view(now_ms // 60_000 if params.get("open") else 0)

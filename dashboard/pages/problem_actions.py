@@ -1,4 +1,4 @@
-"""Views that acknowledge and silence a problem or a group of similar problems."""
+"""Views that acknowledge and silence a problem, an incident or a group of similar problems."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers import clock
+from brokers.teams.ownership import get_user_team_ids
 from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
@@ -23,10 +24,12 @@ from dashboard.forms.problem import AcknowledgeForm, SilenceProblemForm
 from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.problems import get_problem_or_404
 from dashboard.pages.responses import sanitize_local_path
-from dashboard.queries.problems.filters import Filters
+from dashboard.queries.problems.filters import Filters, filter_by_owner
+from dashboard.queries.problems.groups import select_operable_problems
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.problems.page import build_problem_page
 from dashboard.queries.problems.problem import Problem, ProblemStatus
+from dashboard.queries.wording import format_quantity
 
 _GONE = "These problems have changed or are resolved. Nothing was changed."
 
@@ -48,9 +51,10 @@ def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str 
     elif not form.is_valid():
         return _render_dialog(request, "problems/acknowledge.html", form, problems)
     else:
-        first, comment = problems[0], form.cleaned_data["comment"]
-        # A click on an outdated page must not replace a colleague's acknowledgment and comment.
-        if first.status is ProblemStatus.ACKNOWLEDGED and not comment:
+        comment = form.cleaned_data["comment"]
+        # A click without a comment must not replace a colleague's acknowledgment and comment.
+        problems = [problem for problem in problems if comment or problem.status is not ProblemStatus.ACKNOWLEDGED]
+        if not problems:
             messages.info(request, "This problem is already acknowledged.")
             return _redirect_back(request, broker_id)
         try:
@@ -96,10 +100,15 @@ def _get_requested_problems(request: HttpRequest, broker_id: int, key: str, grou
     if key:
         problems = [get_problem_or_404(rights, broker_id, key)]
     else:
-        filters = Filters.from_query_params(
-            {name: request.GET.get(name) for name in ("severity", "status")} | {"group": group}
-        )
-        problems = filters.filter_problems(list_open_problems(rights, broker_id, None, clock.now_ms()).all)
+        filters = Filters.from_query_params(request.GET.dict() | {"group": group})
+        found = list_open_problems(rights, broker_id, request.GET.get("vhost"), clock.now_ms())
+        problems = filters.filter_problems(found.all if filters.status else found.active)
+        problems = filter_by_owner(problems, filters.owner, get_user_team_ids(rights.user_id))
+        # An incident can span vhosts. If the user may operate on none of them, the action refuses the request.
+        if operable := select_operable_problems(rights, problems):
+            if (skipped := len(problems) - len(operable)) and request.method == "POST":
+                messages.info(request, f"Skipped {format_quantity(skipped, 'problem')} outside your operator role.")
+            problems = operable
     if problems and request.method == "GET":
         require_role(rights, Role.OPERATOR, broker, problems[0].fault.vhost)
     return problems
@@ -123,6 +132,7 @@ def _render_dialog(
         "form": form,
         "problem": first,
         "problem_title": title,
+        "common_vhost": first.fault.vhost if len({problem.fault.vhost for problem in problems}) == 1 else "",
         "count": len(problems),
         "base_url": request.path.rpartition("/")[0],
         "back": _get_back_url(request, first.broker.pk),

@@ -1,60 +1,74 @@
-"""The list of problems, and the page of one problem."""
+"""The lists of problems and recommendations, and the page of one problem."""
 
 from __future__ import annotations
 
 from django.http import Http404, HttpRequest, HttpResponse
-from django.shortcuts import render
+from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
-from brokers.alerts.models import Rule
+from brokers.alerts.models import Channel
 from brokers.health.problem import Severity
 from brokers.problems.models import Source
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.queries.alerts.rule_access import may_create_rules
 from dashboard.queries.problems.coverage import explain_why_list_may_be_incomplete
 from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters
 from dashboard.queries.problems.open_problems import find_problem
 from dashboard.queries.problems.page import build_problem_list_page, build_problem_page
 from dashboard.queries.problems.problem import Problem, ProblemStatus
+from dashboard.shell import menu
+from dashboard.shell.scope import Scope
 
-_SELECTS = (
-    ("severity", "All severities", [(severity.value, severity.value.capitalize()) for severity in Severity]),
-    ("source", "All sources", Source.choices),
-    ("status", "Open", ProblemStatus.choices),
-)
+_SEVERITIES = [(severity.value, severity.value.capitalize()) for severity in Severity]
 
 
 @never_cache
 @require_safe
-def problem_list_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
+def problem_list_page(
+    request: HttpRequest, broker_id: int | None = None, *, recommendations: bool = False
+) -> HttpResponse:
     """List the problems of one broker or all brokers. The `open` query parameter names a problem to show expanded."""
     rights, now_ms = get_request_rights(request), clock.now_ms()
     vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
-    page = build_problem_list_page(rights, broker_id, vhost, filters, request.GET.get("page", ""), now_ms)
+    other_tab_url = (menu.OPEN_PROBLEMS if recommendations else menu.RECOMMENDATIONS).build_url(Scope(broker_id))
+    other_tab_source = Source.ALERT if recommendations else Source.ADVICE
+    if filters.source == other_tab_source:
+        return redirect(f"{other_tab_url}?{request.GET.urlencode()}")
+    number, expanded = request.GET.get("page", ""), request.GET.get("open", "")
+    page = build_problem_list_page(
+        rights, broker_id, vhost, filters, number, now_ms, recommendations=recommendations, expanded=expanded
+    )
     if page is None:
         raise build_broker_not_found_error()
-    opened = next((row for row in page.rows if row.key == request.GET.get("open") and row.count == 1), None)
+    opened = next((row for row in page.rows if row.key == expanded), None)
+    selects = (
+        ("severity", "All severities", _SEVERITIES),
+        ("source", "All sources", [choice for choice in Source.choices if choice[0] != other_tab_source]),
+        ("status", "Open", ProblemStatus.choices),
+    )
     context = {
         "page": page,
         "live": page.cells,
         "params": {"broker": broker_id, "vhost": vhost, "page": str(page.page.number), "open": bool(opened)}
+        | {"recommendations": recommendations, "expanded": expanded if page.members else ""}
         | filters.params,
         "shape": page.build_live_view(now_ms // 60_000 if opened else 0).shape,
-        "selects": [(name, blank, choices, filters.params.get(name)) for name, blank, choices in _SELECTS],
+        "selects": [(name, blank, choices, filters.params.get(name)) for name, blank, choices in selects],
         "opened": opened,
-        "details": opened and build_problem_details(rights, opened, now_ms),
+        "details": build_problem_details(rights, opened, now_ms) if opened and not opened.group else None,
         "gaps": list(explain_why_list_may_be_incomplete(rights, page.problems)),
         "broker_id": broker_id,
         "vhost": vhost,
         "now_ms": now_ms,
-        "may_create_rules": may_create_rules(rights),
-        "needs_rules": rights.is_global_admin and not Rule.objects.exists(),
+        "recommendations": recommendations,
+        "title": "Recommendations" if recommendations else "Problems",
+        "other_tab_url": other_tab_url,
+        "needs_channel": rights.is_global_admin and not Channel.objects.filter(enabled=True).exists(),
     }
     return render(request, "problems/page.html", context)
 
@@ -90,5 +104,12 @@ def get_problem_or_404(rights: Rights, broker_id: int, key: str) -> Problem:
 urlpatterns: list[URLPattern] = [
     path("problems", problem_list_page, name="problems"),
     path("brokers/<id:broker_id>/problems", problem_list_page, name="broker_problems"),
+    path("recommendations", problem_list_page, {"recommendations": True}, name="recommendations"),
+    path(
+        "brokers/<id:broker_id>/recommendations",
+        problem_list_page,
+        {"recommendations": True},
+        name="broker_recommendations",
+    ),
     path("brokers/<id:broker_id>/problems/<slug:key>", problem_detail_page, name="problem"),
 ]

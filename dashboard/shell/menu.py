@@ -108,9 +108,10 @@ OVERVIEW = Section(
     manual="overview.html",
 )
 OPEN_PROBLEMS = Page("Open", "problems", "broker_problems", ("problem", "problem_*"))
-ALERT_RULES = Page(
-    "Alert rules", "alert_rules", "broker_alert_rules", ("alert_rule*", "alert_templates"), manual="guides/alerts.html"
+RECOMMENDATIONS = Page(
+    "Recommendations", "recommendations", "broker_recommendations", manual="problems.html#recommendations"
 )
+ALERT_RULES = Page("Alert rules", "alert_rules", "broker_alert_rules", ("alert_rule*", "alert_templates"))
 SILENCES = Page("Silences", "alert_silences", "broker_alert_silences", ("alerts_silence",))
 PROBLEMS = Section(
     "Problems",
@@ -118,7 +119,7 @@ PROBLEMS = Section(
     "p",
     (
         OPEN_PROBLEMS,
-        ALERT_RULES,
+        RECOMMENDATIONS,
         SILENCES,
         Page("History", "alert_history", "broker_alert_history"),
     ),
@@ -175,6 +176,7 @@ SETTINGS = Section(
 SECTIONS = (
     OVERVIEW,
     PROBLEMS,
+    Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="guides/alerts.html"),
     Section(
         "Queues",
         "queue",

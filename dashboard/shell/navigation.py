@@ -21,8 +21,6 @@ from dashboard.accounts.grant_labels import describe_scope
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.lists.dead_letters.message_count import get_cached_dead_letter_count
-from dashboard.queries.alerts.rule_access import RuleAccess
-from dashboard.queries.alerts.rule_list import list_rules_in_scope
 from dashboard.queries.alerts.silence_list import count_silences
 from dashboard.queries.collector.page import STATES
 from dashboard.queries.metrics.data_age import (
@@ -189,10 +187,8 @@ class Navigation:
     def _format_tab_badge_text(self, page: Page) -> str:
         if page is menu.OPEN_PROBLEMS:
             return formats.format_count(self._problem_count.total)
-        if page is menu.ALERT_RULES:
-            access = RuleAccess.from_rights(self.rights)
-            broker = next((one for one in access.brokers.values() if one.pk == self.scope.broker_id), None)
-            return formats.format_count(len(list_rules_in_scope(access, broker, self.scope.vhost)))
+        if page is menu.RECOMMENDATIONS:
+            return formats.format_count(self._problem_count.recommendations)
         if page is menu.SILENCES:
             ids = {self._rows[broker_id].name: broker_id for broker_id in self._broker_ids}
             return formats.format_count(count_silences(self.rights, ids, self.scope.vhost, self._now_ms))

@@ -208,7 +208,9 @@ def test_queue_full_forecast_also_mentions_the_stalled_consumer() -> None:
 
 def test_suggested_commands_have_a_copy_button() -> None:
     append_snapshot(make_broker("shop"), {Kind.VHOST: [SnapshotObject("", "shut", {}, VhostDetail(readable=False))]})
-    problems = signed_in(make_user(None, Role.ADMINISTRATOR)).get("/problems").content.decode()
+    client = signed_in(make_user(None, Role.ADMINISTRATOR))
+    assert "Warren can’t read 1 vhost" in Page.open(client, "/problems").text
+    problems = client.get("/recommendations").text
     assert 'data-copy="rabbitmqctl set_permissions -p shut' in problems
     down = render_to_string("cluster/node.html", {"page": {"node": {"running": False}}})
     assert 'data-copy="rabbitmqctl start_app"' in down

@@ -21,7 +21,7 @@ from tests.support.pages import signed_in
 pytestmark = pytest.mark.django_db
 
 SIDEBAR = [
-    *("Overview", "Problems", "Queues", "Exchanges", "Connections", "Dead letters", "Topology"),
+    *("Overview", "Problems", "Alert rules", "Queues", "Exchanges", "Connections", "Dead letters", "Topology"),
     *("Policies", "Access", "Charts", "Cluster", "Settings"),
 ]
 
@@ -53,7 +53,8 @@ def test_sidebar_marks_the_current_section():
         "queue": "Queues",
         "broker_edit": "Settings",
         "alert_channel_new": "Settings",
-        "alert_rule": "Problems",
+        "alert_rule": "Alert rules",
+        "recommendations": "Problems",
         "inbox": "Dead letters",
         "new_replay": "Dead letters",
         "shovels": "Topology",

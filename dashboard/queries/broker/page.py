@@ -30,7 +30,7 @@ from dashboard.queries.problems.open_problems import OpenProblems, list_open_pro
 from dashboard.queries.problems.page import build_top_problem_rows
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.rows import build_live_problem_values
-from dashboard.queries.problems.summary import format_severity_counts, format_silenced_count
+from dashboard.queries.problems.summary import format_silenced_count, summarize_in_few_words
 from dashboard.queries.queues.urls import build_queue_list_url
 from dashboard.queries.timeline import Category, Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.queries.wording import describe_redelivery_percentage, format_quantity
@@ -120,7 +120,7 @@ def build_broker_page(
 
     `exchanges_by` is the sort key for the exchange table.
     """
-    problems = list_open_problems(rights, broker_id, None, now_ms, live=True)
+    problems = list_open_problems(rights, broker_id, None, now_ms, live=True).select(recommendations=False)
     if not problems.facts:
         return None
     [facts] = problems.facts
@@ -334,8 +334,7 @@ def _build_vhost_state_cell(
     if vhost.readable is False:
         return Cell(text="No access", state="unknown")
     if problems:
-        text = problems[0].title if len(problems) == 1 else format_severity_counts(problems)
-        return Cell(text=text, state=problems[0].severity.value)
+        return Cell(text=summarize_in_few_words(problems), state=problems[0].severity.value)
     if math.isnan(vhost.ready):
         return Cell(text="Unknown", state="unknown")
     return Cell(text=muted, state="silenced") if muted else Cell(text="No problems", state="ok")

@@ -14,7 +14,7 @@ from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.probe.fleet_cell import build_probe_cell
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.problems.problem import Problem
-from dashboard.queries.problems.summary import format_severity_counts, format_silenced_count
+from dashboard.queries.problems.summary import format_silenced_count, summarize_in_few_words
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ def build_broker_state_cell(facts: VisibleBrokerState, problems: OpenProblems) -
     if not own:
         muted = format_silenced_count(problem for problem in problems.inactive if problem.broker.pk == facts.id)
         return Cell(text=muted, state="silenced") if muted else Cell(text="No problems", state="ok")
-    return Cell(text=own[0].title if len(own) == 1 else format_severity_counts(own), state=own[0].severity.value)
+    return Cell(text=summarize_in_few_words(own), state=own[0].severity.value)
 
 
 def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState, problems: OpenProblems) -> Cells:

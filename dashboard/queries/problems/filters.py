@@ -1,4 +1,4 @@
-"""Filters the problem list and groups similar problems into one row."""
+"""Filters the problem list and groups an incident, or similar problems, into one row."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _LONGEST = 255
 class Filters:
     """The filters of the problem list.
 
-    `owner` is "mine", "none" or a team ID. `group` is the ID of a group of similar problems.
+    `owner` is "mine", "none" or a team ID. `group` is the ID of an incident or a group of similar problems.
     """
 
     owner: str = ""
@@ -72,34 +72,49 @@ def filter_by_owner(problems: Sequence[Problem], owner: str, my_team_ids: Collec
 
 
 def group_similar_problems(problems: Iterable[Problem]) -> list[Sequence[Problem]]:
-    """Group similar problems so that each group can be shown as a single row.
+    """Group problems so that each group can be shown as a single row, at the position of its first problem.
 
-    Problems are similar if they have the same title, vhost, owner, severity and status. If only a few problems are
-    similar, each keeps its own row.
+    The problems of an incident always form a group, which starts with the cause. Other problems are similar if they
+    have the same title, vhost, owner, severity and status. If only a few are similar, each keeps its own row.
     """
     groups: dict[Hashable, list[Problem]] = {}
     placed = []
     for problem in problems:
-        group = groups.setdefault((_get_similarity_key(problem), problem.severity, problem.status), [])
+        state = None if problem.incident else (problem.severity, problem.status)
+        group = groups.setdefault((_get_similarity_key(problem), state), [])
         group.append(problem)
         placed.append((problem, group))
-    return [
-        group if len(group) > LISTED_SINGLY else [problem]
-        for problem, group in placed
-        if len(group) <= LISTED_SINGLY or problem is group[0]
-    ]
+    rows: list[Sequence[Problem]] = []
+    for problem, group in placed:
+        if not problem.incident and len(group) <= LISTED_SINGLY:
+            rows.append([problem])
+        elif problem is group[0]:
+            rows.append(sorted(group, key=is_incident_cause, reverse=True) if problem.incident else group)
+    return rows
+
+
+def is_incident_cause(problem: Problem) -> bool:
+    return problem.incident is not None and problem.incident.cause == problem.fault
+
+
+def collapse_incidents(problems: Iterable[Problem]) -> list[Problem]:
+    """Return the problems with only the first one of each incident, so that an incident is counted once."""
+    first: dict[Hashable, Problem] = {}
+    return [one for one in problems if not one.incident or first.setdefault(_get_similarity_key(one), one) is one]
 
 
 def compute_group_id(problem: Problem) -> str:
-    """Return the ID of the group of similar problems that this problem belongs to.
+    """Return the ID of the incident or group of similar problems that this problem belongs to.
 
     The ID doesn't depend on the problem's severity or status.
     """
     return _hash_similarity_key(_get_similarity_key(problem))
 
 
-def _get_similarity_key(problem: Problem) -> tuple[int, str, str, str, int]:
+def _get_similarity_key(problem: Problem) -> Hashable:
     fault, team = problem.fault, problem.team
+    if problem.incident:
+        return fault.broker_id, problem.incident.key
     return fault.broker_id, fault.vhost, fault.kind, problem.title, team.id if team else 0
 
 
@@ -111,4 +126,5 @@ def _hash_similarity_key(similarity: Hashable) -> str:
 def _build_search_text(problem: Problem) -> str:
     fault, team = problem.fault, problem.team.name if problem.team else ""
     titles = [problem.title, problem.health.title if problem.health else "", *(one.rule.name for one in problem.alerts)]
-    return "\n".join((*titles, fault.name, fault.vhost, problem.broker.name, team)).casefold()
+    incident = problem.incident.title if problem.incident else ""
+    return "\n".join((*titles, incident, fault.name, fault.vhost, problem.broker.name, team)).casefold()

@@ -6,7 +6,6 @@ Every page that shows a number of problems gets it from this module.
 from __future__ import annotations
 
 import time
-from collections import Counter
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, replace
 from itertools import chain, islice
@@ -27,6 +26,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.queries.attention.broker import build_duplicate_broker_notices
 from dashboard.queries.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.queries.problems.filters import collapse_incidents
 from dashboard.queries.problems.merge import merge_problems_from_all_sources
 from dashboard.queries.problems.problem import RANKS, SEVERITIES, Problem, ProblemStatus, StoredProblem
 from dashboard.queries.problems.sources import (
@@ -45,7 +45,7 @@ _LONG_LIST, _TIME_SHARE = 500, 0.03
 
 @dataclass(frozen=True, slots=True)
 class ProblemCount:
-    """The number of active problems, for display in a badge.
+    """The number of active problems that need action, for display in a badge. An incident counts once.
 
     `severity` is the highest severity among the problems, or "" if there are none. `worst` is the number of problems
     with that severity.
@@ -54,6 +54,7 @@ class ProblemCount:
     total: int = 0
     severity: str = ""
     worst: int = 0
+    recommendations: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,10 +78,20 @@ class OpenProblems:
     @property
     def count(self) -> ProblemCount:
         """The number of active problems and their worst severity, as shown in badges."""
-        if not self.active:
-            return ProblemCount()
-        worst = self.active[0].severity
-        return ProblemCount(len(self.active), worst.value, Counter(one.severity for one in self.active)[worst])
+        urgent = [problem for problem in self.active if not problem.is_recommendation]
+        severities = [problem.severity for problem in collapse_incidents(urgent)]
+        recommendations = len(self.active) - len(urgent)
+        if not severities:
+            return ProblemCount(recommendations=recommendations)
+        return ProblemCount(len(severities), severities[0].value, severities.count(severities[0]), recommendations)
+
+    def select(self, *, recommendations: bool) -> OpenProblems:
+        """Return only the recommendations, or only the problems that need action now."""
+        return replace(
+            self,
+            active=tuple(one for one in self.active if one.is_recommendation == recommendations),
+            inactive=tuple(one for one in self.inactive if one.is_recommendation == recommendations),
+        )
 
     @property
     def brokers_awaiting_first_poll(self) -> tuple[VisibleBrokerState, ...]:

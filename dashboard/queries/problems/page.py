@@ -13,7 +13,14 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.problems.filters import MY_TEAMS, NO_OWNER, Filters, filter_by_owner, group_similar_problems
+from dashboard.queries.problems.filters import (
+    MY_TEAMS,
+    NO_OWNER,
+    Filters,
+    collapse_incidents,
+    filter_by_owner,
+    group_similar_problems,
+)
 from dashboard.queries.problems.open_problems import OpenProblems, list_open_problems, list_resolved_problems
 from dashboard.queries.problems.problem import Problem, ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow, build_live_problem_values, build_problem_rows
@@ -21,9 +28,12 @@ from dashboard.queries.problems.summary import (
     describe_empty_problem_list,
     format_acknowledged_count,
     format_problem_headline,
+    format_recommendation_headline,
 )
 
 PER_PAGE = 25
+# An expanded group shows this many problems, and links to the rest.
+EXPANDED_MEMBERS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +41,7 @@ class ProblemsPage:
     """One page of the problem list.
 
     `owners` holds the choices for the owner filter. `hidden` counts the problems that the status filter hides.
+    `members` holds the first problems of the expanded row, if that row is a group.
     """
 
     problems: OpenProblems
@@ -41,6 +52,9 @@ class ProblemsPage:
     hidden: tuple[tuple[ProblemStatus, int], ...]
     cells: Cells
     by_team: Counter[int | None]
+    members: tuple[ProblemRow, ...]
+    # The number of problems on the other tab that match the filters.
+    on_other_tab: int
 
     def build_live_view(self, minute: int = 0) -> View:
         """Return the data for live updates of the page.
@@ -50,12 +64,12 @@ class ProblemsPage:
         """
         # Not `owners`: its "My teams" option differs between users who share this view.
         teams = sorted((team_id or 0, count) for team_id, count in self.by_team.items())
-        counts = teams, self.hidden, self.problems.count, self.page.paginator.count, minute
+        counts = teams, self.hidden, self.on_other_tab, self.problems.count, self.page.paginator.count, minute
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
         return View(
             cells=self.cells,
             at_ms=at_ms,
-            shape=hash_static_content([row.static_content_key for row in self.rows], counts),
+            shape=hash_static_content([row.static_content_key for row in self.rows + self.members], counts),
         )
 
 
@@ -85,38 +99,65 @@ def filter_problems(rights: Rights, problems: OpenProblems, vhost: str, filters:
 
 
 def build_problem_list_page(
-    rights: Rights, broker_id: int | None, vhost: str, filters: Filters, number: str, now_ms: int
+    rights: Rights,
+    broker_id: int | None,
+    vhost: str,
+    filters: Filters,
+    number: str,
+    now_ms: int,
+    *,
+    recommendations: bool = False,
+    expanded: str = "",
 ) -> ProblemsPage | None:
     """Return a page of the list, or None if the broker does not exist or is hidden from the user."""
     problems = list_open_problems(rights, broker_id, vhost, now_ms, live=True)
     if broker_id is not None and not problems.facts:
         return None
-    my_teams, matching = get_user_team_ids(rights.user_id), filter_problems(rights, problems, vhost, filters)
+    my_teams, on_both_tabs = get_user_team_ids(rights.user_id), filter_problems(rights, problems, vhost, filters)
+    matching = [problem for problem in on_both_tabs if problem.is_recommendation == recommendations]
+    tab = problems.select(recommendations=recommendations)
     listed = filter_by_owner(matching, filters.owner, my_teams)
     is_unfolded = filters.group or filters.rule or filters.status == ProblemStatus.RESOLVED
     page = Paginator([(one,) for one in listed] if is_unfolded else group_similar_problems(listed), PER_PAGE).get_page(
         number
     )
-    rows = build_problem_rows(rights, problems.facts, list(page), now_ms)
-    by_team = Counter(problem.team.id if problem.team else None for problem in matching)
-    owners = [("", "All teams", len(matching))]
-    if my_teams or filters.owner == MY_TEAMS:
-        owners.append((MY_TEAMS, "My teams", sum(by_team[team_id] for team_id in my_teams)))
-    if filters.owner not in {"", MY_TEAMS, NO_OWNER}:
-        owners.append((filters.owner, listed[0].team.name if listed and listed[0].team else "Team", len(listed)))
-    owners.append((NO_OWNER, "No owner", by_team[None]))
-    inactive = (
-        () if filters.status else filter_by_owner(filters.filter_problems(problems.inactive), filters.owner, my_teams)
-    )
-    hidden = Counter(problem.status for problem in inactive)
+    rows = build_problem_rows(rights, problems.facts, list(page), now_ms, {"vhost": vhost} | filters.params)
+    group = next((group for row, group in zip(rows, page, strict=True) if row.group and row.key == expanded), ())
+    members = build_problem_rows(rights, problems.facts, [(one,) for one in group[:EXPANDED_MEMBERS]], now_ms)
+    inactive = () if filters.status else filter_by_owner(filters.filter_problems(tab.inactive), filters.owner, my_teams)
+    owners = []
+    for owner, label in _list_owner_choices(filters.owner, listed, has_teams=bool(my_teams)):
+        owned = filter_by_owner(matching, owner, my_teams)
+        owners.append((owner, label, len(owned if is_unfolded else collapse_incidents(owned))))
+    headline = format_recommendation_headline(tab.active) if recommendations else format_problem_headline(tab)
     cells = {
-        **build_live_problem_values(rows),
-        "page.headline": Cell(text=format_problem_headline(problems)),
-        "page.open": Cell(text=formats.format_count(len(problems.active))),
-        "page.acknowledged": Cell(text=format_acknowledged_count(problems.active)),
+        **build_live_problem_values(rows + members),
+        "page.headline": Cell(text=headline),
+        "page.open": Cell(text=formats.format_count(len(collapse_incidents(tab.active)))),
+        "page.acknowledged": Cell(text=format_acknowledged_count(tab.active)),
         "page.quiet": Cell(text=describe_empty_problem_list(problems.facts)),
     }
-    return ProblemsPage(problems, filters, page, rows, tuple(owners), tuple(sorted(hidden.items())), cells, by_team)
+    return ProblemsPage(
+        problems=problems,
+        filters=filters,
+        page=page,
+        rows=rows,
+        owners=tuple(owners),
+        hidden=tuple(sorted(Counter(problem.status for problem in inactive).items())),
+        cells=cells,
+        by_team=Counter(problem.team.id if problem.team else None for problem in matching),
+        members=members,
+        on_other_tab=len(filter_by_owner(on_both_tabs, filters.owner, my_teams)) - len(listed),
+    )
+
+
+def _list_owner_choices(selected: str, listed: Sequence[Problem], *, has_teams: bool) -> list[tuple[str, str]]:
+    choices = [("", "All teams")]
+    if has_teams or selected == MY_TEAMS:
+        choices.append((MY_TEAMS, "My teams"))
+    if selected not in {"", MY_TEAMS, NO_OWNER}:
+        choices.append((selected, listed[0].team.name if listed and listed[0].team else "Team"))
+    return [*choices, (NO_OWNER, "No owner")]
 
 
 def build_top_problem_rows(

@@ -5,10 +5,8 @@ Formatting is slow because it reads metrics and their history, so pass only the 
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-
-from django.urls import reverse
 
 from brokers.alerts.models import Alert, Silence
 from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
@@ -17,6 +15,7 @@ from brokers.health.problem import Severity
 from brokers.problems.faults import BACKLOG
 from brokers.problems.models import Occurrence, Source
 from brokers.series.metrics import Kind
+from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, load_owners
 from dashboard import formats
 from dashboard.accounts.rights import Rights, Role
@@ -26,11 +25,10 @@ from dashboard.queries.alerts.silence_list import can_view_silence
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
 from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.problems.filters import compute_group_id
+from dashboard.queries.problems.filters import is_incident_cause
+from dashboard.queries.problems.groups import ProblemGroup, describe_incident, select_operable_problems, summarize_group
 from dashboard.queries.problems.problem import Problem, ProblemStatus
 from dashboard.queries.problems.wording import describe_problem, get_problem_object_name, get_problem_object_url
-
-_NOUNS = {"policy": "policies"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +42,10 @@ class Acknowledgment:
 
 @dataclass(frozen=True, slots=True)
 class ProblemRow:
-    """A row in the problem list, showing either one problem or a group of similar problems.
+    """A row in the problem list, showing one problem, an incident or a group of similar problems.
 
-    For a group, `problem` is the worst problem in the group. `silence` is set only if the problem is silenced and the
-    user may view the silence.
+    For a group, `problem` is the cause or else the worst problem. `silence` is set only if the problem is silenced and
+    the user may view the silence.
     """
 
     problem: Problem
@@ -57,7 +55,7 @@ class ProblemRow:
     object: str
     url: str
     object_url: str
-    count: int = 1
+    group: ProblemGroup | None = None
     command: str = ""
     runbook: str = ""
     note: str = ""
@@ -74,21 +72,39 @@ class ProblemRow:
 
     @property
     def severity(self) -> Severity:
-        return self.problem.severity
+        return self.group.severity if self.group else self.problem.severity
+
+    @property
+    def status(self) -> ProblemStatus:
+        return self.group.status if self.group else self.problem.status
+
+    @property
+    def count(self) -> int:
+        return self.group.count if self.group else 1
+
+    @property
+    def is_incident(self) -> bool:
+        return bool(self.group and self.problem.incident)
+
+    @property
+    def vhost(self) -> str:
+        """The vhost that all the row's problems are in, or an empty string."""
+        return self.group.vhost if self.group else self.problem.fault.vhost
+
+    @property
+    def teams(self) -> tuple[Team, ...]:
+        """The owners of the row's problems."""
+        return self.group.teams if self.group else (self.problem.team,) if self.problem.team else ()
 
     @property
     def action_base_url(self) -> str:
         """The base URL of the row's acknowledge and silence actions."""
-        if self.count == 1:
-            return self.url
-        return (
-            f"{reverse('pages:broker_problems', args=[self.problem.broker.pk])}/groups/{compute_group_id(self.problem)}"
-        )
+        return self.group.action_base_url if self.group else self.url
 
     @property
     def action_query_string(self) -> str:
         """The query string to add to `action_base_url` if this row shows a group of problems, otherwise ""."""
-        return f"?severity={self.severity}&status={self.problem.status}" if self.count > 1 else ""
+        return self.group.action_query_string if self.group else ""
 
     @property
     def tone(self) -> str:
@@ -125,15 +141,19 @@ class ProblemRow:
     def static_content_key(self) -> Hashable:
         """The parts of the row that aren't updated live. If they change, the page is rendered again."""
         problem = self.problem
-        state = problem.severity, problem.status, problem.sources, self.acknowledgment, problem.silence, self.muted
-        place = self.object, problem.broker.name, problem.broker.production, problem.team and problem.team.name
+        state = self.severity, self.status, problem.sources, self.acknowledgment, problem.silence, self.muted
+        place = self.object, problem.broker.name, problem.broker.production, [team.name for team in self.teams]
         return self.key, self.title, state, place, self.command, self.runbook, self.since_ms, self.since_before
 
 
 def build_problem_rows(
-    rights: Rights, all_facts: Iterable[VisibleBrokerState], groups: Sequence[Sequence[Problem]], now_ms: int
+    rights: Rights,
+    all_facts: Iterable[VisibleBrokerState],
+    groups: Sequence[Sequence[Problem]],
+    now_ms: int,
+    filters: Mapping[str, str] | None = None,
 ) -> tuple[ProblemRow, ...]:
-    """Return one row for each group of similar problems."""
+    """Return one row for each group. A group's links and actions keep the list's `filters`."""
     if not groups:
         return ()
     by_id, worst = {facts.id: facts for facts in all_facts}, [group[0] for group in groups]
@@ -149,7 +169,7 @@ def build_problem_rows(
             row = replace(row, since_ms=start[0], since_before=start[1])
         if muted := next((mutes[alert.id] for alert in problem.notifying if alert.id in mutes), ""):
             row = replace(row, muted=muted)
-        rows.append(row if len(group) == 1 else _build_group_row(row, group))
+        rows.append(row if len(group) == 1 else _build_group_row(rights, row, group, filters or {}))
     return tuple(rows)
 
 
@@ -210,23 +230,27 @@ def _build_row(
     )
 
 
-def _build_group_row(row: ProblemRow, group: Sequence[Problem]) -> ProblemRow:
-    problem = row.problem
-    kind, status = problem.fault.kind, {} if problem.active else {"status": problem.status.value}
-    query = {"vhost": problem.fault.vhost, "group": compute_group_id(problem), **status}
-    url = reverse("pages:broker_problems", args=[problem.broker.pk], query={k: v for k, v in query.items() if v})
+def _build_group_row(
+    rights: Rights, row: ProblemRow, group: Sequence[Problem], filters: Mapping[str, str]
+) -> ProblemRow:
+    problem, summary = row.problem, summarize_group(group, filters)
+    title = problem.incident.title if problem.incident else problem.title
+    names_cause = is_incident_cause(problem) and problem.fault.kind != Kind.BROKER
+    example = f"{formats.isolate_bidi_text(row.object)}: {row.detail}" if row.detail else ""
     members: list[ProblemRow | Problem] = [row, *group[1:]]
     starts = [(one.since_ms, not one.since_before) for one in members if one.since_ms]
     since_ms, is_exact = min(starts, default=(None, True))
     return replace(
         row,
-        key=f"{compute_group_id(problem)}-{problem.severity}-{problem.status}",
-        title=problem.title,
-        detail=f"{formats.isolate_bidi_text(row.object)}: {row.detail}" if row.detail else "",
-        object=f"{formats.format_count(len(group))} {_NOUNS.get(kind, f'{kind}s')}",
-        url=url,
-        object_url=url,
-        count=len(group),
+        key=summary.key,
+        title=title,
+        detail=describe_incident(group, row.detail) if problem.incident else example,
+        object=f"{row.object} · {summary.label}" if names_cause else summary.label,
+        url=summary.url,
+        object_url=summary.url,
+        group=summary,
+        acknowledgment=None if summary.status is ProblemStatus.OPEN else row.acknowledgment,
+        may_operate=bool(select_operable_problems(rights, group)),
         command="",
         links=(),
         may_end_silence=False,

@@ -9,8 +9,10 @@ from brokers.collect.state import Condition
 from brokers.health.problem import Severity
 from dashboard import formats
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.queries.problems.filters import collapse_incidents
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.problems.problem import Problem, ProblemStatus
+from dashboard.queries.wording import format_quantity
 
 # Singular and plural, worst first.
 _SEVERITIES = {
@@ -38,11 +40,13 @@ def format_silenced_count(problems: Iterable[Problem]) -> str:
 
 
 def format_problem_headline(problems: OpenProblems) -> str:
-    """Return a headline that summarizes the active problems.
+    """Return a headline that summarizes the active problems. An incident counts once.
 
     If no problems are known but data is missing, the headline says so instead of "No problems.".
     """
-    if counts := format_severity_counts(problems.active) or format_silenced_count(problems.inactive):
+    if counts := format_severity_counts(collapse_incidents(problems.active)) or format_silenced_count(
+        problems.inactive
+    ):
         return f"{counts}."
     if not problems.facts:
         return "No brokers."
@@ -53,10 +57,21 @@ def format_problem_headline(problems: OpenProblems) -> str:
 
 def format_acknowledged_count(active: Sequence[Problem]) -> str:
     """Return text such as `2 of 5 acknowledged.`, or an empty string if none are acknowledged."""
-    count = sum(problem.status is ProblemStatus.ACKNOWLEDGED for problem in active)
-    if not count:
-        return ""
-    return f"{formats.format_count(count)} of {formats.format_count(len(active))} acknowledged."
+    total = len(collapse_incidents(active))
+    count = total - len(collapse_incidents(one for one in active if one.status is not ProblemStatus.ACKNOWLEDGED))
+    return f"{formats.format_count(count)} of {formats.format_count(total)} acknowledged." if count else ""
+
+
+def format_recommendation_headline(active: Sequence[Problem]) -> str:
+    return f"{format_quantity(len(active), 'recommendation')}." if active else "No recommendations."
+
+
+def summarize_in_few_words(problems: Sequence[Problem]) -> str:
+    """Return the title of the only problem or incident, or else the counts by severity."""
+    counted = collapse_incidents(problems)
+    if len(counted) != 1:
+        return format_severity_counts(counted)
+    return counted[0].incident.title if counted[0].incident and problems[1:] else counted[0].title
 
 
 def describe_broker_reachability(all_facts: Sequence[VisibleBrokerState]) -> str:
@@ -88,6 +103,8 @@ def describe_empty_problem_list(all_facts: Sequence[VisibleBrokerState]) -> str:
     """Return the message for an empty problem list, noting any missing data or hidden vhosts."""
     if not all(facts.has_fresh_data for facts in all_facts) or not all_facts:
         return describe_broker_reachability(all_facts)
+    if closed := sum(vhost.readable is False for facts in all_facts for vhost in facts.vhosts):
+        return f"Warren can’t read {format_quantity(closed, 'vhost')}. See Problems › Recommendations."
     if not all(facts.sees_all_vhosts for facts in all_facts):
         return "This covers the vhosts that you can see."
     if all(

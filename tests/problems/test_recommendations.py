@@ -1,0 +1,33 @@
+"""Recommendations have their own tab, and are not counted as problems."""
+
+from __future__ import annotations
+
+import pytest
+
+from dashboard.accounts.models import Role
+from tests.problems.support import queue_without_consumers, store_advice, store_poll
+from tests.support.builders import make_user
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db
+
+
+def test_advice_is_listed_and_counted_only_on_its_tab() -> None:
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    client = signed_in(make_user(None, Role.VIEWER))
+    for path in ("/", "/problems"):
+        text = Page.open(client, path).text
+        assert "1 warning." in text
+        assert "not replicated" not in text
+    response = client.get("/recommendations")
+    assert [row.title for row in response.context["page"].rows] == ["Queue is not replicated"]
+    nav = response.context["nav"]
+    assert [(tab.label, tab.count) for tab in nav.tabs[:2]] == [("Open", "1"), ("Recommendations", "1")]
+    assert [link.count for link in nav.links if link.current] == ["1"]
+
+
+def test_saved_filters_lead_to_recommendations() -> None:
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    client = signed_in(make_user(None, Role.VIEWER))
+    assert client.get("/problems?source=advice&vhost=a").url == "/recommendations?source=advice&vhost=a"
+    assert "Show 1 matching recommendation" in Page.open(client, "/problems", q="replicated").text
