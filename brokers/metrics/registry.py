@@ -313,6 +313,7 @@ _GREATEST = frozenset(
         "lag_source",
         "consumer_state",
         "uncounted",
+        "tentative",
         "stream_lag",
         "unconfirmed_highest",
         "memory_alarm",
@@ -328,6 +329,7 @@ _LABELS = {
     "time_lag": "Consumer lag",
     "lag_source": "Consumer lag source",
     "uncounted": "Uncounted traffic",
+    "tentative": "Tentative state",
     "stream_lag": "Stream lag",
     "fd_used": "File descriptors in use",
     "fd_limit": "File descriptor limit",
@@ -375,6 +377,7 @@ _COMPUTED_AT_POLL = {
     ),
     "probe_time": (_SLOWEST_NODE, _PROBE),
     "probe_failed": ("1 if the probe failed on any node; unknown if it has not run in the last 3 minutes", _PROBE),
+    "tentative": ("0 no, 1 yes", "computed with consumer_state from the queue's own pace"),
     "uncounted": (
         "0 none, 1 incoming, 2 outgoing, 3 both",
         "computed at each poll from the nodes' counts by protocol, the queue's consumers and its depth",

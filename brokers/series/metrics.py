@@ -92,6 +92,7 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
         Metric("lag_source", MetricType.STATE, "code", "How consumer lag was determined"),
         Metric("consumer_state", MetricType.STATE, "code", "Whether consumers are keeping up"),
         Metric("uncounted", MetricType.STATE, "code", "Traffic that RabbitMQ does not count per queue"),
+        Metric("tentative", MetricType.STATE, "code", "Whether the consumer state is too recent to be a problem"),
     ),
     Kind.VHOST: (
         _define_gauge("queues", "count", "Queues"),

@@ -64,6 +64,7 @@ _CODES: Final = {
         LagSource.AT_LEAST.value: "time_lag is a lower bound",
         LagSource.ABOUT.value: "time_lag is an estimate",
     },
+    "tentative": {0: "consumer_state is established", 1: "consumer_state is too recent to be a problem"},
     "uncounted": {
         0: "RabbitMQ counts all traffic",
         MissedTraffic.ENTERING.value: "RabbitMQ does not count some publishes",
