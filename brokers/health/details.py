@@ -61,7 +61,7 @@ def _decode_traits(raw: bytes) -> QueueTraits:
     messages, limit = detail.is_dead_letter_queue, get_length_limit(detail)
     return QueueTraits(
         holds_letters=messages,
-        needs_consumer=not messages and detail.type not in {None, "stream"} and not detail.waits,
+        needs_consumer=not (messages or detail.waits or detail.role_unknown) and detail.type not in {None, "stream"},
         loses_above=None if limit is None or limit.dead_letters else limit,
         broken=detail.state in DOWN or detail.state == "minority",
         paused=detail.state == "paused",

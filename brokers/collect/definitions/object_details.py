@@ -15,6 +15,7 @@ from brokers.collect.responses.channels import sum_prefetch_by_queue
 from brokers.collect.responses.protocols import detect_amqp091_only_queues
 from brokers.libraries import dramatiq
 from brokers.rabbitmq import dead_letters, policy
+from brokers.rabbitmq.dead_letter_candidates import find_dead_letter_candidates
 from brokers.rabbitmq.dead_letter_problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letters import DeadLetterSettings, SourceQueues
 from brokers.rabbitmq.routing import Router
@@ -176,6 +177,7 @@ def _encode_queue_details(
             )
         )
     messages = _find_dead_letter_roles(declared, dying, remarks, version)
+    uncertain = find_dead_letter_candidates(dying, declared.bindings) if messages is None else set()
     limits = sum_prefetch_by_queue(declared.consumers or ())
     counted = detect_amqp091_only_queues(declared.consumers or ())
     clients = list_clients_by_queue(declared.consumers or (), declared.client_names_by_connection)
@@ -191,6 +193,8 @@ def _encode_queue_details(
             dead_letters_of=part.sources.names,
             dead_letter_sources=part.sources.count,
             dead_letter_reasons=part.sources.reasons,
+            dead_letters_to=part.targets,
+            role_unknown=name in uncertain and (stored.type is None or stored.role_unknown),
             letter_faults=part.faults,
             waits=part.waits,
             prefetch=limit,
@@ -267,12 +271,14 @@ class _DeadLetterRole:
     - `sources`: the queues that send their dead-lettered messages to this queue.
     - `waits`: whether this is a delay queue.
     - `faults`: any problems in its dead-letter configuration.
+    - `targets`: the queues that directly receive its dead letters.
     """
 
     sources: SourceQueues
     waits: bool = False
     faults: tuple[DeadLetterProblem, ...] = ()
     fed_by_publishers: bool = False
+    targets: tuple[str, ...] = ()
 
 
 _NOBODY = SourceQueues((), 0)
@@ -312,12 +318,13 @@ def _find_dead_letter_roles(
             )
             budget = StepBudget()
         sources = {**result.dead_letter_queues, **result.ordinary_queues}
-        for name in sources.keys() | result.waiting | result.faults.keys():
+        for name in sources.keys() | result.waiting | result.faults.keys() | result.targets.keys():
             parts[ObjectName(vhost, name)] = _DeadLetterRole(
                 sources.get(name, _NOBODY),
                 name in result.waiting,
                 result.faults.get(name, ()),
                 name in result.ordinary_queues,
+                result.targets.get(name, ()),
             )
     return parts
 
@@ -330,7 +337,9 @@ def _decode_stored_detail(queue: KnownObject | None) -> QueueDetail:
 
 
 def _get_stored_dead_letter_role(detail: QueueDetail) -> _DeadLetterRole:
-    return _DeadLetterRole(detail.all_source_queues, detail.waits, detail.letter_faults, detail.fed_by_publishers)
+    return _DeadLetterRole(
+        detail.all_source_queues, detail.waits, detail.letter_faults, detail.fed_by_publishers, detail.dead_letters_to
+    )
 
 
 def _group_by_vhost(objects: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
