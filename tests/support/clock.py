@@ -63,7 +63,10 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     """The clock that Warren and Django read during this test."""
-    test_clock = Clock()
+    return install_clock(Clock(), monkeypatch)
+
+
+def install_clock(test_clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Clock:
     monkeypatch.setattr(brokers.clock, "source", test_clock)
     monkeypatch.setattr(timezone, "now", brokers.clock.now)
     for name in _TIMERS:

@@ -1,4 +1,4 @@
-"""Runs a dedicated RabbitMQ cluster from Debian's package, with or without the Prometheus plugin."""
+"""Runs a dedicated RabbitMQ cluster, with or without the Prometheus plugin."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import secrets
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -17,10 +17,18 @@ import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ, find_rabbitmq_server_executable
 from tests.support.brokers import TestBroker
+from tests.support.rabbitmq_versions import Installation, install_rabbitmq
 
 
 class _Node(LocalRabbitMQ):
     """A cluster node that shares the first node's epmd."""
+
+    def __init__(self, folder: Path, installation: Installation) -> None:
+        super().__init__(folder, server=installation.server)
+        self._search_path = installation.search_path
+
+    def _build_environment(self, broker: LocalBroker) -> dict[str, str]:
+        return super()._build_environment(broker) | {"PATH": self._search_path}
 
     def join(self, first: LocalBroker | None, number: int, cookie: str, *, prometheus: bool) -> LocalBroker:
         """Write the configuration of node `number`. `first` is node 1, or None if this is node 1."""
@@ -64,18 +72,23 @@ class _Node(LocalRabbitMQ):
 class LocalCluster:
     """A cluster of local nodes. After `start`, `nodes` holds their connection details."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, version: str | None = None) -> None:
         self.folder = folder
+        self._installation = install_rabbitmq(version)
         self.nodes: list[LocalBroker] = []
         self._running: list[_Node] = []
 
-    def start(self, nodes: int = 3, *, prometheus: bool = True) -> TestBroker:
-        """Start the nodes one at a time. Later nodes join the first."""
+    def start(
+        self, nodes: int = 3, *, prometheus: bool = True, config: str = "", plugins: Sequence[str] = ()
+    ) -> TestBroker:
+        """Start the nodes one at a time. Later nodes join the first. `config` and `plugins` require Prometheus."""
         cookie = secrets.token_hex(10).upper()
         for number in range(1, nodes + 1):
-            node = _Node(self.folder / f"node-{number}")
+            node = _Node(self.folder / f"node-{number}", self._installation)
             first = self.nodes[0] if self.nodes else None
             broker = node.join(first, number, cookie, prometheus=prometheus)
+            if config or plugins:
+                node.extend_configuration(config, plugins)
             node.start(broker, with_epmd=first is None)
             self.nodes.append(broker)
             self._running.append(node)
@@ -103,8 +116,7 @@ class LocalCluster:
 
     def ctl(self, *arguments: str) -> str:
         """Run rabbitmqctl on the first node and return what it prints."""
-        server = find_rabbitmq_server_executable()
-        assert server is not None
+        server = self._installation.server
         one = self.nodes[0]
         environment = self._running[0]._build_environment(one) | {"RABBITMQ_CTL_ERL_ARGS": ""}
         environment.pop("ERL_AFLAGS")  # rabbitmqctl's own node must be able to look up the others
@@ -128,7 +140,7 @@ class LocalCluster:
     def _wait_for_nodes(self, nodes: int, newest: _Node) -> None:
         """Wait until the first node's management API lists `nodes` running nodes."""
         one = self.nodes[0]
-        end = time.monotonic() + 150
+        end = time.monotonic() + 300
         while True:
             assert newest.is_running(), f"A node ended while it started:\n{newest.read_output_tail()}"
             try:
