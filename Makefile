@@ -27,11 +27,13 @@ WORKERS ?= 3
 STAGES ?=
 # Extra arguments for the benchmarks: make bench BENCH_ARGS="--list"
 BENCH_ARGS ?=
+# Extra arguments for the scorecard: make scorecard SCORECARD_ARGS="--help"
+SCORECARD_ARGS ?=
 
 LINTERS := lint-style lint-imports lint-markup lint-types
 
 .PHONY: help setup run demo test test-quick test-needs gate release-check lint $(LINTERS)
-.PHONY: docs reference bench screenshots lock clean
+.PHONY: docs reference bench scorecard screenshots lock clean
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | awk -F'\t' '{printf "  make %-13s %s\n", $$1, $$2}'
@@ -101,6 +103,9 @@ reference: setup ## Regenerate the manual's reference pages from the code
 
 bench: setup ## Run the benchmarks; prints a table and writes benchmarks/results/latest.json
 	@$(BIN)/python -m benchmarks $(BENCH_ARGS)
+
+scorecard: setup test-needs ## Score the notifications for healthy workloads and incidents (20 minutes)
+	@$(BIN)/python -m tests.apps.scorecard $(SCORECARD_ARGS)
 
 screenshots: setup test-needs ## Retake the screenshots in docs/images (15 minutes)
 	@$(INSTALL) --optional fonts-roboto-unhinted

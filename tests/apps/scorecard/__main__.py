@@ -1,0 +1,111 @@
+"""Runs workloads on a new RabbitMQ with a new Warren, and prints the scorecard. Exits with 1 if a workload fails."""
+
+from __future__ import annotations
+
+import argparse
+import multiprocessing
+import os
+import shutil
+import signal
+import sys
+from functools import partial
+from pathlib import Path
+
+import django
+from django.conf import settings
+
+from tests.apps.scorecard.catalog import WORKLOADS
+from tests.apps.scorecard.live import run_live
+from tests.apps.scorecard.observer import Observer
+from tests.apps.scorecard.recording import RECORDINGS, Recording, load_recording
+from tests.apps.scorecard.report import Row, format_report
+from tests.apps.scorecard.scoring import list_unattributed, score_warren
+from tests.apps.scorecard.thresholds import LIMITS, evaluate_thresholds
+from tests.support.dashboard_server import copy_migrated_database
+from tests.support.rabbitmq_versions import VERSIONS
+
+_SUITES = ("healthy", "incidents", "cluster")
+
+
+def _parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.apps.scorecard", description=__doc__)
+    parser.add_argument("names", nargs="*", default=_SUITES, help=f"workloads, or {', '.join(_SUITES)}; default: all")
+    parser.add_argument("--list", action="store_true", help="list the workloads, with their suites and teams")
+    parser.add_argument("--version", choices=VERSIONS, default=VERSIONS[-1], help="the RabbitMQ version")
+    parser.add_argument("--minutes", type=float, help="default: until the last incident's deadline, or 17")
+    parser.add_argument("--output", type=Path, default=Path("var/scorecard"), help="default: %(default)s")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--record", action="store_true", help="replace the recordings with this run's")
+    mode.add_argument("--replay", action="store_true", help="play the recordings on a simulated clock")
+    parser.add_argument("--recordings", type=Path, default=RECORDINGS, help="another folder, such as a run's output")
+    parser.add_argument("--no-prometheus", action="store_true", help="replay only the management API")
+    options = parser.parse_args()
+    if unknown := set(options.names) - {*WORKLOADS, *_SUITES}:
+        parser.error(f"Unknown workload: {', '.join(sorted(unknown))}. See --list.")
+    if options.no_prometheus and not options.replay:
+        parser.error("--no-prometheus requires --replay.")
+    if options.minutes is not None and not options.minutes > 0:
+        parser.error("--minutes must be greater than 0.")
+    options.brokers = {}
+    for workload in WORKLOADS.values():
+        if {workload.name, workload.suite} & set(options.names):
+            broker = f"{options.version}-{'cluster' if workload.on_cluster else 'node'}"
+            options.brokers.setdefault(broker, []).append(workload.name)
+            if options.replay and not (options.recordings / f"{broker}.json.xz").exists():
+                parser.error(f"{options.recordings} has no recording {broker}. Create one with --record.")
+    return options
+
+
+def _replay(recording: Recording, seconds: float, *, prometheus: bool) -> Observer:
+    os.environ["DJANGO_SETTINGS_MODULE"] = "tests.settings"
+    copy_migrated_database(Path(settings.DATABASES["default"]["NAME"]))
+    django.setup()
+    from tests.apps.scorecard.playback import play_recording  # noqa: PLC0415 - requires Django
+
+    try:
+        return play_recording(recording, seconds, prometheus=prometheus)
+    finally:
+        shutil.rmtree(settings.WARREN_DATA_DIR)
+
+
+def _score_broker(options: argparse.Namespace, broker: str) -> tuple[list[Row], list[str]]:
+    workloads, folder = [WORKLOADS[name] for name in options.brokers[broker]], options.output / broker
+    seconds = max(one.fault_s + one.deadline_s if one.fault_s else 17 * 60 for one in workloads)
+    if options.minutes:
+        # Only healthy workloads have anything to show after the last deadline.
+        seconds = min(seconds, options.minutes * 60) if all(one.fault_s for one in workloads) else options.minutes * 60
+    if options.replay:
+        recording = load_recording(options.recordings / f"{broker}.json.xz")
+        recording.polls = [at_s for at_s in recording.polls if at_s <= seconds]
+        workloads = [one for one in workloads if one.name in recording.workloads]
+        observer = _replay(recording, seconds, prometheus=not options.no_prometheus)
+        observer.save(folder)
+    else:
+        recording, observer = run_live(options.version, workloads, seconds, folder)
+        recording.save((options.recordings if options.record else options.output) / f"{broker}.json.xz")
+    alerts = [evaluate_thresholds(recording, limit) for limit in LIMITS]
+    others = list_unattributed([WORKLOADS[name] for name in recording.workloads], observer)
+    return [(score_warren(workload, observer), alerts) for workload in workloads], others
+
+
+def main() -> int:
+    options = _parse_arguments()
+    if options.list:
+        print("\n".join(f"{one.name:<28}{one.suite:<12}{one.team}" for one in WORKLOADS.values()))
+        return 0
+    print(f"Writing notifications, problems and a timeline to {options.output}.", file=sys.stderr)
+    # The child processes inherit this handler, so they also stop what they started.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with multiprocessing.get_context("fork").Pool(len(options.brokers), maxtasksperchild=1) as pool:
+        results = list(pool.imap_unordered(partial(_score_broker, options), options.brokers))
+    rows = sorted((row for rows, _ in results for row in rows), key=lambda row: row[0].workload.on_cluster)
+    others = [line for _, lines in results for line in lines]
+    print(f"RabbitMQ {options.version}, {'replayed' if options.replay else 'live'}\n\n{format_report(rows)}")
+    if others:
+        print("\nAbout no single workload:\n", *(f"- {line}" for line in others), sep="\n")
+    is_noisy = others and not options.replay and not any(score.workload.fault_s for score, _ in rows)
+    return int(bool(is_noisy) or not all(score.passed for score, _ in rows))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,229 @@
+"""The publishers and consumers from which workloads are built. Each is a thread with its own pika connection."""
+
+from __future__ import annotations
+
+import itertools
+import math
+import os
+import random
+import signal
+import subprocess
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pika
+from pika.adapters.blocking_connection import BlockingChannel
+
+from tests.apps.scorecard.workload import Workload
+from tests.support.brokers import TestBroker
+from tests.support.local_cluster import LocalCluster
+
+ROOT = Path(__file__).parents[3]
+QUORUM = {"x-queue-type": "quorum"}
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
+
+
+@dataclass
+class Environment:
+    """What the applications of one run share."""
+
+    cluster: LocalCluster
+    broker: TestBroker
+    mqtt_port: int
+    folder: Path
+    started_s: float = 0
+    stopped: threading.Event = field(default_factory=threading.Event)
+    errors: list[str] = field(default_factory=list)
+    processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
+
+    def raise_if_failed(self) -> None:
+        """A client that fails by accident would invalidate the score."""
+        exited = [f"{one.args} exited. See {self.folder}." for one in self.processes if one.poll() is not None]
+        if self.errors or exited:
+            raise RuntimeError("\n".join([*self.errors, *exited]))
+
+    def stop(self) -> None:
+        self.stopped.set()
+        for process in self.processes:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+
+
+@dataclass
+class Delivery:
+    channel: BlockingChannel
+    tag: int
+    properties: pika.BasicProperties
+    body: bytes
+
+    def ack(self, after_s: float = 0.02) -> None:
+        self.channel.connection.sleep(after_s)
+        self.channel.basic_ack(self.tag)
+
+    def reject(self) -> None:
+        self.channel.basic_reject(self.tag, requeue=False)
+
+    def requeue(self, after_s: float) -> None:
+        self.channel.connection.sleep(after_s)
+        self.channel.basic_nack(self.tag, requeue=True)
+
+
+Handler = Callable[[Delivery], None]
+
+
+def dead_letter_to(queue: str) -> dict[str, Any]:
+    return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+
+
+class Application:
+    """A running workload. Times are in seconds since the start of the run."""
+
+    def __init__(self, workload: Workload, environment: Environment) -> None:
+        self.workload, self.environment = workload, environment
+        self.name = workload.team
+        self.fault_s = workload.fault_s or math.inf
+        self.random = random.Random(workload.name)
+
+    @property
+    def now(self) -> float:
+        return time.time() - self.environment.started_s
+
+    @property
+    def is_broken(self) -> bool:
+        return self.now >= self.fault_s
+
+    def build_url(self, node: int = 1) -> str:
+        port = self.environment.cluster.nodes[node - 1].amqp_port
+        return f"amqp://{self.name}:{self.environment.broker.password}@127.0.0.1:{port}/{self.workload.vhost}"
+
+    def connect(self, role: str, node: int = 1) -> pika.BlockingConnection:
+        parameters = pika.URLParameters(self.build_url(node))
+        parameters.client_properties = {"connection_name": f"{self.name}-{role}"}
+        return pika.BlockingConnection(parameters)
+
+    def spawn(self, client: Callable[[], object], at: float = 0) -> None:
+        """Run a client in a thread, which ends at the latest when the broker stops."""
+
+        def run() -> None:
+            if self.environment.stopped.wait(max(0, at - self.now)):
+                return
+            try:
+                client()
+            except Exception:  # noqa: BLE001 - raise_if_failed reports it
+                self.environment.errors.append(f"{self.workload.name}: {traceback.format_exc()}")
+
+        threading.Thread(target=run, daemon=True).start()
+
+    def run_program(self, *command: str) -> None:
+        """Start a program, which must exit when its standard input closes."""
+        variables = os.environ | {"APP_BROKER": self.build_url(), "APP_NAME": self.name}
+        variables["APP_FAULT_AT"] = str(self.environment.started_s + self.fault_s)
+        variables.pop("DJANGO_SETTINGS_MODULE", None)
+        with (self.environment.folder / f"{self.name}.log").open("w") as log:
+            process = subprocess.Popen(
+                command, env=variables, cwd=ROOT, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True
+            )
+        self.environment.processes.append(process)
+
+    def repeat(self, every: float, first: float = 0, until: float = math.inf) -> Iterator[int]:
+        """Yield on a fixed schedule."""
+        for number in itertools.count():
+            due = first + number * every
+            if due >= until or self.environment.stopped.wait(max(0, due - self.now)):
+                return
+            yield number
+
+    def declare(self, suffix: str = "work", arguments: dict[str, Any] | None = None, node: int = 1) -> str:
+        """Declare a queue, and bind it by its name to the application's exchange."""
+        queue = f"{self.name}.{suffix}"
+        with self.connect("setup", node) as connection:
+            channel = connection.channel()
+            channel.exchange_declare(self.name, "topic", durable=True)
+            channel.queue_declare(queue, durable=True, arguments=arguments)
+            channel.queue_bind(queue, self.name, queue)
+        return queue
+
+    def declare_unbound(self, queue: str, arguments: dict[str, Any] | None = None) -> str:
+        with self.connect("setup") as connection:
+            connection.channel().queue_declare(queue, durable=True, arguments=arguments)
+        return queue
+
+    def publish(
+        self, key: str, every: float = 1, *, at: float = 0, until: float = math.inf, confirm: bool = True
+    ) -> None:
+        """Publish at irregular intervals, on average every `every` seconds."""
+
+        def run() -> None:
+            with self.connect("web") as connection:
+                channel = connection.channel()
+                if confirm:
+                    channel.confirm_delivery()
+                while self.now < until:
+                    channel.basic_publish(self.name, key, b"ok", PERSISTENT)
+                    connection.sleep(every * self.random.uniform(0.5, 1.5))
+
+        self.spawn(run, at)
+
+    def send(self, key: str, count: int = 1, body: bytes = b"ok") -> None:
+        """Publish now, on a short-lived connection."""
+        with self.connect("cron") as connection:
+            channel = connection.channel()
+            for _ in range(count):
+                channel.basic_publish(self.name, key, body, PERSISTENT)
+
+    def consume(self, queue: str, handle: Handler = Delivery.ack, *, at: float = 0, **options: Any) -> None:
+        self.spawn(lambda: self.run_consumer(queue, handle, **options), at)
+
+    def run_consumer(
+        self,
+        queue: str,
+        handle: Handler = Delivery.ack,
+        *,
+        prefetch: int = 10,
+        until: float = math.inf,
+        auto_ack: bool = False,
+        role: str = "worker",
+    ) -> None:
+        """Consume until the given time, or until the broker cancels the consumer."""
+        with self.connect(role) as connection:
+            channel = connection.channel()
+            channel.basic_qos(prefetch_count=prefetch)
+            for method, properties, body in channel.consume(queue, auto_ack=auto_ack, inactivity_timeout=2):
+                if method:
+                    handle(Delivery(channel, method.delivery_tag, properties, body))
+                if self.now >= until:
+                    return
+
+    def poll(self, queue: str, work_s: float, until: float = math.inf) -> None:
+        """Fetch with basic.get, and sleep for a second if the queue is empty, as Symfony Messenger does."""
+
+        def run() -> None:
+            with self.connect("worker") as connection:
+                channel = connection.channel()
+                while self.now < until:
+                    method, _, _ = channel.basic_get(queue)
+                    connection.sleep(work_s if method else 1)
+                    if method:
+                        channel.basic_ack(method.delivery_tag)
+
+        self.spawn(run)
+
+    def drain_periodically(self, queue: str, every: float, first: float, until: float = math.inf) -> None:
+        def run() -> None:
+            for _ in self.repeat(every, first, until):
+                with self.connect("job") as connection:
+                    channel = connection.channel()
+                    while method := channel.basic_get(queue)[0]:
+                        channel.basic_ack(method.delivery_tag)
+
+        self.spawn(run)
+
+    def fail_after_fault(self, share: float, fail: Handler = Delivery.reject) -> Handler:
+        """Return a handler that fails for a share of the messages once the fault has started."""
+        return lambda delivery: fail(delivery) if self.is_broken and self.random.random() < share else delivery.ack()

@@ -1,0 +1,137 @@
+"""Plays a recording through Warren's periodic tasks on a simulated clock. It requires an empty database."""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+import logging
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from logging.handlers import BufferingHandler
+from typing import Any
+
+import pytest
+from django.test import Client, override_settings
+
+from brokers.alerts.delivery import courier
+from brokers.collect import claims, tasks
+from brokers.collect.models import PollState
+from brokers.lag.state import ConsumerState
+from brokers.metrics.current_values import get_metric_column
+from brokers.rabbitmq import http
+from brokers.registry import services
+from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.series.metrics import Kind
+from dashboard import beat
+from dashboard.accounts.models import Role
+from dashboard.accounts.tokens import create_token
+from dashboard.celery import app
+from tests.apps.scorecard.catalog import WORKLOADS
+from tests.apps.scorecard.observer import Observer, observe
+from tests.apps.scorecard.recorded_broker import RecordedBroker
+from tests.apps.scorecard.recording import Recording
+from tests.support.builders import make_user
+from tests.support.clock import Clock, install_clock
+
+# The tasks that lead from a poll to a notification, in that order.
+_TASKS = ("brokers.alerts.tasks.", "dashboard.problems.", "dashboard.notifying.tasks.", "brokers.alerts.delivery.")
+
+
+class _SteppedClock(Clock):
+    """Work takes no time on this clock, so the machine's speed can't change the result."""
+
+    def __init__(self, started_s: float) -> None:
+        super().__init__()
+        self._offset_s = time.monotonic() - started_s
+        self.freeze(round(started_s * 1000))
+        self.skip_sleeps()
+
+    def monotonic(self) -> float:
+        return self.now_ms / 1000 + self._offset_s
+
+
+def play_recording(
+    recording: Recording,
+    seconds: float = math.inf,
+    *,
+    prometheus: bool = True,
+    after_poll: Callable[[int, float], None] = lambda _broker_id, _at_s: None,
+) -> Observer:
+    """Return what the teams received and saw. Raises AssertionError if Warren logs an exception."""
+    recorded, clock = RecordedBroker(recording, prometheus=prometheus), _SteppedClock(recording.started_s)
+    app.loader.import_default_modules()
+    with _simulate(recorded, clock):
+        token, _ = create_token(make_user("scorecard", Role.ADMINISTRATOR), "scorecard")
+        call_api = partial(_call_api, Client(headers={"Authorization": f"Bearer {token}", "Host": "localhost"}))
+        given = services.BrokerInput(name="production", management_url=recording.url, username="a", password="a")
+        broker_id = services.add_broker(given).pk
+        PollState.objects.get_or_create(broker_id=broker_id)
+        due_s, states = defaultdict(float), {}
+        with observe(call_api, lambda: recorded.at_s, [WORKLOADS[name] for name in recording.workloads]) as observer:
+            for number, at_s in enumerate(at_s for at_s in recording.polls if at_s <= seconds):
+                recorded.at_s = at_s
+                clock.freeze(round((recording.started_s + at_s) * 1000))
+                _poll(broker_id, clock.now_ms, number)
+                _run_due_tasks(due_s, at_s, clock.now_ms)
+                before, states = states, _read_states(broker_id)
+                observer.timeline += [(at_s, "state {}: {}".format(*one)) for one in states.items() - before.items()]
+                if number % 3 == 0:
+                    observer.sample_problems()
+                after_poll(broker_id, at_s)
+    assert not recorded.unrecorded, f"Add these to recorder.py, and record again: {recorded.unrecorded}"
+    return observer
+
+
+@contextmanager
+def _simulate(recorded: RecordedBroker, clock: Clock) -> Iterator[None]:
+    exceptions = BufferingHandler(capacity=1_000_000)
+    exceptions.addFilter(lambda record: bool(record.exc_info))
+    loopback = (ipaddress.ip_network("127.0.0.1/32"),)
+    with pytest.MonkeyPatch.context() as patch, override_settings(WARREN_NOTIFY_NETWORKS=loopback):
+        install_clock(clock, patch)
+        patch.setattr(time, "thread_time", lambda: 0.0)
+        patch.setattr(http.Client, "_send_once", lambda _client, _method, url, *_: recorded.respond(url))
+        patch.setattr(logging.root, "handlers", [*logging.root.handlers, exceptions])
+        yield
+    assert not exceptions.buffer, exceptions.format(exceptions.buffer[0])
+
+
+def _call_api(client: Client, method: str, path: str, body: Any) -> Any:
+    response = client.generic(method, f"/api/v1{path}", json.dumps(body) if body else "", "application/json")
+    assert response.status_code < 300, response.content
+    return response.json()
+
+
+def _poll(broker_id: int, now_ms: int, number: int) -> None:
+    PollState.objects.filter(broker_id=broker_id).update(next_due_ms=now_ms)
+    if claim := claims.claim_poll(broker_id, now_ms):
+        tasks.poll(broker_id, claim.token)
+    # A recorded response costs nothing, so the polling budget would allow a refresh after every poll.
+    if number % 6 == 0 and (claim := claims.claim_poll(broker_id, now_ms, claims.PollType.DEFINITIONS)):
+        tasks.definitions(broker_id, claim.token)
+
+
+def _run_due_tasks(due_s: dict[str, float], at_s: float, now_ms: int) -> None:
+    for prefix in _TASKS:
+        for entry in app.conf.beat_schedule.values():
+            name, every_s = entry["task"], entry["schedule"]
+            if name.startswith(prefix) and due_s[name] <= at_s:
+                due_s[name] = (at_s // every_s + 1) * every_s
+                if name not in beat._HAS_WORK or beat._HAS_WORK[name](now_ms):
+                    app.tasks[name]()
+                    courier.join()
+
+
+def _read_states(broker_id: int) -> dict[str, str]:
+    if (snapshot := get_latest_snapshot(broker_id)) is None:
+        return {}
+    states = get_metric_column(snapshot, Kind.QUEUE, "consumer_state")
+    return {
+        f"{queue.vhost}/{queue.name}": ConsumerState(int(state)).name
+        for queue, state in zip(snapshot.table(Kind.QUEUE).objects, states, strict=True)
+        if not math.isnan(state)
+    }

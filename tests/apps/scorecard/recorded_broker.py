@@ -1,0 +1,117 @@
+"""Responds to Warren's HTTP requests from a recording, whichever columns and metric families they select."""
+
+from __future__ import annotations
+
+import errno
+from collections import defaultdict
+from typing import Any
+from urllib.parse import parse_qs, unquote
+
+import msgspec
+
+from brokers.rabbitmq.http import BrokerResponse
+from tests.apps.scorecard.recording import Recording
+
+
+class RecordedBroker:
+    """The broker at the time `at_s`. `unrecorded` collects what Warren requested but the recording lacks."""
+
+    def __init__(self, recording: Recording, *, prometheus: bool = True) -> None:
+        self.recording, self.prometheus = recording, prometheus
+        self.at_s = 0.0
+        self.unrecorded: set[str] = set()
+
+    def respond(self, url: str) -> BrokerResponse:
+        address, _, query = url.partition("?")
+        if address.startswith(f"{self.recording.url}/api/"):
+            status, value = self._read_management(address.partition("/api/")[2], parse_qs(query))
+            body, content_type = msgspec.json.encode(value), "application/json"
+        else:
+            status, body = self._read_metrics(address, parse_qs(query).get("family", []))
+            content_type = "text/plain"
+        if not status:
+            raise ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
+        return BrokerResponse(status, body, content_type, 0.001, len(body) // 20, url)
+
+    def _read_metrics(self, address: str, families: list[str]) -> tuple[int, bytes]:
+        plain = address.removesuffix("/detailed")
+        if not self.prometheus or plain not in self.recording.responses:
+            return 0, b""
+        metrics = {}
+        for url in [f"{address}?family={family}" for family in families] or [plain]:
+            if url in self.recording.responses:
+                metrics |= self.recording.find_response(url, self.at_s).get("metrics", {})
+            elif "family=stream_" not in url:  # No workload uses streams.
+                self.unrecorded.add(url)
+        body = "".join(f"{key} {metrics[key]}\n" for key in sorted(metrics))
+        return self.recording.find_response(plain, self.at_s)["status"], body.encode()
+
+    def _read_management(self, path: str, query: dict[str, list[str]]) -> tuple[int, Any]:
+        root = f"{self.recording.url}/api/"
+        kind, *names = [path] if root + path in self.recording.responses else map(unquote, path.split("/"))
+        if kind == "topic-permissions":
+            return 200, self._read_management("definitions", {})[1]["topic_permissions"]
+        if kind == "vhosts" and len(names) == 2:
+            return 200, [one for one in self.recording.list_items(names[1], self.at_s) if one["vhost"] == names[0]]
+        url = root + kind + ("?disable_stats=true" if kind == "queues" and "disable_stats" in query else "")
+        if url not in self.recording.responses:
+            self.unrecorded.add(url)
+            return 404, {}
+        response = self.recording.find_response(url, self.at_s)
+        if "items" not in response:
+            return response["status"], response.get("value", {})
+        value = self._select(kind, names, list(response["items"].values()))
+        if value is None:
+            return 404, {"error": "Object Not Found", "reason": "Not Found"}
+        if "columns" in query:
+            value = _select_columns(value, _parse_columns(query["columns"][0].split(",")))
+        if "page" in query:
+            page, size = int(query["page"][0]), int(query.get("page_size", ["100"])[0])
+            counts = {"page_count": -(-len(value) // size), "total_count": len(value), "filtered_count": len(value)}
+            value = {"items": value[(page - 1) * size : page * size], "page": page, **counts}
+        return 200, value
+
+    def _select(self, kind: str, names: list[str], items: list[dict[str, Any]]) -> Any:
+        """Return the part of a list that the rest of the path names, or None."""
+        if names and kind not in {"channels", "connections", "nodes", "users", "vhosts"}:
+            vhost, *names = names
+            items = [item for item in items if item.get("queue", item)["vhost"] == vhost]
+        if not names:
+            return items
+        item = next((item for item in items if (item.get("name") or "amq.default") == names[0]), None)
+        if item is None or len(names) == 1:
+            return item and self._add_details(kind, item)
+        if names[1] == "bindings":
+            end = "source" if names[-1] == "source" else "destination"
+            bindings = self.recording.list_items("bindings", self.at_s)
+            return [one for one in bindings if (one["vhost"], one[end]) == (item["vhost"], item["name"])]
+        self.unrecorded.add("/".join([kind, *names]))
+        return None
+
+    def _add_details(self, kind: str, item: dict[str, Any]) -> dict[str, Any]:
+        """Add what RabbitMQ reports only for a single object."""
+        if kind == "queues":
+            queue = {"name": item["name"], "vhost": item["vhost"]}
+            consumers = self.recording.list_items("consumers", self.at_s)
+            return item | {"consumer_details": [one for one in consumers if one["queue"] == queue]}
+        if kind == "channels" and "ack" in (stats := item.get("message_stats", {})):
+            earlier = {one["name"]: one for one in self.recording.list_items(kind, self.at_s - 60)}
+            acked = stats["ack"] - earlier.get(item["name"], {}).get("message_stats", {}).get("ack", 0)
+            return item | {"message_stats": stats | {"ack_details": stats["ack_details"] | {"avg_rate": acked / 60}}}
+        return item
+
+
+def _parse_columns(columns: list[str]) -> dict[str, Any]:
+    nested = defaultdict(list)
+    for column in columns:
+        name, _, rest = column.partition(".")
+        nested[name].append(rest)
+    return {name: _parse_columns(rests) if all(rests) else {} for name, rests in nested.items()}
+
+
+def _select_columns(value: Any, columns: dict[str, Any]) -> Any:
+    if columns and isinstance(value, list):
+        return [_select_columns(item, columns) for item in value]
+    if columns and isinstance(value, dict):
+        return {name: _select_columns(value[name], nested) for name, nested in columns.items() if name in value}
+    return value

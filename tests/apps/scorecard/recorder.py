@@ -1,0 +1,40 @@
+"""Fetches the broker's responses for a recording. It requests more than Warren does, so that Warren can change."""
+
+from __future__ import annotations
+
+import requests
+
+from dashboard.demo.local_rabbitmq import LocalBroker
+
+POLL_S = 5
+# Paths by the number of polls between two requests.
+_MANAGEMENT = {
+    1: "queues nodes overview vhosts exchanges",
+    3: "queues?disable_stats=true bindings consumers channels connections",
+    24: "whoami cluster-name definitions policies operator-policies feature-flags deprecated-features/used "
+    "stream/consumers users permissions vhost-limits user-limits",
+}
+_FAMILIES = {
+    1: "queue_coarse_metrics queue_delivery_metrics queue_exchange_metrics exchange_metrics queue_consumer_count "
+    "queue_metrics",
+    3: "identity vhost_status channel_metrics channel_queue_metrics channel_exchange_metrics",
+}
+
+
+def fetch_responses(session: requests.Session, nodes: list[LocalBroker], poll: int) -> dict[str, tuple[int, str]]:
+    """Return the status and body by URL. The status is 0 if the node didn't respond."""
+
+    def select_due(table: dict[int, str]) -> list[str]:
+        return [name for every, names in table.items() if poll % every == 0 for name in names.split()]
+
+    paths = [*(f"/detailed?family={family}" for family in select_due(_FAMILIES)), ""]
+    urls = [node.prometheus + path for node in nodes for path in paths]
+    urls += [f"{nodes[0].management}/api/{path}" for path in select_due(_MANAGEMENT)]
+    responses = {}
+    for url in urls:
+        try:
+            response = session.get(url, timeout=20, headers={"Accept-Encoding": "identity"})
+            responses[url] = (response.status_code, response.content.decode())
+        except requests.RequestException:
+            responses[url] = (0, "")
+    return responses

@@ -1,0 +1,125 @@
+"""Scores what the webhook receiver got, and what Problems showed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from tests.apps.scorecard.observer import Observer
+from tests.apps.scorecard.thresholds import Alert
+from tests.apps.scorecard.workload import FALLBACK, Workload
+
+# The incidents that get the credit for an alert on an object that no team owns.
+_UNOWNED_RULES = {"node down": "node-down", "memory": "memory-alarm", "connections": "connection-leak"}
+
+
+@dataclass
+class Score:
+    """A workload's result. Delays are in seconds since the fault, and None if it never happened."""
+
+    workload: Workload
+    detected_s: float | None = None
+    notified_s: float | None = None
+    cause_named_s: float | None = None
+    recipients: list[str] = field(default_factory=list)
+    # Titles, while the workload was healthy.
+    false_notifications: list[str] = field(default_factory=list)
+    false_warnings: list[str] = field(default_factory=list)
+
+    def is_in_time(self, delay_s: float | None) -> bool:
+        return delay_s is not None and delay_s <= self.workload.deadline_s
+
+    @property
+    def passed(self) -> bool:
+        is_quiet = not self.false_notifications and not self.false_warnings
+        return is_quiet and (not self.workload.fault_s or self.is_in_time(self.cause_named_s))
+
+
+def score_warren(workload: Workload, observer: Observer) -> Score:
+    sent = [one for one in _list_firing(observer) if _is_notification_about(workload, one)]
+    shown = [one for one in _list_warnings(observer) if _is_problem_about(workload, one)]
+    after = [one for one in sent if workload.is_broken(one["at_s"])]
+    owners = {workload.team, FALLBACK} if workload.unowned else {workload.team}
+    owned = [one for one in after if one["channel"] in owners]
+
+    def find_delay(events: list[dict[str, Any]]) -> float | None:
+        return min((one["at_s"] - workload.fault_s for one in events if workload.is_broken(one["at_s"])), default=None)
+
+    settled = [one for one in shown if one["at_s"] > 2 * workload.cycle_s]
+    return Score(
+        workload,
+        detected_s=find_delay(shown + after),
+        notified_s=find_delay(owned),
+        cause_named_s=find_delay([one for one in owned if _names_cause(workload, _get_evidence(one))]),
+        recipients=sorted({one["channel"] for one in after}),
+        false_notifications=[one["title"] for one in sent if not workload.is_broken(one["at_s"])],
+        false_warnings=sorted({one["title"] for one in settled if not workload.is_broken(one["at_s"])}),
+    )
+
+
+def list_unattributed(workloads: Sequence[Workload], observer: Observer) -> list[str]:
+    """Describe the notifications and warnings that are about no workload."""
+    lines = [
+        "Notified {channel}: {title}".format(**one)
+        for one in _list_firing(observer)
+        if not any(_is_notification_about(workload, one) for workload in workloads)
+    ]
+    lines += [
+        "Problem on {kind} {name}: {title}".format(**one)
+        for one in _list_warnings(observer)
+        if not any(_is_problem_about(workload, one) for workload in workloads)
+    ]
+    return sorted(set(lines))
+
+
+def score_thresholds(workload: Workload, alerts: Sequence[Alert]) -> tuple[Alert | None, list[Alert]]:
+    """Return the first alert after the fault, and the false alerts. Each alert is assumed to reach the right team."""
+    own = [
+        alert
+        for alert in alerts
+        if _owns(workload, alert._asdict())
+        or _UNOWNED_RULES.get(alert.rule) == workload.name
+        or (alert.name, workload.name) == ("shared.dlq", "rejects-to-shared-dlq")
+    ]
+    first = next((alert for alert in own if workload.is_broken(alert.at_s)), None)
+    return first, [alert for alert in own if not workload.is_broken(alert.at_s)]
+
+
+def _list_firing(observer: Observer) -> list[dict[str, Any]]:
+    return [one for one in observer.notifications if one["status"] == "firing"]
+
+
+def _list_warnings(observer: Observer) -> list[dict[str, Any]]:
+    return [one for one in observer.problems if one["severity"] in {"warning", "critical"}]
+
+
+def _get_evidence(notification: dict[str, Any]) -> str:
+    """Leave out the advice, which may list every possible cause."""
+    text = notification["text"].replace(notification["note"], "")
+    return f"{notification['title']}\n{text}"
+
+
+def _names_cause(workload: Workload, text: str) -> bool:
+    return all(re.search(pattern, text, re.IGNORECASE) for pattern in workload.cause)
+
+
+def _owns(workload: Workload, subject: dict[str, Any]) -> bool:
+    return subject["vhost"] == workload.team or bool(re.match(rf"{workload.team}\b", subject["name"]))
+
+
+def _is_notification_about(workload: Workload, notification: dict[str, Any]) -> bool:
+    return (
+        notification["channel"] == workload.team
+        or any(_owns(workload, subject) for subject in notification["objects"])
+        or (workload.unowned and _names_cause(workload, _get_evidence(notification)))
+    )
+
+
+def _is_problem_about(workload: Workload, problem: dict[str, Any]) -> bool:
+    return (
+        problem["team"] == workload.team
+        or _owns(workload, problem)
+        or (workload.unowned and _names_cause(workload, problem["title"]))
+    )
