@@ -342,6 +342,7 @@ _LABELS = {
     "redeliver_rate": "Redelivered",
     "return_rate": "Returned",
     "drop_rate": "Dropped",
+    "route_rate": "Routed",
     "dead_letter_rate": "Dead-lettered",
     "dead_letter_rejected_rate": "Dead-lettered: rejected",
     "dead_letter_expired_rate": "Dead-lettered: expired",

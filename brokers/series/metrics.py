@@ -105,6 +105,7 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
     ),
     Kind.EXCHANGE: (
         _define_counter("published", "Messages published to the exchange"),
+        _define_counter("routed", "Messages routed to queues, counted once per queue"),
         _define_counter("confirmed", "Messages confirmed to their publishers"),
         _define_counter("returned", "Messages returned as unroutable"),
         _define_counter("dropped", "Messages dropped as unroutable"),
@@ -190,6 +191,7 @@ RATES: dict[str, str] = {
     "redeliver_rate": "redelivered",
     "return_rate": "returned",
     "drop_rate": "dropped",
+    "route_rate": "routed",
     "dead_letter_rate": "dead_lettered",
     "dead_letter_rejected_rate": "dead_lettered_rejected",
     "dead_letter_expired_rate": "dead_lettered_expired",

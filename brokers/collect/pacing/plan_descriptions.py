@@ -77,7 +77,7 @@ def list_metrics_in_group(chosen: PollPlan, tier: Tier) -> frozenset[str]:
     if tier is Tier.CHANNELS:
         return frozenset(_CHANNELS)
     if tier is Tier.LISTS:
-        exchanges = {f"{Kind.EXCHANGE}.published"} if chosen.exchanges is tier else set()
+        exchanges = {f"{Kind.EXCHANGE}.published", f"{Kind.EXCHANGE}.routed"} if chosen.exchanges is tier else set()
         depths = _DEPTHS if chosen.unexposed else set()
         return frozenset(exchanges | ((_COUNTERS | depths) if chosen.queues is tier else set()))
     if tier is Tier.COUNTERS:
@@ -197,7 +197,7 @@ def _explain_missing_counters(chosen: PollPlan, abilities: PollingCapabilities, 
     elif mixed:
         unknown |= {name: f"{older}. {sentence}" for name, sentence in unknown.items() if name in _COUNTERS}
     if chosen.exchanges is None:
-        unknown[f"{Kind.EXCHANGE}.published"] = abilities.refused.get(
+        unknown[f"{Kind.EXCHANGE}.published"] = unknown[f"{Kind.EXCHANGE}.routed"] = abilities.refused.get(
             EXCHANGES, "The broker denied access to exchanges."
         )
     if chosen.vhosts is None:

@@ -27,7 +27,7 @@ def list_metrics_that_need_api_path(path: str, *, exposed: bool) -> frozenset[st
         own = {f"{Kind.BROKER}.queues", *(f"{Kind.BROKER}.{name}" for name in _SUMS)}
         return frozenset() if exposed else _list_metrics_for_kind(Kind.BROKER) - own
     if path == EXCHANGES:
-        return frozenset({f"{Kind.EXCHANGE}.published"})
+        return frozenset({f"{Kind.EXCHANGE}.published", f"{Kind.EXCHANGE}.routed"})
     if path == VHOSTS:
         return frozenset(f"{Kind.VHOST}.{name}" for name in VHOST_COUNTERS)
     if path == QUEUES and exposed:

@@ -84,13 +84,16 @@ def count_messages_neither_ready_nor_unacked(
 
 
 def extract_exchange_metrics(exchanges: list[Exchange] | None, *, counted: bool) -> ObjectMetrics | None:
-    """Return the number of messages published to each exchange."""
+    """Return the number of messages that each exchange received and routed."""
     if exchanges is None:
         return None
-    published = _to_float_array(exchange.stats.publish_in for exchange in exchanges)
+    columns = {
+        "published": _to_float_array(exchange.stats.publish_in for exchange in exchanges),
+        "routed": _to_float_array(exchange.stats.publish_out for exchange in exchanges),
+    }
     return ObjectMetrics(
         [(exchange.vhost, exchange.name) for exchange in exchanges],
-        {"published": np.nan_to_num(published) if counted else published},
+        {name: np.nan_to_num(values) if counted else values for name, values in columns.items()},
     )
 
 
