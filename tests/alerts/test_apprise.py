@@ -14,6 +14,8 @@ import requests
 from brokers.alerts.channels import services
 from brokers.alerts.channels.apprise import transport
 from brokers.alerts.channels.apprise.services import SERVICES, get_service_scheme
+from brokers.alerts.channels.apprise.settings import Service
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.form import FormError
 from brokers.alerts.delivery import attempt_delivery, send_due_notifications
 from brokers.alerts.message import Message
@@ -59,6 +61,7 @@ class CapturedRequests(list[tuple[str, Any]]):
     """The URL and body of each intercepted request."""
 
     status = 200
+    retry_after = ""
 
 
 @pytest.fixture
@@ -71,7 +74,8 @@ def caught(monkeypatch: pytest.MonkeyPatch, settings: Any, tmp_path: Path) -> Ca
         found.append((url, options.get("data") or options.get("json")))
         answer = requests.Response()
         answer.status_code = found.status
-        answer._content = b"ok" if "hooks.slack.com" in url else b'{"requestId": "r1"}'
+        answer.headers["Retry-After"] = found.retry_after
+        answer._content = b"ok" if "hooks.slack.com" in url else b'{"ok": true, "requestId": "r1"}'
         return answer
 
     monkeypatch.setattr(requests.sessions.Session, "request", request)
@@ -108,6 +112,41 @@ def test_services_with_custom_hosts_are_rejected(address: str) -> None:
         services.create_channel("c", "apprise", {"url": address})
     with pytest.raises(FormError, match="This Slack URL is incomplete"):
         services.create_channel("c", "apprise", {"url": "https://hooks.slack.com/services/T1"})
+
+
+def send_to(url: str, caught: CapturedRequests, **fields: Any) -> Any:
+    """Send a notification and return the request's body."""
+    transport.send_with_apprise(Service(url=url), msgspec.structs.replace(MESSAGE, **fields), "k")
+    return json.loads(caught[-1][1])
+
+
+def find_address(scheme: str) -> str:
+    return next(address for address in ADDRESSES if address.startswith(scheme))
+
+
+def test_slack_bot_posts_to_the_channel_in_its_url(caught: CapturedRequests) -> None:
+    assert send_to("slack://xoxb-1234-1234-abc124/#ops", caught)["channel"] == "#ops"
+
+
+def test_slack_workflow_gets_the_title(caught: CapturedRequests) -> None:
+    text = send_to("https://hooks.slack.com/triggers/T1JJ3T3L2/123456/abcdef", caught)["text"]
+    assert text.startswith("Critical: Orders wait (&lt;!channel&gt; on shop)")
+
+
+def test_teams_card_wraps_and_links_only_to_warren(caught: CapturedRequests) -> None:
+    card = send_to(find_address("workflows"), caught, link="https://w.example.org/p/1", lines=("[queue](name)",))
+    title, body = card["attachments"][0]["content"]["body"]
+    assert title["wrap"]
+    assert body["text"].endswith("[Open in Warren](https://w.example.org/p/1)")
+    assert "[queue](name)" not in body["text"]
+
+
+@pytest.mark.parametrize("scheme", ["slack", "workflows", "pagerduty", "jira"])
+def test_retry_after_delays_the_next_attempt(caught: CapturedRequests, scheme: str) -> None:
+    caught.status, caught.retry_after = 429, "120"
+    with pytest.raises(DeliveryError) as raised:
+        send_to(find_address(scheme), caught)
+    assert (raised.value.again_ms, raised.value.refused) == (120_000, False)
 
 
 @pytest.fixture

@@ -100,6 +100,8 @@ def build_apprise_client(url: str, message: Message | None = None, incident: str
 
     service = SERVICES[get_service_scheme(url)]
     plugin = getattr(import_module(f"apprise.plugins.{service.module}"), service.plugin)
+    # Apprise does this before it calls a plugin, so that `/#ops` is a channel and not a URL fragment.
+    url = url.replace("/#", "/%23")
     url = _add_incident_parameters(url, message, incident) if message else url
     asset = apprise.AppriseAsset(
         app_id="Warren",

@@ -10,6 +10,7 @@ from urllib.parse import quote
 import requests
 
 from brokers import clock
+from brokers.alerts.channels.apprise.responses import record_responses
 from brokers.alerts.channels.apprise.services import build_apprise_client, get_service_scheme, list_incident_keys
 from brokers.alerts.channels.apprise.settings import Service, describe_destination
 from brokers.alerts.channels.base import DeliveryError
@@ -45,7 +46,7 @@ def send_with_apprise(service: Service, message: Message, _key: str) -> str:
         except DeliveryError as error:
             if not done:
                 raise
-            raise DeliveryError(error.sentence, missing=incidents[done:]) from None
+            raise DeliveryError(error.sentence, missing=incidents[done:], again_ms=error.again_ms) from None
     return f"{name} accepted the message." if incidents else f"The {name} incident stays open for other alerts."
 
 
@@ -67,11 +68,16 @@ def _send_incident_notification(service: Service, message: Message, incident: st
             # PagerDuty uses the summary as the incident title.
             plugin.details.setdefault("text", text)
             title, text = "", title
+        case "workflows" if not plugin.template:
+            _format_teams_card(plugin, {"Open in Warren": message.link, "Open runbook": message.runbook})
+        case "slack" if plugin.mode in {"workflow", "trigger"}:
+            title = html.escape(title, quote=False)
         case "slack":
             # Apprise escapes only the body. Slack reads <!channel> as a mention and <url|text> as a link.
             _add_slack_fallback_text(plugin, html.escape(title, quote=False))
             title = ""
-    result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
+    with record_responses(plugin) as responses:
+        result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if result:
         return
     # Apprise's warnings contain no tokens.
@@ -80,6 +86,7 @@ def _send_incident_notification(service: Service, message: Message, incident: st
     raise DeliveryError(
         f"{name} did not accept the message: {truncate_as_single_line(log, 400) or 'Apprise gave no reason.'}",
         refused=code is not None and is_permanent_failure(int(code[1])),
+        again_ms=max((parse_retry_after(one.headers.get("Retry-After", "")) for one in responses), default=0),
     )
 
 
@@ -120,3 +127,24 @@ def _add_slack_fallback_text(slack: Any, text: str) -> None:
         return send(url, {"text": text, **payload} if "attachments" in payload else payload, *more, **options)
 
     slack._send = send_with_fallback_text  # noqa: SLF001
+
+
+def _format_teams_card(teams: Any, links: dict[str, str]) -> None:
+    """Wrap the card's title, and turn `links` into Markdown links, the only kind that Adaptive Cards supports."""
+    from apprise.conversion import text_to_markdown  # noqa: PLC0415 - importing Apprise is slow
+
+    generate = teams.gen_payload
+
+    def generate_card(body: str, **options: Any) -> Any:
+        for label, url in links.items():
+            if url.startswith(("https://", "http://")):
+                # The links are at the end. The text before them is untrusted and stays escaped.
+                link = f"[{label}]({quote(url, safe=':/?#&=%@+,;')})"
+                body = link.join(body.rsplit(text_to_markdown(url), 1))
+        payload = generate(body=body, **options)
+        for block in payload["attachments"][0]["content"]["body"]:
+            if block["type"] == "TextBlock":
+                block.setdefault("wrap", True)
+        return payload
+
+    teams.gen_payload = generate_card
