@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
 from brokers.health.details import get_queue_traits
+from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.queries.metrics.facts import VisibleBrokerState
@@ -68,7 +69,8 @@ class TopQueues:
 def rank_top_queues(all_facts: Sequence[VisibleBrokerState], now_ms: int) -> TopQueues:
     """Return the queues with the most messages and the queues with the highest consumer lag.
 
-    Both rankings skip dead-letter queues. The depth ranking also skips streams, and the lag ranking skips delay queues.
+    Both rankings skip dead-letter queues. The depth ranking also skips streams, and the lag ranking skips delay queues
+    and Warren's own.
     """
     depths, lags = [], []
     for facts in all_facts:
@@ -96,7 +98,10 @@ def _compute_ranking_eligibility_masks(snapshot: LatestSnapshot) -> NDArray[np.b
         kinds = [get_queue_traits(queue) for queue in snapshot.table(Kind.QUEUE).objects]
         for_depth = [not (kind.holds_letters or kind.stream) for kind in kinds]
         for_lag = [not (kind.holds_letters or kind.delays) for kind in kinds]
-        flags = snapshot.memo[Kind.QUEUE, "overview"] = np.array([for_depth, for_lag], dtype=np.float64)
+        is_own = np.array([is_own_queue(queue.name) for queue in snapshot.table(Kind.QUEUE).objects], np.bool_)
+        flags = np.array([for_depth, for_lag], dtype=np.float64)
+        flags[1, is_own] = 0
+        snapshot.memo[Kind.QUEUE, "overview"] = flags
     return flags > 0
 
 

@@ -11,6 +11,7 @@ import numpy as np
 
 from brokers import clock
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
 from brokers.teams.suggestions import OwnerSuggester, QueueConsumer, Suggestion
@@ -63,11 +64,12 @@ class UnownedQueue:
 
 
 def find_indexes_of_unowned_queues(rows: QueueRows) -> Indices:
-    """Return the row indexes of queues without an owner. Exclusive queues are skipped because they are temporary."""
+    """Return the row indexes of queues without an owner, except exclusive queues and Warren's own."""
     is_exclusive = rows.get_text_column("features").build_mask_of_matching_rows(
         lambda features: "Excl" in features.split()
     )
-    return np.flatnonzero((get_owner_column(rows).codes < 0) & ~is_exclusive)
+    is_own = rows.get_text_column("name").build_mask_of_matching_rows(is_own_queue)
+    return np.flatnonzero((get_owner_column(rows).codes < 0) & ~is_exclusive & ~is_own)
 
 
 def list_unowned_queues(directory: VisibleTeams, search: str = "") -> list[UnownedQueue]:
