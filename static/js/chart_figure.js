@@ -378,7 +378,9 @@ function buildEndLabels(figure, points, theme, top, plot) {
     if (value === null) continue;
     const level = trace.stacked ? stackValues(figure, trace, points).at(-1) : value;
     if (level === null) continue;
-    ends.push({ trace, text: format(value).replace("/s", ""), y: plotHeight - (level / top) * plotHeight });
+    // On a long time range, the last point is an average.
+    const latest = points.values[`${trace.metric}:latest`]?.at(-1) ?? value;
+    ends.push({ trace, text: format(latest).replace("/s", ""), y: plotHeight - (level / top) * plotHeight });
   }
   ends.sort((a, b) => a.y - b.y);
   const height = 15;

@@ -14,6 +14,7 @@ from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.points import build_points_by_chart, describe_resolution
 from dashboard.charts.window import DEFAULT_RANGE, RANGES, Window, parse_window
+from dashboard.queries.charts.latest_values import add_latest_values
 from dashboard.queries.charts.series import ChartTarget, is_series_cheap_to_read, read_series_with_rounded_timestamps
 from dashboard.queries.charts.usual import UsualRangeLegend, add_usual_range_bands, build_usual_range_legend
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
@@ -179,7 +180,7 @@ def read_chart_points_for_window(
     series = read_series_with_rounded_timestamps(subject, window)
     says = describe_resolution(window.step_ms, series.resolution_ms, cadence_ms)
     points = add_usual_range_bands(build_points_by_chart(series, figures), subject, figures, window)
-    return serialize_points(window, series.step_ms, says, points)
+    return serialize_points(window, series.step_ms, says, add_latest_values(points, subject, figures, window))
 
 
 def serialize_points(window: Window, step_ms: int, says: str, by_key: Mapping[str, ChartPoints]) -> dict[str, object]:
@@ -203,9 +204,8 @@ def read_chart_points_for_live_update(
     if not params.get("range"):
         return {}
     window = parse_window({"range": params["range"]}, now_ms, get_earliest_chart_time_ms(subject.broker_id, params))
-    return add_usual_range_bands(
-        build_points_by_chart(read_series_with_rounded_timestamps(subject, window), figures), subject, figures, window
-    )
+    points = build_points_by_chart(read_series_with_rounded_timestamps(subject, window), figures)
+    return add_latest_values(add_usual_range_bands(points, subject, figures, window), subject, figures, window)
 
 
 def append_query_params(url: str, more: Mapping[str, str]) -> str:
