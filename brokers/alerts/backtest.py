@@ -134,7 +134,7 @@ def _build_simulated_alerts(
             *(column.tolist() for column in (moment.slots, moment.before, moment.after, moment.peak)), strict=True
         ):
             if before == Stage.INACTIVE:
-                began[slot] = moment.at_ms
+                began[slot] = moment.at_ms - rule.condition.window_ms
             peaks[slot] = peak
             if after == Stage.FIRING:
                 fired.setdefault(slot, moment.at_ms)

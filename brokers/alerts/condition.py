@@ -8,13 +8,18 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.models import Rule
+from brokers.clock import MINUTE_MS
 from brokers.lag.state import ConsumerState
+from brokers.metrics.registry import get_metric_definition
+from brokers.series.metrics import Kind
 
 Values = NDArray[np.float64]
 Flags = NDArray[np.bool_]
 
 # An alert resolves after its condition has been clear for the rule's `for` duration, clamped to this range.
 SETTLES_MS, SETTLES_LONGEST_MS = 60_000, 120_000
+# Longer than the time to settle, so that one burst of normal size resolves an alert.
+LONGEST_WINDOW_MS = 300_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +39,8 @@ class Condition:
     predict_ms: int = 0
     # The thresholds are multiples of the usual range: `above` of its upper bound, `below` of its lower bound.
     usual: bool = False
+    # The values are averages over this time, which counts toward `for_ms`.
+    window_ms: int = 0
 
     def is_met(self, values: Values) -> Flags:
         """Return a mask of the values that meet the condition."""
@@ -86,4 +93,16 @@ def build_condition(rule: Rule) -> Condition:
         for_ms=rule.for_ms,
         predict_ms=rule.predict_ms,
         usual=rule.usual,
+        window_ms=get_window_ms(rule),
     )
+
+
+def get_window_ms(rule: Rule) -> int:
+    """Return the time over which a rule averages its metric, or 0.
+
+    A rate is zero between bursts, so only its average can show whether it is below usual.
+    """
+    metric = get_metric_definition(Kind(rule.kind), rule.measure) if rule.usual and rule.below is not None else None
+    if metric is None or not metric.unit.endswith("/s"):
+        return 0
+    return min(rule.for_ms // MINUTE_MS * MINUTE_MS, LONGEST_WINDOW_MS)

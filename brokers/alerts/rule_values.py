@@ -18,8 +18,8 @@ from brokers.alerts.compiled_rule import STALENESS, CompiledRule, is_alertable_m
 from brokers.alerts.condition import Condition, Values
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.selection import merge_object_ids
-from brokers.alerts.state_machine import Slots
-from brokers.clock import HOUR_MS
+from brokers.alerts.state_machine import COUNTS_MOST_MS, Slots
+from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.derive import compute_rolling_slope
 from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
@@ -123,6 +123,8 @@ class RuleSampleReader:
             return self._read_problem_flags(kind, slots, name)
         if rule.condition.predict_ms:
             return self._read_forecast(kind, slots, name, rule.condition.predict_ms)
+        if rule.condition.window_ms:
+            return self._read_window_ratios(rule, slots)
         series = self._read.get(kind)
         if series is None or name not in series.values:
             series = self._read_metrics(kind, slots, [name])
@@ -188,6 +190,25 @@ class RuleSampleReader:
             series.slots, series.times_ms[later], values, low, high, series.step_ms, series.resolution_ms
         )
 
+    def _read_window_ratios(self, rule: CompiledRule, slots: Slots) -> MetricSamples:
+        """Return the average over the rule's window at the end of each minute, as a multiple of what is usual."""
+        times = np.arange(self.after_ms // MINUTE_MS + 1, self.until_ms // MINUTE_MS + 1, dtype=np.int64) * MINUTE_MS
+        if not len(times):
+            return MetricSamples(times, slots, np.empty((len(slots), 0)))
+        starts, lead_ms = times - rule.condition.window_ms, COUNTS_MOST_MS - MINUTE_MS
+        period = int(starts[0]) - lead_ms, int(times[-1]) - 1
+        series = read_metrics_by_object(
+            self.broker_id, rule.scope.kind, slots.tolist(), (rule.measure,), *period, step_ms=MINUTE_MS
+        )
+        values, add_up = series.values[rule.measure], partial(_sum_between, series.times_ms)
+        known = (~np.isnan(values)).astype(np.float64)
+        # The average is unknown during a gap in the data, and until the data reaches back to the window's start.
+        is_covered = add_up(known, times - MINUTE_MS, times) * add_up(known, starts - lead_ms, starts + MINUTE_MS) > 0
+        counts = np.where(is_covered, add_up(known, starts, times), np.nan)
+        averages = MetricSamples(times, slots, add_up(values, starts, times) / counts)
+        ratios = compute_ratios_to_usual_range(self.broker_id, rule, averages, self.after_ms, self.until_ms)
+        return MetricSamples(times, slots, ratios)
+
     def _read_forecast(self, kind: Kind, slots: Slots, name: str, predict_ms: int) -> MetricSamples:
         """Return a forecast of the metric for each minute in the reader's time range.
 
@@ -230,9 +251,22 @@ def read_downtime_samples(broker_id: int, after_ms: int, until_ms: int) -> Metri
     return MetricSamples(np.array(times, np.int64), np.zeros(1, np.uint32), np.array([values], np.float64))
 
 
+def _sum_between(
+    times_ms: NDArray[np.int64], values: Values, starts: NDArray[np.int64], ends: NDArray[np.int64]
+) -> Values:
+    """Return the sum of each row's known values in each interval, which excludes its end."""
+    totals = np.pad(np.nancumsum(values, axis=1), ((0, 0), (1, 0)))
+    sums: Values = totals[:, np.searchsorted(times_ms, ends)] - totals[:, np.searchsorted(times_ms, starts)]
+    return sums
+
+
 def _is_rule_based_on_stored_metrics(rule: CompiledRule) -> bool:
     kind, name = rule.scope.kind, rule.measure
-    return name != STALENESS and (kind, name) not in PROBLEMS and not rule.condition.predict_ms
+    return (
+        name != STALENESS
+        and (kind, name) not in PROBLEMS
+        and not (rule.condition.predict_ms or rule.condition.window_ms)
+    )
 
 
 def _pick_worst_values(rule: Condition, series: SeriesByObject, name: str) -> Values:

@@ -103,7 +103,7 @@ def advance_alert_states(
     # A value between the threshold and the `clear` level resets the recovery timer.
     counts = same & (((after == Stage.PENDING) & holds) | ((after == Stage.RECOVERING) & over))
     lasted = np.where(counts, lasted + passed, np.where(same & ~is_known, lasted, 0))
-    after[(after == Stage.PENDING) & holds & (lasted >= rule.for_ms)] = Stage.FIRING
+    after[(after == Stage.PENDING) & holds & (lasted >= rule.for_ms - rule.window_ms)] = Stage.FIRING
     after[(after == Stage.RECOVERING) & over & (lasted >= rule.resolve_delay_ms)] = Stage.INACTIVE
     left = np.isin(active, gone) if gone is not None and len(gone) else np.zeros(len(active), np.bool_)
     after[left] = Stage.INACTIVE

@@ -16,16 +16,16 @@ class Template:
     document: RuleDocument
 
     @property
-    def is_reported_on_problems_page(self) -> bool:
-        """Whether the Problems page also reports what this rule detects."""
-        return self.document.name not in _BESIDES
+    def duplicates_health_check(self) -> bool:
+        """Whether Warren reports this fault without a rule. The rule then adds only its own routing and severity."""
+        return self.document.name not in _THRESHOLDS
 
 
-# Templates whose conditions don't appear on the Problems page.
-_BESIDES = {
+_THRESHOLDS = {
+    "High failure ratio",
+    "High redelivery ratio",
     "Messages wait too long",
     "Many unacknowledged messages",
-    "Unroutable messages",
     "Connection churn",
     "Publishers went silent",
     "Consumer lag above usual",
@@ -37,7 +37,8 @@ def _build_template(why: str, **fields: Any) -> Template:
     return Template(why, RuleDocument.model_validate({**fields, "notify_owners": has_owners}))
 
 
-TEMPLATES: tuple[Template, ...] = (
+# URLs identify a template by its position, so add new ones at the end.
+NUMBERED_TEMPLATES: tuple[Template, ...] = (
     _build_template(
         "Messages are waiting and the queue has no consumers.",
         name="Backlog without consumers",
@@ -208,7 +209,7 @@ TEMPLATES: tuple[Template, ...] = (
     _build_template(
         "Warren can't read some vhosts, so no alerts can fire in those vhosts.",
         name="Vhosts can't be read",
-        note="Grant the monitoring user access to these vhosts. The Problems page shows the command.",
+        note="Grant the monitoring user access to these vhosts. Problems › Recommendations shows the command.",
         measure="vhosts_closed",
         kind="broker",
         severity="notice",
@@ -250,4 +251,14 @@ TEMPLATES: tuple[Template, ...] = (
         usual=True,
         **{"above": 10, "for": "2m", "clear": 2},
     ),
+    _build_template(
+        "More than half of a queue's deliveries are redeliveries.",
+        name="High redelivery ratio",
+        note="Check the consumer logs for messages that are requeued. Set a delivery limit and a dead-letter exchange.",
+        measure="redeliver_ratio",
+        **{"above": 0.5, "for": "10m", "clear": 0.25},
+    ),
 )
+# The templates that Warren offers. A vhost's unroutable rate includes broadcasts that nobody needs to receive, such as
+# Celery's. The problem that Warren detects on each exchange leaves those out.
+TEMPLATES = tuple(template for template in NUMBERED_TEMPLATES if template.document.name != "Unroutable messages")

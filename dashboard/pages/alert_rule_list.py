@@ -12,7 +12,7 @@ from django.views.decorators.http import require_POST, require_safe
 
 from brokers import clock
 from brokers.alerts.models import Channel
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.templates import NUMBERED_TEMPLATES
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
@@ -32,11 +32,14 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     rights, now_ms = get_request_rights(request), clock.now_ms()
     access, sees_all = RuleAccess.from_rights(rights), rights.has_role(Role.VIEWER)
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
-    rules = list_rules_in_scope(access, broker, parse_scope_from_url(request).vhost)
+    vhost = parse_scope_from_url(request).vhost.replace("\0", "\ufffd")
+    rules = list_rules_in_scope(access, broker, vhost)
+    offers = suggest_rule_templates(access.brokers.values(), now_ms) if sees_all else []
     context = {
-        "rules": build_rule_rows(rules, now_ms),
+        "rules": build_rule_rows(rules, now_ms, broker_id, vhost),
         "editable": {rule.pk for rule in rules if access.may_edit(rule)},
-        "offers": suggest_rule_templates(access.brokers.values(), now_ms) if sees_all else [],
+        "offers": [offer for offer in offers if not offer.duplicates_health_check],
+        "duplicates": [offer for offer in offers if offer.duplicates_health_check],
         "evaluated": get_last_evaluation() if sees_all else None,
         "has_channels": Channel.objects.filter(enabled=True).exists(),
         "sees_all": sees_all,
@@ -61,14 +64,14 @@ def enable_built_in_rules(request: HttpRequest) -> HttpResponse:
     chosen = [number for text in request.POST.getlist("template") if (number := parse_whole_number(text)) is not None]
     actor = get_request_actor(request)
     for number in chosen:
-        if number < len(TEMPLATES):
+        if number < len(NUMBERED_TEMPLATES):
             try:
-                acting.save_rule(actor, TEMPLATES[number].document)
+                acting.save_rule(actor, NUMBERED_TEMPLATES[number].document)
             except ActionRefusedError as error:
                 messages.warning(request, str(error))
     if not chosen:
         messages.info(request, "Select at least one rule to enable.")
-    return redirect("pages:alert_rules")
+    return redirect(sanitize_local_path(request.POST.get("back", "")) or "pages:alert_rules")
 
 
 urlpatterns: list[URLPattern] = [

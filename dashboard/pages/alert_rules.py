@@ -16,7 +16,7 @@ from brokers.alerts.document import document_to_rule, dump_rule_document, rule_t
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.silences import escape_glob
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -25,6 +25,7 @@ from dashboard.accounts.rights import Rights, Role, get_request_rights
 from dashboard.actions import alert_rules as acting
 from dashboard.forms.alert_rule import RuleForm, clear_dependent_fields
 from dashboard.ids import parse_whole_number
+from dashboard.pages.alert_rule_scope import EditorScope
 from dashboard.queries.alerts.rule_access import (
     RuleAccess,
     get_visible_rule_or_404,
@@ -52,11 +53,8 @@ def new_rule(request: HttpRequest) -> HttpResponse:
     access = _get_alert_rule_permissions(request)
     if request.method == "POST":
         return _save_rule(request, RuleForm(access, request.POST), None)
-    return _render_rule_form(
-        request,
-        RuleForm(access, _apply_defaults_for_new_rule(access, _convert_names_to_glob_patterns(access, request.GET))),
-        None,
-    )
+    query, scope = _convert_names_to_glob_patterns(access, request.GET), EditorScope.from_request(request, access)
+    return _render_rule_form(request, RuleForm(access, _apply_defaults_for_new_rule(access, query, scope)), None)
 
 
 @never_cache
@@ -73,14 +71,17 @@ def _get_alert_rule_permissions(request: HttpRequest) -> RuleAccess:
     return RuleAccess.from_rights(get_request_rights(request))
 
 
-def _apply_defaults_for_new_rule(access: RuleAccess, query: QueryDict) -> QueryDict:
+def _apply_defaults_for_new_rule(access: RuleAccess, query: QueryDict, scope: EditorScope) -> QueryDict:
     """Return a copy of the query parameters with the defaults for a new alert rule filled in.
 
-    The default broker and vhost are ones that the user can access. If any teams exist, the option to notify an object's
-    owners is on by default.
+    The default broker and vhost are those in the top bar, or else ones that the user can access. If any teams exist,
+    the option to notify an object's owners is on by default.
     """
     fields = query.copy()
-    scopes = access.list_scopes_with_role(Role.OPERATOR) or access.list_scopes_with_role(Role.VIEWER)
+    role = Role.OPERATOR if may_create_rules(access.rights) else Role.VIEWER
+    if not {"broker", "vhost"} & fields.keys() and access.has_role_on_broker_and_vhost(role, *scope.patterns):
+        fields["broker"], fields["vhost"] = scope.patterns
+    scopes = sorted(access.list_scopes_with_role(role), key=lambda granted: granted[0] != scope.patterns[0])
     if scopes and not access.rights.has_role(Role.OPERATOR) and not fields.get("broker"):
         fields["broker"], fields["vhost"] = scopes[0][0], fields.get("vhost") or scopes[0][1]
     if Team.objects.exists():
@@ -118,7 +119,7 @@ def _save_rule(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpR
         acting.save_rule(get_request_actor(request), form.document, rule)
     except ActionRefusedError as error:
         return _render_rule_form(request, form, rule, status=422, problem=str(error))
-    return redirect("pages:alert_rules")
+    return redirect(EditorScope.from_request(request, form.access, form.rule).list_url)
 
 
 def _has_edit_conflict(request: HttpRequest, form: RuleForm, rule: Rule) -> bool:
@@ -139,6 +140,7 @@ def _render_rule_form(
     context = {
         "form": form,
         "stored": rule,
+        "list_url": EditorScope.from_request(request, form.access).list_url,
         "problem": problem or " ".join(map(str, form.non_field_errors())),
         **_build_channel_context(rights, rule),
         "may_change": form.access.may_edit(rule) if rule else may_create_rules(rights),
@@ -200,7 +202,11 @@ def backtest_rule(request: HttpRequest) -> HttpResponse:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
     brokers = list(form.access.brokers.values())
     zone = timezone.get_current_timezone()
-    backtest = compute_backtest_summary(rule, brokers, span, zone, clock.now_ms(), rights.user_id)
+    scope = EditorScope.from_request(request, form.access, rule)
+    narrowed = scope.narrow(rule)
+    if narrowed.vhost != rule.vhost or (narrowed.broker != rule.broker and len(brokers) > 1):
+        context["limited_to"] = scope.label
+    backtest = compute_backtest_summary(narrowed, brokers, span, zone, clock.now_ms(), rights.user_id)
     if backtest is None:
         return HttpResponse(status=204)
     slider = _build_threshold_slider(form, backtest.chart) if backtest.chart and backtest.chart.threshold else None
@@ -218,10 +224,9 @@ def _build_threshold_slider(form: RuleForm, chart: RuleChart) -> dict[str, str]:
 @require_POST
 def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     """Delete a rule with its history."""
-    acting.delete_rule(
-        get_request_actor(request), get_visible_rule_or_404(_get_alert_rule_permissions(request), rule_id)
-    )
-    return redirect("pages:alert_rules")
+    access = _get_alert_rule_permissions(request)
+    acting.delete_rule(get_request_actor(request), get_visible_rule_or_404(access, rule_id))
+    return redirect(EditorScope.from_request(request, access).list_url)
 
 
 @never_cache
@@ -229,13 +234,11 @@ def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 def new_rule_from_template(request: HttpRequest, number: int) -> HttpResponse:
     """Show the form for a new rule, prefilled from the built-in template with the given number."""
     require_role(get_request_rights(request), Role.VIEWER)
-    if parse_whole_number(str(number)) is None or number >= len(TEMPLATES):
+    if parse_whole_number(str(number)) is None or number >= len(NUMBERED_TEMPLATES):
         raise Http404("There is no such template.")
-    return _render_rule_form(
-        request,
-        RuleForm(_get_alert_rule_permissions(request), stored=document_to_rule(TEMPLATES[number].document)),
-        None,
-    )
+    access, rule = _get_alert_rule_permissions(request), document_to_rule(NUMBERED_TEMPLATES[number].document)
+    rule = EditorScope.from_request(request, access, rule).narrow(rule)
+    return _render_rule_form(request, RuleForm(access, stored=rule), None)
 
 
 urlpatterns: list[URLPattern] = [

@@ -127,9 +127,11 @@ def test_rules_can_be_created_from_templates(shop, admin):
     assert "Disabled" in get_page_text(admin.get("/alerts/rules"))
 
 
-def test_recommended_rules_include_message_loss_outages_and_alarms(shop, admin):
-    preselected = re.findall(r'name="template"\s+value="(\d+)"\s+checked', admin.get("/alerts/rules").text)
-    admin.post("/alerts/templates", {"template": preselected})
+def test_rules_that_duplicate_a_health_check_are_available_but_not_preselected(shop, admin):
+    page = admin.get("/alerts/rules")
+    assert not re.search(r'name="template"[^>]*checked', page.text)
+    assert "Add a channel" in page.text
+    admin.post("/alerts/templates", {"template": [offer.number for offer in page.context["duplicates"]]})
     made = set(Rule.objects.values_list("name", flat=True))
     assert {"Queue loses messages", "Queue down", "Network partition", "Memory alarm", "Node down"} < made
     assert "Connection churn" not in made

@@ -11,7 +11,7 @@ import pika
 import pytest
 from pika.exceptions import AMQPError, UnroutableError
 
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.templates import NUMBERED_TEMPLATES
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.support.dashboard_server import DashboardServer
 from tests.support.local_cluster import LocalCluster
@@ -21,7 +21,7 @@ from tests.support.waiting import wait_until
 _FOR = {"for": "5s"}
 RULES = {
     one.document.name: one.document.model_dump(mode="json", by_alias=True, exclude_defaults=True) | _FOR
-    for one in TEMPLATES
+    for one in NUMBERED_TEMPLATES
 }
 MADE = (
     "Backlog without consumers",

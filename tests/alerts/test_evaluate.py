@@ -16,6 +16,7 @@ from brokers.registry import slots
 from brokers.registry.slots import ObjectIndex, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from brokers.series.metrics import Kind
+from dashboard.queries.alerts.current_values import refresh_alert_values
 from dashboard.queries.alerts.rule_list import build_rule_rows
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
 from tests.support.builders import make_broker
@@ -33,6 +34,18 @@ def test_evaluation_records_each_state_change() -> None:
     assert list_changes() == [("orders", 1, "", "pending"), ("orders", 3, "pending", "firing")]
     alert = Alert.objects.get()
     assert (alert.state, alert.value, alert.peak, alert.vhost) == (AlertPhase.FIRING, 400, 400, "shop")
+
+
+def test_firing_alert_keeps_an_old_peak() -> None:
+    broker = make_broker()
+    declare(broker, ["orders"])
+    make_rule(above=5)
+    for place, ready in ((0, 10), (1, 500), (2, 20), (40, 20)):
+        poll(broker, place, ready=[ready])
+        evaluate_rules(broker.id)
+    alert = Alert.objects.get()
+    refresh_alert_values([alert], START + 40 * EVERY_MS)
+    assert (alert.value, alert.peak) == (20, 500)
 
 
 def test_missed_polls_are_evaluated_exactly_once() -> None:

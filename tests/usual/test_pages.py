@@ -73,3 +73,11 @@ def test_rule_based_on_the_usual_range_can_be_saved(admin):
     rule.refresh_from_db()
     assert (rule.usual, rule.above, rule.below) == (True, None, 0.03)
     assert admin.get(f"/alerts/rules/{rule.pk}").context["form"]["compare"].value() == "below_usual"
+
+
+def test_list_form_and_queue_show_the_effective_threshold(admin):
+    shop = make_shop(time_lag=[[8]])
+    rule = Rule.objects.create(name="Lag", kind="queue", measure="time_lag", usual=True, above=10, changed_ms=1)
+    assert "Effective threshold: 10 min." in get_page_text(admin.get(f"/brokers/{shop.pk}/queue?vhost=v&name=orders"))
+    assert "Effective threshold: at least 10 min." in get_page_text(admin.get(f"/alerts/rules/{rule.pk}"))
+    assert admin.get("/alerts/rules").context["rules"][0].fires.noise_floor == "Effective threshold: at least 10 min."

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 
 from brokers.alerts import broker_outages
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, compile_rule, is_alertable_metric
-from brokers.alerts.models import OPEN, Alert
+from brokers.alerts.models import OPEN, Alert, Watch
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
-from brokers.alerts.record import to_storable_float
+from brokers.alerts.record import load_evaluation_state, to_storable_float
 from brokers.alerts.rule_values import LINE_STEP_MS, MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
 from brokers.alerts.selection import build_scope_matcher
 from brokers.metrics.current_values import get_metric_column
@@ -77,8 +77,8 @@ def _read_current_metric_values(
         return np.array([broker_outages.get_downtime_seconds(snapshot.broker_id, now_ms)])
     if (kind, rule.measure) in PROBLEMS:
         return compute_problem_flags(snapshot, kind, rule.measure, slots)
-    if rule.condition.predict_ms and len(slots):
-        # The forecast is recomputed every minute.
+    if (rule.condition.predict_ms or rule.condition.window_ms) and len(slots):
+        # Forecasts and averages are recomputed every minute.
         moments = RuleSampleReader(snapshot.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).read_samples(rule, slots)
         return moments.values[:, -1] if len(moments.times_ms) else np.full(len(slots), np.nan)
     table, values = snapshot.table(kind), get_metric_column(snapshot, kind, rule.measure)
@@ -95,12 +95,14 @@ def refresh_alert_values(alerts: Iterable[Alert], now_ms: int) -> None:
     """Update the current and peak values of open alerts, without saving the alerts.
 
     Each alert gets the most recent value that met its condition. If there was no such value in the last two minutes,
-    the alert is left unchanged.
+    its value is left unchanged.
     """
     groups: dict[int, dict[int, list[Alert]]] = {}
     for alert in sorted(alerts, key=lambda alert: alert.slot):
         if alert.state in OPEN and is_alertable_metric(Kind(alert.rule.kind), alert.rule.measure):
             groups.setdefault(alert.broker_id, {}).setdefault(alert.rule_id, []).append(alert)
+    for watch in Watch.objects.filter(broker_id__in=groups):
+        _copy_running_peaks(watch, groups[watch.broker_id])
     for broker_id, by_rule in groups.items():
         reader = RuleSampleReader(broker_id, now_ms - _NOW_MS, now_ms)
         rules = [
@@ -116,6 +118,16 @@ def refresh_alert_values(alerts: Iterable[Alert], now_ms: int) -> None:
                     alert.value = to_storable_float(float(values[met][-1]))
                     candidates = [*values[met].tolist(), *([] if alert.peak is None else [alert.peak])]
                     alert.peak = to_storable_float(max(candidates) if rule.condition.below is None else min(candidates))
+
+
+def _copy_running_peaks(watch: Watch, by_rule: dict[int, list[Alert]]) -> None:
+    """Copy the peaks from the evaluation state. An alert's row has only the peak as of its last state change."""
+    state = load_evaluation_state(watch)
+    for rule_id, alerts in by_rule.items():
+        if active := state.get((rule_id, alerts[0].rule.revision)):
+            peaks = dict(zip(active.slots.tolist(), map(to_storable_float, active.peak.tolist()), strict=True))
+            for alert in alerts:
+                alert.peak = peaks.get(alert.slot, alert.peak)
 
 
 def get_metric_name_to_display(measure: str) -> str:

@@ -32,6 +32,15 @@ def format_alert_value(rule: Rule, value: float) -> str:
     return formats.format_count(value) if rule.states else words.format_value_or_threshold(rule, value)
 
 
+def format_current_metric_value(rule: Rule, value: float) -> str:
+    """Format a result of `get_current_value`, which is never a multiple of the usual range."""
+    return (
+        words.format_metric_value(rule, value)
+        if rule.usual and not math.isnan(value)
+        else format_alert_value(rule, value)
+    )
+
+
 def format_current_alert_values(alerts: Sequence[OpenAlert]) -> Cells:
     """Format the current values of open alerts for live page updates.
 
@@ -58,7 +67,7 @@ def _format_alert_group_values(
     kind, metric, sign = Kind(rule.kind), get_metric_name_to_display(rule.measure), 1 if rule.below is not None else -1
     values = {alert.slot: get_current_value(snapshot, kind, alert.slot, metric) for alert in alerts}
     slots = sorted(values, key=lambda slot: math.inf if math.isnan(values[slot]) else sign * values[slot])[:_LISTED]
-    cells = {f"{key}.{slot}": Cell(text=format_alert_value(rule, values[slot])) for slot in slots}
+    cells = {f"{key}.{slot}": Cell(text=format_current_metric_value(rule, values[slot])) for slot in slots}
     cells[f"{key}.value"] = cells[f"{key}.{slots[0]}"]
     cells[f"{key}.since"] = Cell(since_ms=min(alert.began_ms for alert in alerts))
     if draws and (spark := build_last_hour_sparkline(snapshot, kind, slots[0], metric)):

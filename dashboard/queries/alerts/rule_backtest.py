@@ -35,6 +35,8 @@ SPANS = {
 _LISTED = 30
 # Alternative thresholds are tried only if the rule's own backtest took less CPU time than this.
 _QUICK_S = 0.4
+# With data for less of the period than this, the summary states how much there is.
+_COMPLETE = 0.9
 _FACTORS = (0.25, 0.5, 2.5, 10)
 
 
@@ -70,9 +72,15 @@ class BacktestSummary:
     watched: str
     subject: str
     chart: RuleChart | None
-    coverage: str
+    known_ms: float
+    period_ms: int
     took: str
     others: tuple[AlternativeThreshold, ...]
+
+    @property
+    def coverage(self) -> str:
+        """The percentage of the period for which the charted object has data."""
+        return formats.format_percent(min(1, self.known_ms / self.period_ms))
 
     @property
     def firing_count_text(self) -> str:
@@ -83,7 +91,10 @@ class BacktestSummary:
     def summary_sentence(self) -> str:
         """A sentence that states how often the rule would have fired."""
         fired = f"would have fired {self.firing_count_text}" if self.times else "would not have fired"
-        return f"This rule {fired} in {self.period}."
+        if self.known_ms >= _COMPLETE * self.period_ms:
+            return f"This rule {fired} in {self.period}."
+        known, source = formats.format_duration(self.known_ms / 1000), f" for {self.subject}" if self.watched else ""
+        return f"This rule {fired} in the available data (about {known}{source})."
 
 
 def format_number_of_times(number: int) -> str:
@@ -133,7 +144,7 @@ def _run_and_summarize_backtest(
     periods.sort(key=lambda period: period[1][0].fired_ms, reverse=True)
     worst = choose_object_for_backtest_chart(compiled, backtests, directories, start_ms, now_ms)
     spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
-    subject, chart, known_share = build_object_chart(rule, compiled, worst, spans, start_ms, now_ms, zone)
+    subject, chart, known_ms = build_object_chart(rule, compiled, worst, spans, start_ms, now_ms, zone)
     count = sum(len(find_matching_object_ids(compiled.scope, directory)) for _, directory in directories)
     return BacktestSummary(
         period=period_words,
@@ -145,7 +156,8 @@ def _run_and_summarize_backtest(
         watched=format_object_count(compiled.scope.kind, count) if count > 1 else "",
         subject=subject,
         chart=chart,
-        coverage=known_share,
+        known_ms=known_ms,
+        period_ms=now_ms - start_ms,
         took=formats.format_elapsed_time(took_s),
         others=_backtest_other_thresholds(compiled, directories, start_ms, now_ms, periods)
         if worked_s < _QUICK_S

@@ -13,6 +13,7 @@ from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts import words
+from dashboard.queries.alerts.effective_threshold import describe_noise_floor
 
 PLURALS = {
     Kind.QUEUE: "queues",
@@ -47,6 +48,7 @@ class ConditionText:
 
     test: str
     duration: str
+    noise_floor: str = ""
 
 
 def format_rule_condition(rule: Rule) -> ConditionText:
@@ -57,7 +59,9 @@ def format_rule_condition(rule: Rule) -> ConditionText:
     test = _get_problem_title(rule) or (
         describe_condition(rule) if rule.states or has_boolean_metric(rule) else _format_comparison(rule)
     )
-    return ConditionText(f"{test[:1].upper()}{test[1:]}", formats.format_duration(seconds) if seconds else "")
+    return ConditionText(
+        f"{test[:1].upper()}{test[1:]}", formats.format_duration(seconds) if seconds else "", describe_noise_floor(rule)
+    )
 
 
 def _format_comparison(rule: Rule) -> str:

@@ -7,22 +7,22 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from django.db.models import Count
+from django.db.models import Count, Q
 
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Rule, Watch
 from brokers.clock import WEEK_MS
 from brokers.registry.models import Broker
+from brokers.series.metrics import Kind
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import choose_notification_channels
 from dashboard import formats
 from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.queries.alerts.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
-from dashboard.queries.alerts.visible_alerts import FIRING
 
 # Some metrics are read every ten minutes. A rule without a value for longer than this has no data.
 _UNKNOWN_MS = 1_500_000
 # The color of a state is named after its icon, except for these.
-_TONES = {"paused": "idle", "queued": "idle"}
+_TONES = {"paused": "idle", "queued": "idle", "catching": "notice"}
 
 
 def list_rules_in_scope(access: RuleAccess, broker: Broker | None, vhost: str) -> list[Rule]:
@@ -53,12 +53,15 @@ class RuleRow:
         return _TONES.get(self.icon, self.icon)
 
 
-def build_rule_rows(rules: Iterable[Rule], now_ms: int) -> list[RuleRow]:
-    """Return a row for each rule, firing rules first."""
-    week = Alert.objects.filter(fired_ms__gte=now_ms - WEEK_MS).order_by().values_list("rule_id")
+def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = None, vhost: str = "") -> list[RuleRow]:
+    """Return a row for each rule, firing rules first. Only the alerts of the given broker and vhost count."""
+    alerts = Alert.objects.filter(broker_id=broker_id) if broker_id else Alert.objects.all()
+    if vhost:
+        alerts = alerts.filter(Q(vhost=vhost) | Q(kind=Kind.VHOST, object=vhost))
+    week = alerts.filter(fired_ms__gte=now_ms - WEEK_MS).order_by().values_list("rule_id")
     fired = dict(week.annotate(times=Count("fired_ms", distinct=True)))
     counts: dict[int, Counter[str]] = {}
-    standing = Alert.objects.filter(state__in=OPEN).order_by().values_list("rule_id", "state")
+    standing = alerts.filter(state__in=OPEN).order_by().values_list("rule_id", "state")
     for rule_id, state, number in standing.annotate(number=Count("pk")):
         counts.setdefault(rule_id, Counter())[state] += number
     known_ms: Counter[int] = Counter()
@@ -89,13 +92,14 @@ def build_rule_rows(rules: Iterable[Rule], now_ms: int) -> list[RuleRow]:
 
 
 def _get_state_label_and_icon(rule: Rule, counts: Mapping[str, int], *, knows: bool) -> tuple[str, str]:
-    firing = sum(counts.get(state, 0) for state in FIRING)
     if not rule.enabled:
         return "Disabled", "paused"
     if rule.error:
         return "Evaluation error", "unknown"
-    if firing:
+    if firing := counts.get(AlertPhase.FIRING, 0):
         return f"{formats.format_count(firing)} firing", rule.severity
+    if recovering := counts.get(AlertPhase.RECOVERING, 0):
+        return f"{formats.format_count(recovering)} recovering", "catching"
     if pending := counts.get(AlertPhase.PENDING, 0):
         return f"{formats.format_count(pending)} pending", "queued"
     return ("Normal", "ok") if knows else ("No data", "unknown")

@@ -10,7 +10,7 @@ import numpy as np
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import document_to_rule
 from brokers.alerts.models import AlertSeverity, Rule
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.templates import NUMBERED_TEMPLATES, TEMPLATES
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.formats import format_display_name
@@ -103,7 +103,7 @@ class TemplateSuggestion:
     fires: ConditionText
     severity: AlertSeverity
     preview: RulePreview
-    is_recommended: bool
+    duplicates_health_check: bool
 
     @property
     def group_heading(self) -> str:
@@ -118,9 +118,9 @@ def suggest_rule_templates(brokers: Iterable[Broker], now_ms: int) -> list[Templ
     """
     used, brokers = set(Rule.objects.values_list("name", flat=True)), list(brokers)
     unused = []
-    for number, template in enumerate(TEMPLATES):
+    for number, template in enumerate(NUMBERED_TEMPLATES):
         document = template.document
-        if document.name not in used:
+        if template in TEMPLATES and document.name not in used:
             rule = document_to_rule(document)
             outlook = preview_rule(rule, brokers, now_ms)
             fires = format_rule_condition(rule)
@@ -132,7 +132,7 @@ def suggest_rule_templates(brokers: Iterable[Broker], now_ms: int) -> list[Templ
                     fires,
                     document.severity,
                     outlook,
-                    template.is_reported_on_problems_page,
+                    template.duplicates_health_check,
                 )
             )
     return sorted(unused, key=lambda offer: offer.group_heading, reverse=True)

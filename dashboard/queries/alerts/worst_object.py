@@ -22,7 +22,6 @@ from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.usual.read import get_usual_range_for_objects
-from dashboard import formats
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_chart import RuleChart, build_rule_chart
 from dashboard.queries.alerts.thresholds import format_axis_label, round_threshold
@@ -93,15 +92,14 @@ def build_object_chart(
     start_ms: int,
     end_ms: int,
     zone: dt.tzinfo,
-) -> tuple[str, RuleChart | None, str]:
-    """Return an object's name, its backtest chart, and the percentage of the time range that has data."""
+) -> tuple[str, RuleChart | None, float]:
+    """Return an object's name, its backtest chart, and for how many milliseconds it has data."""
     if worst is None:
-        return "", None, ""
+        return "", None, 0
     broker, slot, name = worst
     times_ms, values = _read_rule_metric_history(compiled, broker, slot, start_ms, end_ms)
     if not np.isfinite(values).any():
-        return name, None, ""
-    coverage = formats.format_percent(_compute_data_coverage_ratio(times_ms, values, start_ms, end_ms))
+        return name, None, 0
     # A new object has little history, so start its chart at the first value and reread it in finer steps.
     first = int(np.flatnonzero(np.isfinite(values))[0])
     since_ms = int(times_ms[first]) - 2 * (end_ms - start_ms) // _POINTS
@@ -112,15 +110,12 @@ def build_object_chart(
     threshold = rule.above if rule.above is not None else rule.below
     write, rounded = partial(format_axis_label, compiled), partial(round_threshold, compiled)
     chart = build_rule_chart(times_ms, values, fired, start_ms, end_ms, threshold, write, rounded, zone)
-    return name, chart, coverage
+    return name, chart, _measure_known_time_ms(times_ms, values, end_ms)
 
 
-def _compute_data_coverage_ratio(
-    times_ms: NDArray[np.int64], values: NDArray[np.float64], start_ms: int, end_ms: int
-) -> float:
-    """Return the fraction of the time range that has known values."""
-    step = float(np.median(np.diff(times_ms))) if len(times_ms) > 1 else 0.0
-    return min(1.0, float(np.isfinite(values).sum()) * step / (end_ms - start_ms))
+def _measure_known_time_ms(times_ms: NDArray[np.int64], values: NDArray[np.float64], end_ms: int) -> float:
+    spans = np.diff(times_ms, append=end_ms)
+    return float(min(np.isfinite(values).sum() * np.median(spans), spans.sum()))
 
 
 def _read_rule_metric_history(

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from brokers.alerts.models import Alert, Silence
+from brokers.alerts.models import Alert, AlertPhase, Silence
 from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
 from brokers.clock import DAY_MS
 from brokers.health.problem import Severity
@@ -87,6 +87,12 @@ class ProblemRow:
         return bool(self.group and self.problem.incident)
 
     @property
+    def is_recovering(self) -> bool:
+        """Whether only alerts report the problem, and all of them are about to resolve."""
+        states = {alert.state for alert in self.problem.alerts if not alert.is_pending}
+        return not self.group and states == {AlertPhase.RECOVERING} and self.problem.sources == [Source.ALERT]
+
+    @property
     def vhost(self) -> str:
         """The vhost that all the row's problems are in, or an empty string."""
         return self.group.vhost if self.group else self.problem.fault.vhost
@@ -143,7 +149,8 @@ class ProblemRow:
         problem = self.problem
         state = self.severity, self.status, problem.sources, self.acknowledgment, problem.silence, self.muted
         place = self.object, problem.broker.name, problem.broker.production, [team.name for team in self.teams]
-        return self.key, self.title, state, place, self.command, self.runbook, self.since_ms, self.since_before
+        start = self.since_ms, self.since_before
+        return self.key, self.title, state, place, self.command, self.runbook, start, self.is_recovering
 
 
 def build_problem_rows(

@@ -24,6 +24,7 @@ from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.queue_page import metric_tiles
 from dashboard.queries.queue_page import state as queue_state
+from dashboard.queries.queue_page.alert_rules import QueueThreshold, list_queue_thresholds
 from dashboard.queries.queue_page.current_metrics import CLOSED, CurrentMetrics, read_current_metrics
 from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, find_dead_letter_queues
 from dashboard.queries.queue_page.definition import DefinitionRow, SettingRow, build_definition_rows, build_setting_rows
@@ -47,6 +48,7 @@ class QueuePage:
     cells: Cells
     # The timeline markers on the chart.
     marks: tuple[Event, ...]
+    thresholds: tuple[QueueThreshold, ...]
 
     @property
     def facts(self) -> VisibleBrokerState:
@@ -87,7 +89,11 @@ class QueuePage:
         queue = self.queue
         own = queue.slot, queue.stale, queue.gone_ms, queue.closed, queue.detail, self.dead_letter_queues
         return hash_static_content(
-            own, [(badge.icon, badge.word) for badge in self.status.badges], self.status.lines, self.marks
+            own,
+            [(badge.icon, badge.word) for badge in self.status.badges],
+            self.status.lines,
+            self.marks,
+            self.thresholds,
         )
 
 
@@ -161,6 +167,7 @@ def build_queue_page(
         command=build_grant_command(queue.vhost, facts.username) if queue.closed and facts.sees_all_vhosts else "",
         cells=cells,
         marks=marked,
+        thresholds=list_queue_thresholds(rights, queue, now_ms),
     )
 
 
