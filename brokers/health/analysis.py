@@ -8,15 +8,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from brokers.by_broker import BrokerCache
+from brokers.health.dead_letter_sources import trace_dead_letter_growth
 from brokers.health.dead_letters import DeadLetters, summarize_dead_letters
 from brokers.health.details import decode_object_detail
+from brokers.health.failures import QueueFailure, find_failing_queues
 from brokers.health.filling import find_nearly_full_queues
 from brokers.health.message_loss import compute_loss_rates
 from brokers.health.models import NewestOnly
 from brokers.health.nodes import FIGURES, NodeHealth, build_node_name_shortener
+from brokers.health.outcomes import load_exit_history
 from brokers.health.own_reads import find_queues_being_read_by_warren
 from brokers.health.queues import (
     QueueGroup,
@@ -73,6 +76,7 @@ class HealthAnalysis:
     - `filling`: the number of seconds until the queue is full, by queue ID.
     - `stuck`: the number of stuck consumers, by queue ID.
     - `held`: the IDs of queues that appear stalled or stuck only because Warren itself is reading their messages.
+    - `failures`: the queues that are failing, looping or expiring, by queue ID.
     - `dead_letter_sources`: the IDs of the queues that recently fed a dead-letter queue, by that queue's ID.
     """
 
@@ -85,7 +89,13 @@ class HealthAnalysis:
     filling: Mapping[int, float] = field(default_factory=dict)
     stuck: Mapping[int, int] = field(default_factory=dict)
     held: frozenset[int] = frozenset()
+    failures: Mapping[int, QueueFailure] = field(default_factory=dict)
     dead_letter_sources: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+
+    @property
+    def critical_failures(self) -> dict[int, bool]:
+        """Whether each of `failures` is critical, by queue ID."""
+        return {slot: failure.is_critical for slot, failure in self.failures.items()}
 
 
 # Each broker's last analyzed snapshot and its analysis.
@@ -101,7 +111,11 @@ def analyze_snapshot(snapshot: LatestSnapshot) -> HealthAnalysis:
     lost = compute_loss_rates(snapshot, intended, {} if cached is None else cached[1].lost)
     filling = {row: seconds for row, seconds in find_nearly_full_queues(snapshot, intended).items() if row not in lost}
     held = find_queues_being_read_by_warren(snapshot)
-    troubles = group_unhealthy_queues(snapshot, group_queues_by_consumer_problem(snapshot), lost, filling, held)
+    failures = find_failing_queues(snapshot, intended)
+    troubles = group_unhealthy_queues(
+        snapshot, group_queues_by_consumer_problem(snapshot), lost, filling, held, failures
+    )
+    dead_letters, sources = _trace_dead_letters(snapshot, troubles)
     vhosts = snapshot.table(Kind.VHOST)
     analysis = HealthAnalysis(
         nodes=_build_node_summaries(snapshot.table(Kind.NODE)),
@@ -115,11 +129,30 @@ def analyze_snapshot(snapshot: LatestSnapshot) -> HealthAnalysis:
             if row not in held
         },
         held=frozenset(int(slots[row]) for row in held),
-        dead_letters=summarize_dead_letters(snapshot),
+        failures=failures,
+        dead_letters=dead_letters,
+        dead_letter_sources=sources,
         totals={name: float(values[0]) for name, values in snapshot.table(Kind.BROKER).columns.items() if len(values)},
     )
     _analysed[snapshot.broker_id] = (snapshot, analysis)
     return analysis
+
+
+def _trace_dead_letters(
+    snapshot: LatestSnapshot, troubles: Sequence[QueueGroup]
+) -> tuple[tuple[DeadLetters, ...], dict[int, tuple[int, ...]]]:
+    """Return each vhost's dead-letter summary, and the sources of each growing dead-letter queue."""
+    summaries = summarize_dead_letters(snapshot)
+    grown = {slot: count for summary in summaries for slot, count in summary.grown_by_slot.items()}
+    if not grown:
+        return summaries, {}
+    reported = {slot for group in troubles if group.state is not ConsumerState.STARVED for slot in group.members}
+    traced = trace_dead_letter_growth(load_exit_history(snapshot), grown, reported)
+    notices = frozenset(slot for slot, growth in traced.items() if not growth.needs_warning)
+    return (
+        tuple(replace(summary, notices=notices.intersection(summary.grown_by_slot)) for summary in summaries),
+        {slot: growth.sources for slot, growth in traced.items() if growth.sources},
+    )
 
 
 def clear_analysis_cache(broker_id: int) -> None:

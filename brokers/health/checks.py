@@ -15,6 +15,7 @@ from brokers.health.filling import CRITICAL_S
 from brokers.health.nodes import AT_THE_LIMIT, NEAR, NodeHealth
 from brokers.health.problem import Code, Problem, Severity
 from brokers.health.queues import QueueGroup
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import UnreachableAddress, get_unreachable_status
@@ -75,7 +76,7 @@ def evaluate_health(
         if blocked:
             problems.append(Problem(Code.PUBLISHERS_BLOCKED, Severity.CRITICAL, weight=95))
         problems += [build_queue_problem(group) for group in analysis.queues]
-        problems += [_build_dead_letter_problem(group) for group in analysis.dead_letters if group.growing]
+        problems += [problem for group in analysis.dead_letters for problem in _check_dead_letters(group)]
         closed = tuple(vhost.name for vhost in analysis.vhosts if vhost.readable is False)
         if closed:
             problems.append(Problem(Code.VHOST_CLOSED, Severity.NOTICE, vhosts=closed, value=len(closed)))
@@ -166,6 +167,11 @@ _QUEUES = {
     ConsumerState.FALLING_BEHIND: (Code.FALLING_BEHIND, Severity.WARNING, 5.0),
     ConsumerState.STARVED: (Code.STARVED, Severity.NOTICE, 3.0),
 }
+_FAILURES = {
+    FailureState.FAILING: Code.FAILING,
+    FailureState.REDELIVERY_LOOP: Code.REDELIVERY_LOOP,
+    FailureState.EXPIRING: Code.EXPIRING,
+}
 
 
 def build_queue_problem(group: QueueGroup) -> Problem:
@@ -177,6 +183,9 @@ def build_queue_problem(group: QueueGroup) -> Problem:
     if group.full_in_s is not None:
         urgency = Severity.CRITICAL if group.full_in_s <= CRITICAL_S else Severity.WARNING
         return Problem(Code.FILLING, urgency, queues=group, value=group.full_in_s, weight=30)
+    if group.failure is not None:
+        urgency = Severity.CRITICAL if group.failure.is_critical else Severity.WARNING
+        return Problem(_FAILURES[group.failure.state], urgency, queues=group, value=group.queues, weight=25)
     if group.stuck:
         return Problem(Code.STUCK_CONSUMER, Severity.WARNING, queues=group, value=len(group.stuck), weight=9)
     code, severity, weight = _QUEUES[group.state or ConsumerState.STOPPED]
@@ -184,6 +193,10 @@ def build_queue_problem(group: QueueGroup) -> Problem:
     return Problem(code, severity, queues=group, value=group.messages, weight=weight)
 
 
-def _build_dead_letter_problem(group: DeadLetters) -> Problem:
-    weight = 7 + math.log10(1 + group.grown)
-    return Problem(Code.DEAD_LETTERS_GROW, Severity.WARNING, letters=group, value=group.grown, weight=weight)
+def _check_dead_letters(group: DeadLetters) -> list[Problem]:
+    parts = {Severity.WARNING: group.select_growth(notices=False), Severity.NOTICE: group.select_growth(notices=True)}
+    return [
+        Problem(Code.DEAD_LETTERS_GROW, severity, letters=part, value=part.grown, weight=7 + math.log10(1 + part.grown))
+        for severity, part in parts.items()
+        if part.growing
+    ]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,6 +27,7 @@ class DeadLetters:
     - `growing`: the number of queues that grew in the last `span_s` seconds.
     - `grown`: the total number of messages by which those queues grew.
     - `grown_by_slot`: the growth of each of those queues, by queue ID.
+    - `notices`: the IDs of those whose growth is only a trickle, or is already reported on its source.
     """
 
     vhost: str
@@ -37,6 +38,12 @@ class DeadLetters:
     grown: float = 0.0
     span_s: float = 0.0
     grown_by_slot: Mapping[int, float] = field(default_factory=dict)
+    notices: frozenset[int] = frozenset()
+
+    def select_growth(self, *, notices: bool) -> DeadLetters:
+        """Return a copy with only the growth that is a notice, or only the growth that is not."""
+        grown = {slot: count for slot, count in self.grown_by_slot.items() if (slot in self.notices) == notices}
+        return replace(self, growing=len(grown), grown=sum(grown.values()), grown_by_slot=grown)
 
 
 def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:

@@ -10,8 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.health.details import decode_object_detail, get_queue_traits
+from brokers.health.failures import QueueFailure
 from brokers.health.queue_capacity import LengthLimit, find_reached_length_limit
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
 from brokers.registry.details import QueueDetail
@@ -54,6 +56,7 @@ class QueueGroup:
     full_in_s: float | None = None
     limit: LengthLimit | None = None
     stuck: tuple[str, ...] = ()
+    failure: QueueFailure | None = None
 
     @property
     def is_losing_messages(self) -> bool:
@@ -86,12 +89,15 @@ def group_unhealthy_queues(
     lost: Mapping[int, float],
     filling: Mapping[int, float],
     held: frozenset[int],
+    failures: Mapping[int, QueueFailure],
 ) -> tuple[QueueGroup, ...]:
     """Group a broker's unhealthy queues by problem and vhost.
 
     A queue with several problems is listed only under the most serious one. From most to least serious, these are being
     down, losing messages, filling up and an unhealthy consumer state. Stuck consumers are reported in addition, unless
     the queue is down or stalled.
+
+    `failures` is keyed by queue ID. A failure is always reported, and replaces the consumer state that it explains.
 
     The queues in `held` are not reported for consumer problems, because Warren itself is reading them.
     """
@@ -111,7 +117,13 @@ def group_unhealthy_queues(
         _group_nearly_full_queues(snapshot, vhost, rows, filling)
         for vhost, rows in group_rows_by_vhost(snapshot, filling).items()
     ]
-    reported = {*broken, *lost, *filling, *held}
+    table = snapshot.table(Kind.QUEUE)
+    failing = dict(zip(np.searchsorted(table.slots, list(failures)).tolist(), failures.values(), strict=True))
+    troubles += _group_failing_queues(snapshot, failing)
+    # Failed work doesn't explain why the consumers are gone, but a crash loop does.
+    stopped = set(states[ConsumerState.STOPPED].tolist())
+    explained = {row for row, found in failing.items() if found.state is not FailureState.FAILING or row not in stopped}
+    reported = {*broken, *lost, *filling, *held, *explained}
     for state, rows in states.items():
         others = group_rows_by_vhost(snapshot, (row for row in rows.tolist() if row not in reported))
         troubles += [_build_queue_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
@@ -125,15 +137,28 @@ def group_unhealthy_queues(
     return tuple(troubles)
 
 
+def _group_failing_queues(snapshot: LatestSnapshot, failing: Mapping[int, QueueFailure]) -> list[QueueGroup]:
+    alike: dict[tuple[FailureState, bool], list[int]] = {}
+    for row, failure in failing.items():
+        alike.setdefault((failure.state, failure.is_critical), []).append(row)
+    return [
+        replace(_build_queue_group(snapshot, vhost, rows), state=None, failure=failing[rows[0]])
+        for same in alike.values()
+        for vhost, rows in group_rows_by_vhost(snapshot, same).items()
+    ]
+
+
 def find_stuck_consumers_per_queue(snapshot: LatestSnapshot) -> dict[int, tuple[str, ...]]:
     """Return the names of each queue's stuck consumers, keyed by the queue's row in the snapshot.
 
     Queues without unacked messages are omitted. Their consumers can't be stuck now, even if the cached queue details
-    still say so.
+    still say so. So are failing and looping queues, whose consumers are busy rejecting messages.
     """
     table = snapshot.table(Kind.QUEUE)
     rows = np.flatnonzero(
-        (table.get_metric_values("unacked") > 0) & (table.get_metric_values("consumers") > 0)
+        (table.get_metric_values("unacked") > 0)
+        & (table.get_metric_values("consumers") > 0)
+        & ~(table.get_metric_values("failure_state") >= FailureState.REDELIVERY_LOOP)
     ).tolist()
     return {row: names for row in rows if (names := get_queue_traits(table.objects[row]).stuck)}
 

@@ -1,4 +1,4 @@
-"""Adds consumer lag and consumer states to a snapshot before it is stored."""
+"""Adds consumer lag, consumer states and failure states to a snapshot before it is stored."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
 from brokers.lag import consumer_state_tracker, protocol_gaps, time_lag_tracker
+from brokers.lag.exits.columns import compute_failure_columns
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.statistics_interval import BEAT_MS
+from brokers.lag.time_lag import LagSource
 from brokers.lag.uncounted import OtherProtocolCounts
 from brokers.registry.slots import ObjectIndex
 from brokers.series.codec import Snapshot, Table
@@ -45,7 +48,7 @@ class PollInputs:
 def add_derived_columns(
     broker_id: int, snapshot: Snapshot, directory: ObjectIndex, facts: PollInputs | None = None
 ) -> Snapshot:
-    """Return the snapshot with consumer lag and consumer state columns added to its queue table.
+    """Return the snapshot with consumer lag, consumer state and failure columns added to its queue table.
 
     `directory` must contain every queue in the snapshot. If a column can't be computed, the error is logged and the
     column is left out, so that the rest of the snapshot can still be stored.
@@ -76,6 +79,20 @@ def add_derived_columns(
         )
     except Exception:
         logger.exception("Broker %s: consumers' states could not be computed by a fault in Warren", broker_id)
+    try:
+        columns |= compute_failure_columns(snapshot, directory, facts.last)
+    except Exception:
+        logger.exception("Broker %s: failure states could not be computed by a fault in Warren", broker_id)
+    _mark_lag_in_loops(columns)
     table = snapshot.table(Kind.QUEUE)
     queues = Table(table.slots, {**table.columns, **columns})
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
+
+
+def _mark_lag_in_loops(columns: dict[str, Column]) -> None:
+    """Mark the lag as a lower bound during a redelivery loop, because newer messages overtake the looping one."""
+    if "failure_state" in columns and "lag_source" in columns:
+        source = columns["lag_source"]
+        is_counted = (source == LagSource.COUNTERS) | (source == LagSource.ABOUT)
+        loops = columns["failure_state"] == FailureState.REDELIVERY_LOOP
+        columns["lag_source"] = np.where(loops & is_counted, float(LagSource.AT_LEAST), source)

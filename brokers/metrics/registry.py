@@ -312,6 +312,8 @@ _GREATEST = frozenset(
         "time_lag",
         "lag_source",
         "consumer_state",
+        "failure_state",
+        "failure_ratio",
         "uncounted",
         "tentative",
         "stream_lag",
@@ -371,6 +373,14 @@ _COMPUTED_AT_POLL = {
     "consumer_state": (
         "0 idle, 1 ok, 2 falling behind, 3 starved by prefetch, 4 stalled, 5 stopped",
         "computed at each poll from depths, consumers and counters in a sliding window",
+    ),
+    "failure_state": (
+        "0 none, 1 messages expiring, 2 redelivery loop, 3 failing",
+        "computed from the last 10 minutes of depths and counters",
+    ),
+    "failure_ratio": (
+        "failed / (failed + acked) over 2 minutes, or up to 10 on a quiet queue; 0 without traffic",
+        "computed with failure_state",
     ),
     "statistics_interval": (
         "the shortest time between two changes of one queue's depth",

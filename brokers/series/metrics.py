@@ -93,6 +93,8 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
         Metric("consumer_state", MetricType.STATE, "code", "Whether consumers are keeping up"),
         Metric("uncounted", MetricType.STATE, "code", "Traffic that RabbitMQ does not count per queue"),
         Metric("tentative", MetricType.STATE, "code", "Whether the consumer state is too recent to be a problem"),
+        Metric("failure_state", MetricType.STATE, "code", "Whether messages are failing, looping or expiring"),
+        _define_gauge("failure_ratio", "ratio", "Fraction of attempts to process a message that failed"),
     ),
     Kind.VHOST: (
         _define_gauge("queues", "count", "Queues"),

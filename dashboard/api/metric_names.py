@@ -6,7 +6,16 @@ from brokers.metrics.registry import Form, get_metric_definition, list_metrics
 from brokers.series.metrics import Kind
 
 # Clients may read columns by position, so metrics added after the first release come last.
-_LATER = {"uncounted", "statistics_interval", "probe_time", "probe_failed", "tentative", "route_rate"}
+_LATER = {
+    "uncounted",
+    "statistics_interval",
+    "probe_time",
+    "probe_failed",
+    "tentative",
+    "route_rate",
+    "failure_state",
+    "failure_ratio",
+}
 
 
 def list_default_metrics(kind: Kind) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from ninja import Router, Schema
 from pydantic import Field, create_model
 
 from brokers import clock
+from brokers.health.outcomes import get_queue_outcomes
 from brokers.metrics.registry import list_metrics
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
@@ -16,6 +17,7 @@ from dashboard.accounts.guards import build_broker_not_found_error, get_broker_o
 from dashboard.actions.dead_letter_override import override_dead_letter_queue_detection
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.lists import build_item_schema, get_exported_metric_names, serialize_list_item, serialize_row_metrics
+from dashboard.api.queue_outcomes import MessageOutcomes, serialize_outcomes
 from dashboard.api.raw_path import decode_path_segment
 from dashboard.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp, reject_unknown_params
 from dashboard.lists.queues.listing import QUEUES
@@ -73,6 +75,7 @@ class _Definition(Schema):
     online: list[str] | None
     first_seen: Moment | None
     broker_state: str | None = Field(description="The queue state as reported by RabbitMQ.")
+    outcomes: MessageOutcomes = Field(description="How messages recently left the queue.")
     stream_readers: StreamReaders | None = Field(
         description="Stream protocol consumers. Null if the queue is not a stream."
     )
@@ -118,6 +121,7 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
         online=list(detail.online) if facts.sees_all_vhosts else None,
         first_seen=format_timestamp(queue.first_seen_ms or None),
         broker_state=detail.state,
+        outcomes=serialize_outcomes(get_queue_outcomes(facts.snapshot if facts.has_fresh_data else None, queue.slot)),
         stream_readers=_serialize_stream_readers(facts, queue) if detail.type == "stream" else None,
     )
     return build_json_response(

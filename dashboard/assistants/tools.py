@@ -17,6 +17,7 @@ from django.utils import timezone
 from django.utils.html import strip_tags
 
 from brokers import clock
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.lag.time_lag import LagSource
 from brokers.lag.uncounted import MissedTraffic
@@ -57,6 +58,7 @@ _CAUSES: Final = 12
 _LONGEST_BODY: Final = 300
 _CODES: Final = {
     "consumer_state": {state.value: state.name.lower().replace("_", " ") for state in ConsumerState},
+    "failure_state": {state.value: state.name.lower().replace("_", " ") for state in FailureState},
     "lag_source": {
         LagSource.COUNTERS.value: "computed from counters",
         LagSource.HEAD_TIMESTAMP.value: "the timestamp of the oldest message",

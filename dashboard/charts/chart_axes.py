@@ -12,7 +12,14 @@ from dashboard.charts.figures import Axis, ChartDefinition, Trace
 
 COLOURS = 10
 KEY = "explore"
-_FLOORS = {Axis.STOCK: 4, Axis.BYTES: 1024, Axis.SHARE: 0.1, Axis.CONSUMER_STATE: 5, Axis.LAG_SOURCE: 4}
+_FLOORS = {
+    Axis.STOCK: 4,
+    Axis.BYTES: 1024,
+    Axis.SHARE: 0.1,
+    Axis.CONSUMER_STATE: 5,
+    Axis.FAILURE_STATE: 3,
+    Axis.LAG_SOURCE: 4,
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,7 @@ _AXES = {
 # Coded values have their own labels and never share an axis.
 _CODES = {
     "consumer_state": (Axis.CONSUMER_STATE, "consumer state"),
+    "failure_state": (Axis.FAILURE_STATE, "failure state"),
     "lag_source": (Axis.LAG_SOURCE, "consumer lag source"),
 }
 # These are infinite while a backlog is growing, which a line can't show.

@@ -25,6 +25,7 @@ class Axis(StrEnum):
     SECONDS = "seconds"
     SHARE = "share"
     CONSUMER_STATE = "consumer_state"
+    FAILURE_STATE = "failure_state"
     LAG_SOURCE = "lag_source"
 
 
@@ -111,6 +112,14 @@ LAG = ChartDefinition(
     (Trace("time_lag", "consumer lag", "--s-lag", area="plain", band=True),),
     floor=5,
 )
+FAILURES = ChartDefinition(
+    "failures",
+    "Failure ratio",
+    "share of attempts that failed, over 2 minutes",
+    Axis.SHARE,
+    (Trace("failure_ratio", "failure ratio", "--s-redeliver", area="plain", band=True),),
+    floor=0.1,
+)
 CHURN = ChartDefinition(
     "churn",
     "Churn",
@@ -137,9 +146,9 @@ def filter_chart_metrics_by_kind(figure: ChartDefinition, kind: Kind) -> ChartDe
 
 
 def get_queue_chart_definitions() -> tuple[ChartDefinition, ...]:
-    """Return a queue's depth, consumer lag and rate charts."""
+    """Return a queue's depth, consumer lag, rate and failure charts."""
     figures = _filter_charts_by_object_kind((WAITING, LAG, FLOW), Kind.QUEUE)
-    return tuple(msgspec.structs.replace(figure, usual=figure.traces[0].metric) for figure in figures)
+    return (*(msgspec.structs.replace(figure, usual=figure.traces[0].metric) for figure in figures), FAILURES)
 
 
 def get_broker_chart_definitions(kind: Kind) -> tuple[ChartDefinition, ...]:

@@ -30,9 +30,9 @@ logger = logging.getLogger(__name__)
 # The queue metrics needed to diagnose a problem. The others are available on Warren's pages and in the API.
 QUEUE_MEASURES = (
     *("total", "ready", "unacked", "consumers", "time_lag", "lag_source", "growth", "drain_time", "consumer_state"),
-    *("redeliver_ratio", "prefetch_used", "publish_rate", "ack_rate"),
+    *("redeliver_ratio", "prefetch_used", "publish_rate", "ack_rate", "failure_state", "failure_ratio"),
 )
-# Per broker. Each queue has up to 13 series.
+# Per broker. Each queue has up to 15 series.
 MAX_SELECTED_QUEUES = 10_000
 # Consumer states from this code upward are exported: falling behind, starved by prefetch, stalled and stopped.
 _BAD_STATE = 2
@@ -166,12 +166,14 @@ class BrokerMetricsCollector(Collector):
 
 
 def find_indices_of_unhealthiest_queues(snapshot: LatestSnapshot, most: int) -> NDArray[np.intp]:
-    """Return the row numbers of the queues with the worst consumer lag, drain time or consumer state."""
+    """Return the row numbers of the queues with the worst consumer lag, drain time, consumer state or failures."""
     lag = get_metric_column(snapshot, Kind.QUEUE, "time_lag")
     total = get_metric_column(snapshot, Kind.QUEUE, "total")
     state = get_metric_column(snapshot, Kind.QUEUE, "consumer_state")
     drain = get_metric_column(snapshot, Kind.QUEUE, "drain_time")
+    failure = get_metric_column(snapshot, Kind.QUEUE, "failure_state")
     lists = (
+        find_indices_of_largest_values(np.where(failure > 0, failure, np.nan), most, then=total),
         find_indices_of_largest_values(np.where(lag > 0, lag, np.nan), most),
         find_indices_of_largest_values(np.where(drain > 0, drain, np.nan), most, then=total),
         find_indices_of_largest_values(np.where(state >= _BAD_STATE, state, np.nan), most, then=total),

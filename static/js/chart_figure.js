@@ -102,7 +102,7 @@ export function figureOf(chart, timeRange, { bands = false } = {}) {
 }
 
 // Space for y-axis labels, in px. Sizes and durations are wider than counts.
-const AXIS_WIDTHS = { bytes: 62, seconds: 58, consumer_state: 112, lag_source: 112 };
+const AXIS_WIDTHS = { bytes: 62, seconds: 58, consumer_state: 112, failure_state: 112, lag_source: 112 };
 
 function computeAxis(figure, points, timeRange, right) {
   const axisTraces = figure.traces.filter((trace) => Boolean(trace.right) === right);
@@ -233,6 +233,7 @@ const TICK_FORMATTERS = {
   seconds: (value) => `${value.toLocaleString("en-US")} s`,
   share: formatter("share"),
   consumer_state: formatter("consumer_state"),
+  failure_state: formatter("failure_state"),
   lag_source: formatter("lag_source"),
 };
 

@@ -48,6 +48,7 @@ const formatGauge = (value) =>
 // States are numeric codes, and higher is worse. They are defined in brokers/metrics/registry.py.
 const STATE_LABELS = {
   consumer_state: ["idle", "ok", "falling behind", "limited by prefetch", "stalled", "no consumers"],
+  failure_state: ["none", "messages expiring", "redelivery loop", "failing"],
   lag_source: ["counters", "message timestamp", "stream offsets", "at least", "about"],
 };
 const createLabelFormatter = (labels) => (value) => labels[Math.round(value)] ?? String(value);
@@ -58,6 +59,7 @@ const FORMATTERS = {
   seconds: formatSeconds,
   share: formatPercent,
   consumer_state: createLabelFormatter(STATE_LABELS.consumer_state),
+  failure_state: createLabelFormatter(STATE_LABELS.failure_state),
   lag_source: createLabelFormatter(STATE_LABELS.lag_source),
 };
 export const formatter = (axis) => FORMATTERS[axis] ?? formatGauge;

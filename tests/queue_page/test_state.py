@@ -56,7 +56,7 @@ def make_evidence(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC
         (
             make_evidence(ConsumerState.FALLING_BEHIND, ready=900, publish_rate=42, ack_rate=4, growth=800),
             "Falling behind",
-            "900 messages waiting, growing by 800/min (42.0/s in, 4.0/s out).",
+            "900 messages waiting, growing by 800/min over the last minute (42.0/s in, 4.0/s out).",
         ),
         (
             make_evidence(ConsumerState.STALLED, ready=12, unacked=8, consumers=2, prefetch=8),

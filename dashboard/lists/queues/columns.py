@@ -23,9 +23,10 @@ from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
 from dashboard.queries.queues.arrays import list_feature_abbreviations
 from dashboard.queries.queues.badges import DELETED, compute_urgency_sort_keys
+from dashboard.queries.queues.failures import describe_queue_failure
 from dashboard.queries.queues.overflow import describe_full_queue
 from dashboard.queries.queues.owners import get_owner_column
-from dashboard.queries.queues.states import STATE_BADGES, WITH_EVIDENCE, State, explain_consumer_state
+from dashboard.queries.queues.states import FAILURE_STATES, STATE_BADGES, WITH_EVIDENCE, State, explain_consumer_state
 from dashboard.queries.queues.urls import build_queue_list_url
 
 _EVIDENCE = tuple(ConsumerStateMetrics.__dataclass_fields__)
@@ -43,6 +44,8 @@ def _render_state_cell(line: QueueRowData) -> Cell:
     reported = line.detail.state
     judged = line.state in WITH_EVIDENCE or (line.state is State.UNKNOWN and not np.isnan(line.get_metric("ready")))
     tip = _explain_consumer_state(line) if judged else STATE_BADGES[line.state].says
+    if line.state in FAILURE_STATES:
+        tip = describe_queue_failure(line.part.snapshot, line.queue.slot)
     if line.state in {State.OK, State.IDLE} and reported and reported != "running":
         tip = f"{tip} RabbitMQ reports the state “{reported}”."
     also = "".join(f"{badge.word}. " for badge in others)
@@ -259,6 +262,9 @@ _ALL: tuple[QueueColumn, ...] = (
     ),
     _build_simple_column("message_bytes", "Bytes", "Size of all message bodies", _render_size_cell, usual=False),
     _build_simple_column("memory", "Memory", "Memory used by the queue’s process", _render_size_cell, usual=False),
+    _build_simple_column(
+        "failure_ratio", "Failed", "Percentage of recent attempts that failed", _render_percent_cell, usual=False
+    ),
 )
 COLUMNS = {column.key: column for column in _ALL}
 # The columns that the user can hide.

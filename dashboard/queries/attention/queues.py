@@ -1,4 +1,4 @@
-"""Describes a queue's health problem: down, full, not consumed fast enough, or collecting dead letters."""
+"""Describes a queue's health problem: down, full, failing, not consumed fast enough, or collecting dead letters."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.queries.queues.evidence import describe_consumer_state
+from dashboard.queries.queues.failures import describe_queue_failure, format_names
 from dashboard.queries.queues.overflow import describe_full_queue, format_loss_rate
 from dashboard.queries.wording import format_quantity, format_truncated_list
 
@@ -41,7 +42,10 @@ def describe_queue_problem(
     if group is None:
         vhost = next(vhost for vhost in analysis.dead_letters if slot in vhost.grown_by_slot)
         span = formats.format_duration(60 * max(1, round(vhost.span_s / 60)))
-        return TITLES[code], f"{format_quantity(vhost.grown_by_slot[slot], 'new message')} in the last {span}."
+        count = format_quantity(vhost.grown_by_slot[slot], "new message")
+        return TITLES[code], f"{count} in the last {span}{_name_sources(snapshot, slot)}."
+    if group.failure is not None:
+        return TITLES[code], describe_queue_failure(snapshot, slot)
     queue = narrow_group_to_queue(snapshot, group, row, analysis.lost.get(slot, math.nan), analysis.filling.get(slot))
     match code:
         case Code.QUEUE_DOWN:
@@ -64,6 +68,13 @@ def describe_queue_problem(
             return TITLES[code], describe_consumer_state(
                 _get_consumer_state_as_number(queue), queue.seen, stream=queue.stream
             )
+
+
+def _name_sources(snapshot: LatestSnapshot, slot: int) -> str:
+    table = snapshot.table(Kind.QUEUE)
+    rows = map(table.find_row, analyze_snapshot(snapshot).dead_letter_sources.get(slot, ()))
+    names = [table.objects[row].name for row in rows if row is not None]
+    return f", from {format_names(names)}" if names else ""
 
 
 def _describe_message_loss(queue: QueueGroup) -> str:

@@ -24,7 +24,12 @@ from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.timeline import Event
 
 # Maps each value of the `chart` query parameter to its chart key and its tab label.
-_VIEWS = {"depth": ("waiting", "Depth"), "lag": ("lag", "Lag"), "rates": ("flow", "Rates")}
+_VIEWS = {
+    "depth": ("waiting", "Depth"),
+    "lag": ("lag", "Lag"),
+    "rates": ("flow", "Rates"),
+    "failures": ("failures", "Failures"),
+}
 _WINDOW = ("range", "from", "to")
 
 

@@ -134,6 +134,11 @@ def add_channel_stats(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo
     return replace(filled, stuck=True, icon="warning", word="Stuck")
 
 
+def clear_stuck_flag(row: ConsumerRow) -> ConsumerRow:
+    """Return the row of a consumer that isn't acking because it is rejecting or requeuing its messages."""
+    return replace(row, stuck=False, word="Not acking") if row.stuck else row
+
+
 def redact_hosts(row: ConsumerRow) -> ConsumerRow:
     """Remove hosts and ports, for users who can see only some vhosts."""
     return replace(row, channel="", connection="", host="")

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from brokers.health.models import NewestOnly
 from brokers.health.queue_capacity import get_length_limit
+from brokers.lag.exits.failure_state import FailureState
 from dashboard import formats
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 
@@ -23,10 +24,11 @@ class IntentionalDropStatus:
 def get_intentional_drop_status(queue: VisibleQueue, zone: dt.tzinfo) -> IntentionalDropStatus | None:
     """Return whether a user has marked a queue as dropping old messages on purpose.
 
-    Return None if the mark doesn't apply, because the queue isn't configured to drop old messages.
+    Return None if the mark doesn't apply, because the queue neither drops old messages nor lets them expire.
     """
     limit = get_length_limit(queue.detail)
-    if limit is None or limit.refuses or limit.dead_letters or queue.gone_ms is not None:
+    drops = limit is not None and not limit.refuses and not limit.dead_letters
+    if not (drops or queue.get_metric("failure_state") == FailureState.EXPIRING) or queue.gone_ms is not None:
         return None
     row = NewestOnly.objects.filter(broker_id=queue.facts.id, vhost=queue.vhost, name=queue.name).first()
     return (

@@ -28,9 +28,11 @@ from dashboard.queries.queue_page.alert_rules import QueueThreshold, list_queue_
 from dashboard.queries.queue_page.current_metrics import CLOSED, CurrentMetrics, read_current_metrics
 from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, find_dead_letter_queues
 from dashboard.queries.queue_page.definition import DefinitionRow, SettingRow, build_definition_rows, build_setting_rows
+from dashboard.queries.queue_page.outcomes import OUTCOME_LABELS, build_outcome_cells
 from dashboard.queries.queue_page.state import QueueContext, QueueStateSummary, StateWithMetrics
 from dashboard.queries.queue_page.status import QueueStatus, build_queue_status
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.queries.queues.failures import describe_queue_failure
 from dashboard.queries.queues.overflow import describe_full_queue
 from dashboard.queries.queues.states import determine_queue_state
 from dashboard.queries.timeline import Event
@@ -74,6 +76,11 @@ class QueuePage:
         """The settings that come from arguments and policies."""
         every = build_setting_rows(self.queue.detail, self.facts.version.split(" ")[0])
         return [setting for setting in every if not setting.is_default]
+
+    @property
+    def outcome_labels(self) -> dict[str, str]:
+        """The rows of the Message outcomes card. Messages don't leave a stream, so it has none."""
+        return {} if self.queue.gone_ms or self.queue.detail.type == "stream" else OUTCOME_LABELS
 
     @property
     def stale(self) -> bool:
@@ -121,6 +128,7 @@ def build_queue_page(
         gone_at=formats.format_time_with_seconds(queue.gone_ms, zone) if queue.gone_ms else "",
         closed=queue.closed,
         full=_describe_overflow(queue, figures),
+        failure=describe_queue_failure(facts.snapshot, queue.slot),
         no_figures=figures.no_figures,
         lasts=_format_state_start_time(queue, figures, zone, now_ms),
         is_new=queue.is_new,
@@ -139,6 +147,7 @@ def build_queue_page(
     targets = find_dead_letter_queues(queue)
     cells: Cells = {
         **status.cells,
+        **build_outcome_cells(queue, figures),
         **_build_dead_letter_count_tile(queue, targets, anchor),
         **metric_tiles.build_metric_tile_values(
             queue.key,
@@ -225,5 +234,6 @@ def _format_state_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone:
 def _determine_state_and_its_metrics(queue: VisibleQueue, figures: CurrentMetrics) -> StateWithMetrics:
     now = {**figures.now, "consumer_state": math.nan} if queue.is_stalled_by_warren else figures.now
     signs = ConsumerStateMetrics(**{name: now[name] for name in ConsumerStateMetrics.__dataclass_fields__})
-    state = determine_queue_state(queue.detail, now, losing=queue.slot in queue.facts.lost)
+    failure = {"failure_state": float(queue.failure.state)} if queue.failure else {}
+    state = determine_queue_state(queue.detail, {**now, **failure}, losing=queue.slot in queue.facts.lost)
     return StateWithMetrics(state, now["consumer_state"], signs)

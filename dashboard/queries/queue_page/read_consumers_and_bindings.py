@@ -16,6 +16,7 @@ from typing import TypeVar
 from urllib.parse import urlencode
 
 from brokers import clock
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.management import Management
@@ -33,6 +34,7 @@ from dashboard.queries.queue_page.consumer_rows import (
     add_channel_stats,
     add_connection_details,
     build_consumer_row,
+    clear_stuck_flag,
     redact_hosts,
 )
 from dashboard.queries.queue_page.definition import SettingRow, build_setting_rows, format_arguments
@@ -125,6 +127,8 @@ def redact_queue_details_for_user(answer: FetchedQueueDetails, queue: VisibleQue
     can see all vhosts.
     """
     answer = replace(answer, consumers=answer.consumers and tuple(map(_add_opaque_connection_id, answer.consumers)))
+    if queue.get_metric("failure_state") >= FailureState.REDELIVERY_LOOP:
+        answer = replace(answer, consumers=answer.consumers and tuple(map(clear_stuck_flag, answer.consumers)))
     if queue.facts.sees_all_vhosts:
         return answer
     answer = replace(answer, consumers=answer.consumers and tuple(map(redact_hosts, answer.consumers)))

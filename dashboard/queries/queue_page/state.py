@@ -19,7 +19,7 @@ from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.read import Series
 from dashboard import formats
-from dashboard.queries.queues.states import STATE_BADGES, State, explain_consumer_state
+from dashboard.queries.queues.states import FAILURE_STATES, STATE_BADGES, State, explain_consumer_state
 from dashboard.queries.wording import format_quantity
 
 # The period and metrics from which the evidence is drawn.
@@ -51,6 +51,7 @@ class QueueContext:
     - `gone_at` is the time at which a deleted queue was last seen.
     - `closed` is true if the monitoring user has no access to the vhost.
     - `full` says what a full queue is doing with its messages.
+    - `failure` says why the queue is failing, looping or expiring.
     - `lasts` says when the consumers entered their current state.
     - `no_figures` explains why the queue has no metrics.
     """
@@ -62,6 +63,7 @@ class QueueContext:
     gone_at: str = ""
     closed: bool = False
     full: str = ""
+    failure: str = ""
     lasts: str = ""
     no_figures: str = ""
     is_new: bool = False
@@ -113,7 +115,7 @@ def summarize_queue_state(
         return QueueStateSummary("unknown", *_explain_why_metrics_are_missing(around), evidence)
     icon, word, sentence = _describe_running_queue(detail, around, judged)
     # The start time is known only for consumer states.
-    lasts = f"{word} {around.lasts}." if around.lasts and judged.state is not State.LOSING else ""
+    lasts = f"{word} {around.lasts}." if around.lasts and judged.state not in {State.LOSING, *FAILURE_STATES} else ""
     return QueueStateSummary(icon, word, sentence, f"{lasts} {evidence}".strip(), judged.state)
 
 
@@ -154,6 +156,8 @@ def _describe_running_queue(
     signs, badge = judged.signs, STATE_BADGES[judged.state]
     if detail.is_dead_letter_queue and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
         return badge.icon, badge.word, f"{_describe_dead_letter_queue(detail, signs)} {around.full}".strip()
+    if judged.state in FAILURE_STATES:
+        return badge.icon, badge.word, around.failure or badge.says
     if judged.state is State.PAUSED:
         return badge.icon, badge.word, f"{format_quantity(signs.ready, 'message')} ready. {badge.says}"
     if judged.state is State.WAITING:

@@ -137,6 +137,7 @@ def _collect_badge_inputs(queue: VisibleQueue, stuck_now: int) -> BadgeInputs:
         full_in_s=analysis.filling.get(queue.slot, math.nan) if analysis else math.nan,
         stuck=stuck_now or (analysis.stuck.get(queue.slot, 0) if analysis else 0),
         alert=alerts.get(queue.facts.id, {}).get(queue.slot, 0),
+        is_failure_critical=queue.failure is not None and queue.failure.is_critical,
         attendance=ConsumerPresence(int(attended)),
     )
 
@@ -176,7 +177,7 @@ def _build_problem_status_message(row: ProblemRow) -> StatusMessage:
     icon = {ProblemStatus.SILENCED: "silenced", ProblemStatus.PENDING: "queued"}.get(
         row.problem.status, row.severity.value
     )
-    is_loss = row.problem.failed_health_check is Code.LOSING_MESSAGES
+    is_loss = row.problem.failed_health_check in {Code.LOSING_MESSAGES, Code.EXPIRING}
     return _link_status_to_problem(
         StatusMessage(icon, row.tone, row.title, row.detail_live_update_key, is_loss=is_loss), row
     )

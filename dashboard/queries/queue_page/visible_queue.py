@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from brokers.health.analysis import analyze_snapshot
+from brokers.health.failures import QueueFailure
 from brokers.metrics.current_values import get_metric_column, get_metric_value
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
@@ -70,6 +71,11 @@ class VisibleQueue:
     def is_stalled_by_warren(self) -> bool:
         """Whether the queue looks stalled merely because Warren itself is holding its messages."""
         return self.facts.snapshot is not None and self.slot in analyze_snapshot(self.facts.snapshot).held
+
+    @property
+    def failure(self) -> QueueFailure | None:
+        """The evidence that the queue is failing, looping or expiring, if it is."""
+        return analyze_snapshot(self.facts.snapshot).failures.get(self.slot) if self.facts.snapshot else None
 
     def get_metric(self, metric: str) -> float:
         """Return the current value of a metric, or NaN if it is unknown."""

@@ -97,6 +97,7 @@ class QueueAttributes(NamedTuple):
     dead: bool
     named: bool
     waits: bool
+    role_unknown: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +115,7 @@ class QueueAttributeColumns:
     dead: Flags
     named: Flags
     waits: Flags
+    role_unknown: Flags
 
 
 TEXTS = ("name", "vhost", "type", "word", "policy", "node", "features")
@@ -145,6 +147,7 @@ def _decode_queue_attributes(raw: bytes) -> QueueAttributes:
         dead=bool(detail.dead_letters_of),
         named=detail.is_dead_letter_queue,
         waits=detail.waits,
+        role_unknown=detail.role_unknown,
     )
 
 
@@ -168,6 +171,7 @@ def build_queue_attribute_columns(
         texts={**names, **{key: build_text_column([getattr(trait, key) for trait in each]) for key in TEXTS[2:]}},
         dead=np.array([trait.dead for trait in each], dtype=np.bool_),
         named=np.array([trait.named and not trait.dead for trait in each], dtype=np.bool_),
+        role_unknown=np.array([trait.role_unknown for trait in each], dtype=np.bool_),
         waits=np.array([trait.waits for trait in each], dtype=np.bool_),
     )
 
@@ -346,6 +350,7 @@ class QueueRows:
         - "dead": it is a dead-letter queue.
         - "named": only its name suggests that it is a dead-letter queue.
         - "waits": it is a delay queue.
+        - "role_unknown": it may be a dead-letter queue or a delay queue.
         - "fresh": its metrics are up to date.
         """
         if name == "fresh":

@@ -19,6 +19,7 @@ from brokers.series.metrics import Kind
 from dashboard.queries.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
 from dashboard.queries.queues.recent_steps import find_recent_actions
 from dashboard.queries.queues.states import (
+    FAILURE_STATES,
     STATE_BADGES,
     Badge,
     State,
@@ -68,6 +69,7 @@ class BadgeInputs:
     full_in_s: float = math.nan
     stuck: int = 0
     alert: int = 0
+    is_failure_critical: bool = False
     attendance: ConsumerPresence = ConsumerPresence.SUBSCRIBED
 
 
@@ -99,6 +101,8 @@ def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
         return (STATE_BADGES[state],)
     extra = []
     own = [STATE_BADGES[state]]
+    if state in FAILURE_STATES and concerns.is_failure_critical:
+        own = [replace(own[0], icon="critical", edge="critical")]
     if not math.isnan(concerns.full_in_s):
         tone = "critical" if concerns.full_in_s <= CRITICAL_S else "warning"
         minutes = max(1, round(concerns.full_in_s / 60))
@@ -138,6 +142,7 @@ def get_row_badges(rows: QueueRows, row: int) -> tuple[Badge, ...]:
         full_in_s=float(_get_badge_input_column(rows, "filling")[row]),
         stuck=0 if math.isnan(stuck) else int(stuck),
         alert=0 if math.isnan(alert) else int(alert),
+        is_failure_critical=_get_badge_input_column(rows, "critical_failures").item(row) == 1,
         attendance=ConsumerPresence(int(_get_consumer_presence(rows)[row])),
     )
     return select_badges(get_state_by_rank(int(get_state_ranks(rows)[row])), concerns)
@@ -160,6 +165,7 @@ def compute_urgency_sort_keys(rows: QueueRows) -> Floats:
             ),
             (_get_badge_input_column(rows, "stuck") > 0) * get_severity_weight("warning"),
             _get_badge_input_column(rows, "alerts"),
+            _get_badge_input_column(rows, "critical_failures") * get_severity_weight("critical"),
             _flag_lagging_queues(rows) * (rank == get_state_rank(State.OK)),
             ((_get_consumer_presence(rows) == ConsumerPresence.UNATTENDED) & (rank == get_state_rank(State.OK)))
             * get_severity_weight("warning"),
@@ -205,6 +211,7 @@ def _get_badge_input_column(rows: QueueRows, name: str) -> Floats:
     `name` selects the value:
     - "filling": the time until the queue is full.
     - "stuck": the number of stuck consumers.
+    - "critical_failures": 1 if the queue has a critical failure.
     - "alerts": the severity of the worst firing alert.
     """
 

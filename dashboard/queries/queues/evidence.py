@@ -79,6 +79,7 @@ def _describe_backlog(signs: ConsumerStateMetrics, messages: float) -> str:
     trend = ""
     if abs(signs.growth) >= 1:
         trend = f", {'growing' if signs.growth > 0 else 'shrinking'} by {formats.format_count(abs(signs.growth))}/min"
+        trend += " over the last minute"
     # The trend covers minutes and the rates seconds, so they can disagree during a burst.
     disagree = trend and signs.growth * (signs.publish_rate - _compute_outgoing_rate(signs)) < 0
     return f"{_format_message_count(messages)} waiting{trend}{'' if disagree else _format_rates(signs)}."

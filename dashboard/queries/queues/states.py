@@ -13,6 +13,7 @@ import numpy as np
 
 from brokers.health.analysis import analyze_snapshot
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import MissedTraffic
 from brokers.registry.details import DOWN, QueueDetail
@@ -27,6 +28,9 @@ class State(StrEnum):
     DOWN = "down"
     MINORITY = "minority"
     LOSING = "losing"
+    FAILING = "failing"
+    LOOP = "redelivery_loop"
+    EXPIRING = "expiring"
     STOPPED = "stopped"
     STALLED = "stalled"
     STARVED = "starved"
@@ -61,6 +65,9 @@ STATE_BADGES: dict[State, Badge] = {
     State.DOWN: Badge("critical", "Down", "RabbitMQ reports that the queue is not running.", "critical"),
     State.MINORITY: Badge("critical", "No majority", "Most of the queue’s replicas are offline.", "critical"),
     State.LOSING: Badge("critical", "Losing messages", "The queue is full and is losing messages.", "critical"),
+    State.FAILING: Badge("warning", "Failing", "Consumers are failing to process messages.", "warning"),
+    State.LOOP: Badge("warning", "Redelivery loop", "The same messages keep being redelivered.", "warning"),
+    State.EXPIRING: Badge("warning", "Messages expiring", "Messages are expiring before they are consumed.", "warning"),
     State.STOPPED: Badge("stopped", "No consumers", "Messages are waiting, but the queue has no consumers.", "warning"),
     State.STALLED: Badge("stalled", "Stalled", "The queue has consumers, but they are not acking.", "warning"),
     State.STARVED: Badge("behind", "Limited by prefetch", "Consumers are slowed down by their prefetch limit."),
@@ -97,6 +104,11 @@ _CONSUMER_STATES = {
     State.STALLED: ConsumerState.STALLED,
     State.STOPPED: ConsumerState.STOPPED,
 }
+FAILURE_STATES = {
+    State.FAILING: FailureState.FAILING,
+    State.LOOP: FailureState.REDELIVERY_LOOP,
+    State.EXPIRING: FailureState.EXPIRING,
+}
 _FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
 
 
@@ -131,12 +143,14 @@ def _rank_queue_states(rows: QueueRows) -> Floats:
             named=_get_consumer_states(rows),
             still=_flag_queues_without_traffic(rows),
             uncounted=rows.get_metric("uncounted") >= MissedTraffic.LEAVING,
-            defined=rows.get_text_column("type").build_mask_of_matching_rows(bool),
+            defined=rows.get_text_column("type").build_mask_of_matching_rows(bool)
+            & ~rows.get_boolean_column("role_unknown"),
             letters=rows.get_boolean_column("dead") | rows.get_boolean_column("named"),
             waits=rows.get_boolean_column("waits"),
             stream=rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__),
             flow=word.build_mask_of_matching_rows("flow".__eq__),
             paused=word.build_mask_of_matching_rows("paused".__eq__),
+            failure=_get_failure_states(rows),
             losing=_flag_queues_losing_messages(rows),
             minority=word.build_mask_of_matching_rows("minority".__eq__),
             down=word.build_mask_of_matching_rows(DOWN.__contains__),
@@ -167,6 +181,7 @@ class StateInputs:
     stream: Flags
     flow: Flags
     paused: Flags
+    failure: Floats
     losing: Flags
     minority: Flags
     down: Flags
@@ -199,6 +214,8 @@ def compute_state_ranks(facts: StateInputs) -> Floats:
     # For a newly seen queue, all that is known is that it has no consumers.
     rank[alone & unnamed & facts.defined] = _RANKS[State.STOPPED]
     rank[alone & facts.waits] = _RANKS[State.WAITING]
+    for state, failure in FAILURE_STATES.items():
+        rank[facts.failure == failure] = _RANKS[state]
     # LavinMQ's paused state, in which consumers intentionally receive nothing.
     rank[facts.paused] = _RANKS[State.PAUSED]
     rank[facts.losing] = _RANKS[State.LOSING]
@@ -227,12 +244,13 @@ def determine_queue_state(detail: QueueDetail, figures: Mapping[str, float], *, 
             named=make_metric_column("consumer_state"),
             still=make_boolean_column(any(flow == 0 for flow in flows) and not any(flow > 0 for flow in flows)),
             uncounted=make_metric_column("uncounted") >= MissedTraffic.LEAVING,
-            defined=make_boolean_column(detail.type is not None),
+            defined=make_boolean_column(detail.type is not None and not detail.role_unknown),
             letters=make_boolean_column(detail.is_dead_letter_queue),
             waits=make_boolean_column(detail.waits),
             stream=make_boolean_column(detail.type == "stream"),
             flow=make_boolean_column(detail.state == "flow"),
             paused=make_boolean_column(detail.state == "paused"),
+            failure=make_metric_column("failure_state"),
             losing=make_boolean_column(losing),
             minority=make_boolean_column(detail.state == "minority"),
             down=make_boolean_column(detail.state in DOWN),
@@ -252,6 +270,8 @@ def explain_consumer_state(named: float, signs: ConsumerStateMetrics, detail: Qu
         return f"{full} No consumers."
     if np.isnan(named) and detail.type is None and signs.consumers == 0 and signs.ready > 0:
         return "No consumers. The queue’s settings are unknown, so Warren can’t determine whether it needs any."
+    if np.isnan(named) and detail.role_unknown and signs.consumers == 0 and signs.ready > 0:
+        return "No consumers. This may be a dead-letter queue, but Warren can’t read the exchanges or bindings."
     return f"{describe_consumer_state(named, signs, stream=detail.type == 'stream')} {full}".strip()
 
 
@@ -275,6 +295,15 @@ def _get_consumer_states(rows: QueueRows) -> Floats:
     ]
     named = rows.get_metric("consumer_state")
     return np.where(np.concatenate(flags), np.nan, named) if flags else named
+
+
+def _get_failure_states(rows: QueueRows) -> Floats:
+    """Return each queue's `FailureState`, ignoring messages that expire on purpose."""
+    flags = [
+        np.isin(part.table.slots[part.visible], list(analyze_snapshot(part.snapshot).failures) if part.snapshot else [])
+        for part in rows.parts
+    ]
+    return np.where(np.concatenate(flags), rows.get_metric("failure_state"), 0.0) if flags else np.empty(0)
 
 
 def _flag_queues_losing_messages(rows: QueueRows) -> Flags:

@@ -21,7 +21,7 @@ _OF_DEPTH = frozenset({"ready", "unacked", "total", "growth", "drain_time", "dra
 _NOT_COUNTED = "RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
 _NOT_COUNTED_OF_STREAM = "RabbitMQ doesn’t count deliveries per stream."
 # Metrics that need all counters to be known.
-_FROM_ALL = frozenset({"time_lag", "lag_source", "consumer_state"})
+_FROM_ALL = frozenset({"time_lag", "lag_source", "consumer_state", "failure_state", "failure_ratio"})
 
 
 def explain_why_queue_metric_is_unknown(

@@ -1,0 +1,91 @@
+"""Provides the last ten minutes of queue counters.
+
+The readings come from stored snapshots, so every process sees the same ones, also after a restart.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.by_broker import BrokerCache
+from brokers.lag.statistics_interval import Floats
+from brokers.series.codec import CorruptSnapshotError, Snapshot, decode_snapshot
+from brokers.series.compact import KEEP_MS
+from brokers.series.current import find_common_indexes
+from brokers.series.metrics import STOCKS, Kind
+from brokers.series.models import Snapshot as StoredSnapshot
+
+logger = logging.getLogger(__name__)
+
+STATE, RATIO = "failure_state", "failure_ratio"
+COUNTERS = ("published", "delivered", "auto_acked", "acknowledged", "redelivered")
+_COLUMNS = (*COUNTERS, *STOCKS, "consumers", STATE)
+# Only the first reading of each such period is used. RabbitMQ updates its statistics twice in that time.
+STEP_MS = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """The queue metrics of one poll. `values` has a row per metric and a column per queue."""
+
+    at_ms: int
+    slots: NDArray[np.uint32]
+    values: Floats
+
+
+# By snapshot ID and time. A snapshot without counters is None.
+_cache: BrokerCache[dict[tuple[int, int], Reading | None]] = BrokerCache()
+
+
+def extract_reading(snapshot: Snapshot) -> Reading | None:
+    """Return a snapshot's reading, or None if its poll fetched no queue counters."""
+    table = snapshot.table(Kind.QUEUE)
+    if any(name not in table.columns for name in COUNTERS):
+        return None
+    return Reading(snapshot.at_ms, table.slots, np.stack([table.column(name) for name in _COLUMNS]))
+
+
+def is_reading_due(readings: Sequence[Reading], at_ms: int) -> bool:
+    return not readings or at_ms // STEP_MS > readings[-1].at_ms // STEP_MS
+
+
+def load_readings(broker_id: int, until_ms: int) -> list[Reading]:
+    """Return the stored readings up to a time, oldest first. Each process decodes a snapshot only once."""
+    rows = StoredSnapshot.objects.filter(broker_id=broker_id, at_ms__gte=until_ms - KEEP_MS, at_ms__lte=until_ms)
+    first_ms = -(-(until_ms - KEEP_MS) // STEP_MS) * STEP_MS
+    cached, kept = _cache.get(broker_id, {}), {}
+    readings: list[Reading] = []
+    for key in rows.order_by("id").values_list("id", "at_ms"):
+        if key[1] >= first_ms and is_reading_due(readings, key[1]):
+            reading = kept[key] = cached[key] if key in cached else _load_reading(key[0])
+            if reading is not None:
+                readings.append(reading)
+    _cache[broker_id] = kept
+    return readings
+
+
+def _load_reading(snapshot_id: int) -> Reading | None:
+    payload = StoredSnapshot.objects.filter(id=snapshot_id).values_list("payload", flat=True).first()
+    try:
+        return None if payload is None else extract_reading(decode_snapshot(payload, {Kind.QUEUE}, metrics=_COLUMNS))
+    except CorruptSnapshotError as error:
+        logger.warning("Message outcomes skip snapshot %s, which can't be read: %s", snapshot_id, error)
+        return None
+
+
+def select_series(readings: Sequence[Reading], slots: NDArray[np.uint32]) -> dict[str, Floats]:
+    """Return each metric and `total`, with a row per reading and a column per queue. Unknown values are NaN."""
+    values = np.full((len(_COLUMNS), len(readings), len(slots)), np.nan)
+    for index, reading in enumerate(readings):
+        if np.array_equal(reading.slots, slots):
+            values[:, index] = reading.values
+        else:
+            rows, targets = find_common_indexes(reading.slots, slots)
+            values[:, index, targets] = reading.values[:, rows]
+    series = dict(zip(_COLUMNS, values, strict=True))
+    return series | {"total": series["ready"] + series["unacked"] + np.fmax(series["held_back"], 0)}
